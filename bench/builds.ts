@@ -13,13 +13,13 @@ export const CURRENT: Build = { name: 'fleetd', fleetd: FLEETD, fleetctl: FLEETC
 export const RELEASED: Build = { name: V0_2.commit.slice(0, 7), fleetd: V0_2.fleetd, fleetctl: V0_2.fleetctl }
 await buildRelease(V0_2)
 
-/** Builds an image of one file with the fleetctl of the daemon's build, and returns its digest. */
+/** Builds a single-file image with the fleetctl that matches the daemon, and returns the image's digest. */
 export async function buildImage(build: Build, box: Sandbox, daemon: Daemon, file: string): Promise<string> {
   const command = ['--timeout', '300s', 'image', 'build', file, '--name', 'bench', '--version', '1', '--kind', 'file']
   return (await operator(build.fleetctl, box, daemon).json<{ digest: string }>(...command)).digest
 }
 
-/** The aim that a cost is no higher than that of the released build in the same run. */
+/** Returns a target that is met if `value` is no higher than the released build's value in the same run. */
 export const noWorseThan = (released: number, value: number): Pick<Figure, 'target' | 'held'> => ({
   target: `at most ${RELEASED.name}`,
   held: value <= released,

@@ -1,4 +1,4 @@
-// How long `fleetctl members` takes beside `node -e 0` and beside the released build, each with daemons of its own.
+// Times `fleetctl members` against `node -e 0` and against the released build. Each build queries its own daemons.
 import { execFileSync } from 'node:child_process'
 import { sandbox } from '../test/support/daemons.ts'
 import { CURRENT, noWorseThan, RELEASED } from './builds.ts'
@@ -15,7 +15,7 @@ try {
     const [daemon] = await boxes[index]!.fleet(3, () => ({ program: fleetd }))
     commands.push([fleetctl, '--api', `unix:${daemon!.socket}`, 'members'])
   }
-  // Taken in turns, so that whatever else the machine does falls on all alike.
+  // Interleave the commands, so that background load affects them equally.
   const rounds = Array.from({ length: WARM_UP_ROUNDS + ROUNDS }, () => commands.map(timeMs)).slice(WARM_UP_ROUNDS)
   const medianOf = (index: number): number => median(rounds.map(round => round[index]!))
   const [bare, released, current] = [medianOf(0), medianOf(1), medianOf(2)]

@@ -1,5 +1,5 @@
-// The bytes that bring the next version of an image to a host that has the one before.
-// `real` or `synthetic` as an argument measures only those pairs. `system` instead builds two Debian systems and
+// Measures the bytes transferred to update an image on a host that has the previous version.
+// The argument `real` or `synthetic` selects one set of image pairs. `system` instead builds two Debian systems and
 // measures the update, and `system BEFORE AFTER` takes two images that examples/machine/build has made.
 import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -18,9 +18,9 @@ if (missing !== undefined) {
   process.stdout.write(`bench:delta needs ${missing}\n`)
   process.exit(1)
 }
-/** An image that has nothing in common with any that is there costs at most so many times its size. */
+/** The maximum ratio of transferred bytes to image size, when the receiver has no related image. */
 const UNRELATED = 1.02
-/** On a real pair, fleetd may take this many times the size of zstd's patch, plus these bytes. */
+/** The transfer limit for updates of real packages: `times` the size of zstd's patch, plus `plusBytes`. */
 const NEAR_ZSTD = { times: 2, plusBytes: 20_000 }
 const MAX_SYSTEM_UPDATE_BYTES = 2_000_000
 
@@ -98,14 +98,17 @@ async function compareSynthetic(pair: Pair, folder: string): Promise<Figure[]> {
   return [...figures, { what: `${pair.name}: fleetd, of its size`, value: times, unit: 'x', ...goal }]
 }
 
-/** None if it was not measured. */
+/** Returns the report row for a measurement, or an empty list if the measurement was skipped. */
 function figure({ name }: Pair, column: string, bytes: number | undefined, most?: number): Figure[] {
   if (bytes === undefined) return []
   const goal = most === undefined ? {} : { target: `at most ${kilobytes(most)}`, held: bytes <= most }
   return [{ what: `${name}: ${column}`, value: bytes / 1000, unit: 'kB', ...goal }]
 }
 
-/** Bytes both ways, with all headers; undefined where it cannot be measured. A daemon's probes and gossip are among them. */
+/**
+ * Counts the bytes that an update transfers in both directions, including packet headers and the daemons' probes and
+ * gossip. Returns undefined if the contender is not installed.
+ */
 async function measure(contender: Contender, pair: Pair, folder: string): Promise<number | undefined> {
   if (contender.missing !== undefined) return undefined
   process.stdout.write(`${pair.name}: ${contender.name} ...\n`)

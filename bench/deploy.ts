@@ -1,5 +1,5 @@
-// `fleetctl deploy` of this project's node_modules until it runs on a second host, beside rsync and sync.
-// Also updates of a small app, with a short and a long check interval.
+// Times `fleetctl deploy` of this project's node_modules to a second host, and compares it with rsync plus sync.
+// Also times updates of a small app, with a short and a long check interval.
 // `--rows small,first,changed,large` chooses the rows; `large` takes minutes. Only a run of all rows is recorded.
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -35,7 +35,7 @@ if (ROWS.every(row => rows.includes(row))) report('deploy', figures)
 else for (const { what, value, unit, held } of figures) console.log(what, value.toFixed(2), unit, held ?? '')
 
 async function treeDeploys(): Promise<void> {
-  // The other rows need the first: one replaces it, and one is compared with it.
+  // Always run the first deploy: the `changed` row updates its release, and the `large` row is compared with its time.
   const firstSeconds = await withTree(1, async (pair, dir) => {
     const seconds = await firstDeploy('first deploy', pair, dir, MAX_FIRST_RATIO)
     if (rows.includes('changed')) await changedDeploy('one file changed', pair, dir)
@@ -55,7 +55,7 @@ async function smallDeploys(column: string): Promise<void> {
       pair.configure(writeSmallApp(join(box.dir, 'tree'), port, checkInterval))
       return pair.deploy()
     }
-    // An install takes no permit and stops no program, so it is not compared.
+    // The initial install is not measured. Unlike an update, it needs no permit and stops no program.
     await deploy('100ms')
     const often: Timing[] = []
     const seldom: Timing[] = []

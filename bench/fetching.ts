@@ -1,14 +1,15 @@
 import { createClient } from '../cli/connection/client.ts'
 import type { Daemon } from '../test/support/daemons.ts'
 
-/** Milliseconds. */
+/** The timeout of a fetch, in milliseconds. */
 const LONGEST = 900_000
 
 export type Fetcher = (image: string) => Promise<unknown>
 
 /**
- * Gives what has this daemon fetch an image, as `fleetctl image fetch` does. The start of that program, and the loading of the daemon's HTTP server
- * for its first question, are over by then: they are no part of a transfer, and other hosts would do them on processors of their own.
+ * Returns a function that makes the daemon fetch an image, as `fleetctl image fetch` does. It uses the API directly and
+ * warms it up first, so that starting fleetctl and loading the HTTP server do not count as transfer time. Real hosts
+ * would not compete for CPU during those steps.
  */
 export async function fetcherOf({ socket }: Daemon): Promise<Fetcher> {
   const client = () =>

@@ -16,13 +16,13 @@ const { values } = parseArgs({
   options: {
     count: { type: 'string', default: DEFAULT_COUNTS },
     profile: { type: 'string' },
-    /** Seconds. Within a minute of the last join, members close spare links and gossip their audit heads. */
+    /** Seconds to wait after the last join. Members need a minute to close spare links and gossip audit log heads. */
     rest: { type: 'string', default: '65' },
   },
 })
-/** The last hosts' reports are still on their way when fleetctl returns. */
+/** How long to keep measuring after fleetctl returns, while the last health reports are still in flight. */
 const TAIL_MS = 3_000
-/** The hosts whose counters are read, which include the voters. Serving them takes a daemon a tenth of a second. */
+/** The number of hosts whose metrics are scraped, including the voters. Each scrape costs a daemon 100 ms. */
 const SCRAPED = 16
 const HOST_CPU = 'deploy, CPU time of the median host'
 

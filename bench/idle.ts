@@ -1,5 +1,5 @@
-// What a daemon costs while nothing happens: resident memory and processor time in a fleet. A fleet of the released
-// build runs at the same time. A short run: `--count 3 --settle 5 --window 5`.
+// Measures the resident memory and CPU time of an idle daemon in a fleet. A fleet of the released build runs at the
+// same time, for comparison. A short run: `--count 3 --settle 5 --window 5`.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { type Sandbox, sandbox } from '../test/support/daemons.ts'
@@ -41,7 +41,7 @@ try {
   for (const box of boxes) await box.close()
 }
 
-/** Returns the daemons' process ids. */
+/** Starts a fleet, waits until all members are alive, and returns their process ids. */
 async function startFleet({ fleetd }: Build, box: Sandbox): Promise<number[]> {
   const daemons = await box.fleet(COUNT, () => ({
     program: fleetd,

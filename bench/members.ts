@@ -1,5 +1,5 @@
-// How soon all members agree: after the last start, a kill -9, a stop of three seconds, and an event. A fleet of the
-// released build runs at the same time, and the two take turns. A short run: `--count 5 --kills 1 --events 3`.
+// Measures how fast members converge after a join, a kill -9, a three-second pause and a user event. Measurements
+// alternate between this build's fleet and the released build's. A short run: `--count 5 --kills 1 --events 3`.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { type ApiClient, createClient } from '../cli/connection/client.ts'
@@ -43,7 +43,7 @@ try {
     for (const { daemons, detections } of fleets) detections.push(await detect(daemons, 1 + ((kill * 3) % (COUNT - 1))))
   for (const { daemons, refutations } of fleets) refutations.push(await refute(daemons))
   const senders = fleets.map(({ daemons }) => eventSender(daemons))
-  // The first event only shows that every stream is open.
+  // Send one unmeasured event to confirm that every event stream is open.
   for (const send of senders) await send(0)
   for (let event = 1; event <= EVENTS; event++)
     for (const [index, send] of senders.entries()) fleets[index]!.deliveries.push(...(await send(event)))
@@ -72,7 +72,7 @@ function withinTarget(_released: number, value: number): Pick<Figure, 'target' |
   return { target: `within ${TARGET_SECONDS}`, held: value <= TARGET_SECONDS }
 }
 
-/** Starts all daemons but the last. Waiting for them also loads their APIs, which would otherwise count in a figure. */
+/** Starts all daemons but the last. Polling them also warms up their APIs, so that loading time is not measured. */
 async function startFleet({ fleetd }: Build, box: Sandbox): Promise<Fleet> {
   const options = { program: fleetd, flags: FLAGS }
   const daemons = await box.fleet(COUNT - 1, () => options)
@@ -94,7 +94,7 @@ async function join({ daemons, startLast }: Fleet): Promise<number> {
   return since(started)
 }
 
-/** Kills a daemon and starts it again. Returns the time until every other had it as failed. */
+/** Kills a daemon and restarts it. Returns the seconds until all other daemons had marked it as failed. */
 async function detect(daemons: Daemon[], index: number): Promise<number> {
   const victim = daemons[index]!
   const others = daemons.filter(daemon => daemon !== victim)
@@ -117,7 +117,7 @@ async function refute(daemons: readonly Daemon[]): Promise<number> {
   return since(continued)
 }
 
-/** Follows every daemon's events. The result sends one, and returns the time until each daemon delivered it. */
+/** Subscribes to every daemon's events. The returned function sends an event and gives each daemon's latency. */
 function eventSender(daemons: readonly Daemon[]): (serial: number) => Promise<number[]> {
   const arrivals = new Map<string, number[]>()
   const follow = async (daemon: Daemon): Promise<void> => {
@@ -140,7 +140,7 @@ function since(began: number): number {
   return (performance.now() - began) / 1_000
 }
 
-/** Stops asking a daemon once it agrees, so that asking adds little load to what is measured. */
+/** Polls each daemon until `holds` is true for its member list, and then stops polling it to keep the load low. */
 async function until(what: string, daemons: readonly Daemon[], holds: (seen: Statuses) => boolean): Promise<void> {
   const isHeld = async (daemon: Daemon): Promise<boolean> => {
     const { members } = await clientOf(daemon).call('GET /v1/members')

@@ -1,5 +1,5 @@
-// The same rolling update by fleetd and by Nomad, and what their agents cost at rest. This file prepares the run, and
-// nomad/compare.ts does it in a network namespace with only loopback.
+// Compares fleetd with Nomad on a rolling update and on idle resource use. This file prepares the run, and
+// nomad/compare.ts executes it in a network namespace that has only loopback.
 // A short run: `npm run bench -- nomad --hosts 3 --settle 5 --window 5`.
 import { spawnSync } from 'node:child_process'
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs'
@@ -18,7 +18,7 @@ try {
   const missing = unmet('root', 'ip', 'setpriv', NAMESPACES)
   if (missing !== undefined) throw new Error(`cannot run the Nomad benchmark without ${missing}`)
   const nomad = installNomad()
-  // A signal to the process group ends the comparison, and this process stays to clean up.
+  // Ignore these signals, so that this process can clean up after they have stopped the rest of the process group.
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {})
   for (const setting of settings) await compare(setting, nomad)
 } catch (error) {

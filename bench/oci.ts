@@ -1,5 +1,5 @@
-// A container image with one large layer, pushed with skopeo to one of three nodes and pulled from another after the
-// first was killed. Beside it runs docker-registry (the Debian package), which is one process with one copy.
+// Pushes a container image with one large layer to one of three nodes with skopeo, kills that node, and pulls from
+// another. The baseline is Debian's docker-registry, a single process without replication.
 
 import { execFile, spawnSync } from 'node:child_process'
 import { createHash, randomFillSync } from 'node:crypto'
@@ -75,12 +75,12 @@ function atMost(limit: number, value: number): Pick<Figure, 'target' | 'held'> {
 
 interface Push {
   readonly seconds: number
-  /** The longest wait for `GET /v2/`. In fleetd it shares the event loop with probes. */
+  /** The slowest response to `GET /v2/` during the push. fleetd's probes share that event loop, and its delays. */
   readonly waitMs: number
 }
 
 async function probedPush(address: string): Promise<Push> {
-  // Neither side should pay for writes that are left over from before.
+  // Flush earlier writes, so that they do not slow down this measurement.
   spawnSync('sync', ['--file-system', box.dir])
   const probe = async (): Promise<unknown> => (await fetch(`http://${address}/v2/`)).text()
   await probe()
@@ -127,7 +127,7 @@ function copied(daemons: readonly Daemon[], count: number): Promise<unknown> {
   )
 }
 
-/** In seconds. */
+/** Runs `work` and returns its duration in seconds. */
 async function timed(work: () => Promise<unknown>): Promise<number> {
   const began = performance.now()
   await work()
@@ -138,7 +138,7 @@ function peakMb(pid: number): number {
   return (Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) * 1024) / 1e6
 }
 
-/** An OCI image layout with one layer of random bytes. It is no tar: nobody unpacks it. */
+/** Writes an OCI image layout with one layer of random bytes. The layer is never unpacked, so it need not be a tar. */
 async function writeLayout(directory: string): Promise<void> {
   const blobs = join(directory, 'blobs/sha256')
   await rm(directory, { recursive: true, force: true })

@@ -29,7 +29,7 @@ export function report(name: string, figures: readonly Figure[]): void {
   writeFileSync(join(dir, `${name}.json`), `${JSON.stringify({ node: process.version, hardware, figures }, null, 2)}\n`)
 }
 
-/** Of at least one. */
+/** Returns the median. `samples` must not be empty. */
 export function median(samples: readonly number[]): number {
   const sorted = [...samples].sort((a, b) => a - b)
   return (sorted[(sorted.length - 1) >> 1]! + sorted[sorted.length >> 1]!) / 2

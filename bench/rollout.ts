@@ -1,6 +1,6 @@
-// Fifty daemons brought from one image to the next, five at a time, beside the least time that this can take, and beside the same hosts rolled by an
-// Ansible playbook with `serial`; a client goes round all of them meanwhile. And 1,000 and 4,096 nodes in virtual time:
-// `npm run bench:rollout [-- --count 50 --budget 5 --min-healthy 30 --only fleetd]`.
+// Times a rolling update of 50 daemons, five at a time, while a client sends requests to all hosts. Compares it with
+// the theoretical minimum and with an Ansible playbook that uses `serial`. Also simulates 1,000 and 4,096 nodes.
+// `npm run bench -- rollout [--count 50 --budget 5 --min-healthy 30 --only fleetd]`
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -13,16 +13,16 @@ import { rollByFleetd } from './rollout/fleet.ts'
 import { figuresOf, type Setting } from './rollout/setting.ts'
 import { simulate } from './rollout/simulated.ts'
 
-/** The aim: the rollout's time as a multiple of the bound. */
+/** The maximum ratio of the rollout's duration to its theoretical minimum. */
 const TARGET = 1.2
 
 const { values } = parseArgs({
   options: {
     count: { type: 'string', default: '50' },
     budget: { type: 'string', default: '5' },
-    /** Seconds; as long as `fleetctl rollout start` asks for by itself. */
+    /** In seconds. The default matches that of `fleetctl rollout start`. */
     'min-healthy': { type: 'string', default: '30' },
-    /** fleetd, ansible, simulated or largest, for one of them. */
+    /** Runs only one variant: fleetd, ansible, simulated or largest. */
     only: { type: 'string' },
   },
 })
@@ -53,6 +53,6 @@ if (wanted('ansible')) {
     }
   }
 }
-// K is 5 % of a thousand, and a quarter of the largest roster.
+// The budgets are 5% of 1,000 hosts, and 25% of the 4,096 hosts that a plan can name at most.
 if (wanted('simulated')) report('rollout-simulated', simulate({ ...setting, count: 1_000, budget: 50 }, TARGET))
 if (wanted('largest')) report('rollout-largest', simulate({ ...setting, count: 4_096, budget: 1_024 }, TARGET))

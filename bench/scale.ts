@@ -1,4 +1,4 @@
-// How long one real daemon blocks its event loop in a fleet of thousands, of which a tenth have failed:
+// Measures how long one real daemon blocks its event loop with thousands of mock members, 10% of them failed:
 // `npm run bench -- scale [--members 16,4096] [--rollout-seconds 90] [--profiles DIR]`.
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
@@ -29,11 +29,11 @@ const { values } = parseArgs({
 })
 const TARGET_MS = 50
 const REST_MS = 10_000
-/** The probe reports a block after it has ended. */
+/** How long to wait for scale/probe.cjs, which only logs an event loop stall once the stall is over. */
 const SETTLE_MS = 100
-/** Longer than the daemon waits before it stores audit heads. */
+/** How long to wait for the daemon's delayed write of the members' audit log heads. */
 const STORE_MS = 6_000
-/** Each member publishes its head within 50 ms for each member of the fleet. This is 25 times as fast. */
+/** The interval between gossiped audit log heads. A real fleet averages one per 50 ms, so this is 25 times faster. */
 const AUDIT_HEAD_INTERVAL_MS = 2
 const PATIENCE_SECONDS = 120
 
@@ -111,7 +111,7 @@ async function measure(box: Sandbox, size: number): Promise<void> {
     await phase('loading the API on its first request', () => read(daemon.socket, '/healthz'))
     note(`blocks of more than ${TARGET_MS} ms in those phases`, long, '')
   } finally {
-    // A daemon that is killed writes no profile.
+    // Stop the daemon gracefully, because it writes no CPU profile after SIGKILL.
     daemon.kill('SIGTERM')
     await daemon.exited()
     await peer.stop()
@@ -127,7 +127,7 @@ function startDaemon(box: Sandbox): Promise<Daemon> {
   })
 }
 
-/** The processor time of each long turn that has ended since then, in milliseconds. */
+/** Returns the CPU time, in milliseconds, of each event loop stall that the daemon logged after `since`. */
 function blocksOf(daemon: Daemon, kind: 'loading' | 'blocked', since: number): number[] {
   return [...daemon.log().matchAll(new RegExp(`^${kind} (\\d+) ([\\d.]+)$`, 'gm'))]
     .filter(([, at]) => Number(at) >= since)
@@ -138,7 +138,7 @@ function longestBlock(...args: Parameters<typeof blocksOf>): number {
   return Math.max(0, ...blocksOf(...args))
 }
 
-/** Deploys a release while the daemon is alone. */
+/** Deploys a release while the daemon is the fleet's only member. */
 async function deploy(box: Sandbox, daemon: Daemon, version: number): Promise<Release> {
   const dir = join(box.dir, APP)
   mkdirSync(dir, { recursive: true })
@@ -151,7 +151,7 @@ async function deploy(box: Sandbox, daemon: Daemon, version: number): Promise<Re
   return image as Release
 }
 
-/** Follows the log, so that the API does no work meanwhile. */
+/** Waits until the daemon knows all mock hosts. Reads its log, because API requests would add to the measured work. */
 async function untilListed(daemon: Daemon, hosts: readonly MockHost[]): Promise<void> {
   const count = (event: string): number =>
     new Set([...daemon.log().matchAll(new RegExp(`"member-${event}","node":"(\\w+)`, 'g'))].map(([, id]) => id)).size

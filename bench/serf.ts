@@ -1,6 +1,7 @@
-// fleetd beside Serf, one after the other in one run, asked in the same words (Serf's RPC protocol), each agent on a host of its own
-// (a network namespace on a common bridge): `npm run bench:serf [-- --count 20,50 --loss-seconds 300]`. Needs root, iproute2, nftables
-// and serf. Then detection is measured again with a container bridge on every host; `--bridge-only` skips to that.
+// Measures fleetd and then Serf, both through Serf's RPC protocol. Each agent has its own network namespace on a shared
+// bridge. Needs root, iproute2, nftables and serf.
+// `npm run bench -- serf [--count 20,50 --loss-seconds 300]`
+// Failure detection is then measured again with a container bridge on every host. `--bridge-only` runs only that part.
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { loadavg, tmpdir } from 'node:os'
@@ -15,7 +16,7 @@ const { values } = parseArgs({
   options: {
     count: { type: 'string', default: '20,50' },
     'loss-seconds': { type: 'string', default: '300' },
-    /** For a look at one of the two: no table then. */
+    /** Measures only `fleetd` or only `serf`, and skips the comparison table. */
     only: { type: 'string' },
     'bridge-only': { type: 'boolean', default: false },
     inside: { type: 'string' },
@@ -25,7 +26,7 @@ const counts = values.count.split(',').map(Number)
 if (values.inside !== undefined) await compare(JSON.parse(values.inside) as Place)
 else outside()
 
-/** Makes the hosts, and runs this again on the one that the agents are asked from. */
+/** Creates the hosts' network namespaces, and reruns this script in the namespace of the RPC client. */
 function outside(): void {
   const missing = ['ip', 'nft', 'serf'].filter(program => spawnSync('which', [program]).status !== 0)
   if (process.getuid?.() !== 0 || missing.length > 0) {
@@ -87,7 +88,7 @@ async function compareWithBridges(place: Place, count: number): Promise<void> {
     const ratio = mean(bridged[kind]) / mean(plain[kind])
     return [
       ...row(`${what} detected by every member, mean`, 's', run => mean(run[kind]) / 1_000),
-      // The margin is for the random phase of the probes, which a few samples do not average out.
+      // The target of 1.5 allows for random probe timing, which a few samples do not average out.
       {
         what: `${what}, with / without, fleetd with docker0`,
         value: ratio,

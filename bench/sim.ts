@@ -1,6 +1,7 @@
-// Fleets of 100, 1 000 and 10 000 simulated nodes: `npm run bench:sim -- [--sizes 100,1000] [--only load,crash-one] [--minutes 10] [--gib 8]`.
-// Each experiment is a process of its own with a heap of `--gib` at most and `--minutes` of CPU to be done in. Named by `--only`, it is run
-// with sizes too that are left out by default. What was not run this time stays in the results as it was.
+// Simulates fleets of 100, 1,000 and 10,000 nodes:
+// `npm run bench -- sim [--sizes 100,1000] [--only load,crash-one] [--minutes 10] [--gib 8]`
+// Each experiment runs in its own process, limited to `--gib` of heap and `--minutes` of CPU time. `--only` also lifts
+// an experiment's default size limit. Experiments that do not run keep their previous results.
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -30,9 +31,9 @@ const { values } = parseArgs({
   },
 })
 const results = join(import.meta.dirname, 'results')
-// Inside node_modules, so that what is not bundled is found.
+// Write the bundle inside node_modules, so that its external imports resolve.
 const bundle = join(import.meta.dirname, `../node_modules/.bench-sim-${process.pid}.mjs`)
-// Bundled, because what tsx adds to every function to keep its name makes the simulator take twice as long.
+// Bundle instead of using tsx, whose wrappers that preserve function names double the simulator's run time.
 await build({
   entryPoints: [join(import.meta.dirname, 'sim/run.ts')],
   bundle: true,
@@ -59,10 +60,10 @@ print(load())
 
 function run(name: string, nodes: number): void {
   const flags = [`--max-old-space-size=${1_024 * Number(values.gib)}`, '--max-semi-space-size=256']
-  // CPU and not the clock, which says as much of who else uses the machine.
+  // Limit CPU time, because wall-clock time depends on the machine's other load.
   const limited = `ulimit -t ${Number(values.minutes) * 60}; exec "$@"`
   const child = spawnSync('sh', ['-c', limited, 'sh', process.execPath, ...flags, bundle, name, String(nodes)], {
-    // Huge pages for the columns of ten thousand tables, which are read all over.
+    // Use huge pages to speed up random access to the 10,000 member tables.
     env: { ...process.env, GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1' },
     encoding: 'utf8',
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -76,7 +77,7 @@ function load(): Results {
   return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Results) : { runs: [], missing: [] }
 }
 
-/** Into the results as they are now: other experiments may be run on other cores meanwhile. */
+/** Merges an outcome into the results file. Rereads the file first, since parallel runs may have changed it. */
 function save(outcome: Run | Missing): void {
   const known = load()
   const all = [...known.runs, ...known.missing]

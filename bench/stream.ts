@@ -1,5 +1,5 @@
-// One sender and one receiver on loopback: an image fetched by a daemon from another, verified and stored, beside raw TCP with AES-GCM (the limit)
-// and node:https and the released build, each between two processes as well.
+// Measures how fast one daemon fetches, verifies and stores an image from another over loopback. The baselines, also
+// between two processes, are raw TCP with AES-GCM (the upper limit), node:https and the released build.
 import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -20,12 +20,12 @@ const { values } = parseArgs({
   options: { mib: { type: 'string', default: '1024' }, rounds: { type: 'string', default: '5' } },
 })
 const SIZE = Number(values.mib) * 2 ** 20
-/** The aim: fleetd's rate as a share of the limit. */
+/** The minimum ratio of fleetd's throughput to that of raw TCP with AES-GCM. */
 const TARGET = 0.5
 
 interface Transfer {
   readonly megabytesPerSecond: number
-  /** Of both ends together, for a GiB. */
+  /** The combined CPU time of sender and receiver, per GiB. */
   readonly cpuSeconds: number
 }
 
@@ -35,11 +35,11 @@ try {
   await pipeline(
     function* () {
       for (let at = 0; at < SIZE; at += 2 ** 20) yield randomBytes(2 ** 20)
-      // Or the system would write it while the receiver needs the disk.
+      // `flush` writes the file out now, so that writeback does not compete with the receiver for the disk.
     },
     createWriteStream(file, { flush: true }),
   )
-  // By turns, and each beside the limit of its own minute: the speed of a shared machine changes by a half within some.
+  // Measure the baselines again in every round, because a shared machine's speed can change by 50% within minutes.
   const rounds: { https: Transfer; limit: Transfer; ours: Transfer; released: Transfer; share: number }[] = []
   while (rounds.length < Number(values.rounds)) {
     const [https, limit] = [await beside('https'), await beside('gcm')]
@@ -72,7 +72,7 @@ try {
   await box.close()
 }
 
-/** Two processes of bench/stream/limit.ts. */
+/** Measures a baseline transfer between two processes that run bench/stream/limit.ts. */
 async function beside(kind: 'gcm' | 'https'): Promise<Transfer> {
   const program = join(box.dir, 'limit.mjs')
   await bundle({
@@ -100,7 +100,7 @@ async function beside(kind: 'gcm' | 'https'): Promise<Transfer> {
   }
 }
 
-/** Between two daemons that have just started. */
+/** Measures an image fetch between two newly started daemons. */
 async function fetched(build: Build, file: string): Promise<Transfer> {
   const pair = await sandbox()
   try {
@@ -121,7 +121,7 @@ async function fetched(build: Build, file: string): Promise<Transfer> {
   }
 }
 
-/** As many bytes from memory into a file, with one sync at the end: what the limit leaves out. MB/s. */
+/** Measures the MB/s of writing SIZE bytes with one final sync. The network baselines exclude this disk cost. */
 async function written(): Promise<number> {
   const piece = randomBytes(2 ** 20)
   const file = await open(join(box.dir, 'plain'), 'w')

@@ -1,5 +1,5 @@
-// One image from one seed to many receivers behind slow links: fleetd's swarm and BitTorrent beside the physical limit.
-// `npm run bench:swarm [-- --receivers 16 --mbit 8 --mib 64 --only links,fleetd,b4a3b74,aria2,http]`.
+// Distributes an image from one seed over slow links, comparing fleetd and BitTorrent with the theoretical minimum T*.
+// `npm run bench -- swarm [--receivers 16 --mbit 8 --mib 64 --only links,fleetd,b4a3b74,aria2,http]`
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { cpus, tmpdir } from 'node:os'
@@ -17,7 +17,7 @@ interface Setting {
   readonly receivers: number
   readonly mbit: number
   readonly contenders: readonly string[]
-  /** fleetd's aim: a median no higher than this contender's, nor than `times` T*. */
+  /** fleetd's median time must exceed neither the median of `rival` nor `times` the theoretical minimum T*. */
   readonly aim: { readonly rival: string; readonly times?: number }
 }
 
@@ -42,7 +42,7 @@ if (missing !== undefined) {
   process.exit(1)
 }
 const size = Number(values.mib) * 2 ** 20
-/** Chunks of 64 KiB on average: the pieces that the limit counts with. */
+/** The number of pieces in the formula for the minimum time, given an average chunk size of 64 KiB. */
 const PIECES = size / (64 * 1024)
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-bench-'))
@@ -66,7 +66,8 @@ function chosenSettings(): Setting[] {
 
 async function compare(setting: Setting): Promise<Figure[]> {
   const { receivers, mbit, aim } = setting
-  // Mundinger, Weber, Weiss: Optimal scheduling of peer-to-peer file dissemination, J. Scheduling 2008.
+  // The minimum distribution time T*, from Mundinger, Weber, Weiss: Optimal scheduling of peer-to-peer file
+  // dissemination, J. Scheduling 2008.
   const limit = (size / ((mbit * 1e6) / 8)) * (1 + Math.floor(Math.log2(receivers)) / PIECES)
   const to = `${values.mib} MiB to ${receivers} at ${mbit} Mbit/s`
   const results = new Map<string, Awaited<ReturnType<typeof measure>>>()
@@ -87,7 +88,7 @@ async function compare(setting: Setting): Promise<Figure[]> {
       ...(cpu > 0
         ? [{ what: `${to}: ${name}, CPU time`, value: (cpu * 2 ** 30) / (size * receivers), unit: 's a GiB' }]
         : []),
-      // Near 100 it is this machine that was measured, which plays all hosts and their links.
+      // Near 100%, the bottleneck was this machine, which emulates all hosts and links.
       { what: `${to}: ${name}, CPU use`, value: busyPercent, unit: `% of ${cpus().length}` },
     ]
   })
@@ -98,7 +99,7 @@ async function measure(contender: Contender, { receivers, mbit }: Setting) {
   const hosts = createHosts(receivers, mbit)
   try {
     if (values.offload) for (const node of [hosts.seed, ...hosts.receivers]) offload(node)
-    // A folder for each run: a receiver that found the file of the run before would be a seed.
+    // Use a new directory for each run. A receiver that found the previous run's file would act as a seed.
     const started = await contender.start(hosts, file, mkdtempSync(join(dir, 'run-')))
     try {
       const used = (): number => cpuSeconds(...(started.pids?.() ?? []))

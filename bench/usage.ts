@@ -1,4 +1,4 @@
-// What a process, or the whole machine, has used so far.
+// Reads the CPU and memory usage of processes and of the whole machine.
 import { readdirSync, readFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 
@@ -6,8 +6,8 @@ import { cpus } from 'node:os'
 const TICKS_PER_SECOND = 100
 
 /**
- * A young fleet is not idle: unwanted connections close after 30 s, the first collection comes after 60 s, and up to
- * ten members have gossiped their second coordinate after two minutes.
+ * How long a new fleet needs to become idle. Spare connections close after 30 s, and garbage is first collected after
+ * 60 s. With up to ten members, each has gossiped its second network coordinate after two minutes.
  */
 export const SETTLE_SECONDS = 125
 
@@ -21,7 +21,7 @@ export function cpuSeconds(...pids: readonly number[]): number {
   )
 }
 
-/** Like `cpuSeconds` to the nanosecond, but without the threads that have exited. For idle processes. */
+/** Like `cpuSeconds`, but with the nanosecond precision that idle processes need. Excludes exited threads. */
 export function liveCpuSeconds(...pids: readonly number[]): number {
   const threads = pids.flatMap(pid => readdirSync(`/proc/${pid}/task`).map(id => `/proc/${pid}/task/${id}`))
   return sum(threads.map(thread => Number.parseInt(readFileSync(`${thread}/schedstat`, 'utf8'), 10))) / 1e9
@@ -33,7 +33,7 @@ export function residentMb(pid: number, field: 'VmRSS' | 'VmHWM' = 'VmRSS'): num
   return (Number(kib) * 1024) / 1e6
 }
 
-/** Starts a stopwatch. Reading it gives the time since, and the share of it in which the processors were busy. */
+/** Starts a stopwatch. The returned function gives the elapsed time and the CPU utilization during that time. */
 export function stopwatch(): () => { seconds: number; busyPercent: number } {
   const idleMs = (): number => mean(cpus().map(({ times }) => times.idle))
   const [began, idleBefore] = [performance.now(), idleMs()]

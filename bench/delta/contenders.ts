@@ -10,12 +10,12 @@ import { containerOf, storeContainer } from './container.ts'
 import type { Pair } from './pairs.ts'
 import { tarOf } from './real-pairs.ts'
 
-/** A way to bring the next version to a host that has the one before. */
+/** A transfer tool under comparison. It updates an image on a host that has the previous version. */
 export interface Contender {
   readonly name: string
-  /** Why it cannot be measured here. */
+  /** The reason why the tool cannot run on this machine, or undefined if it can. */
   readonly missing: string | undefined
-  /** Gets everything ready; what it gives brings the next version over. */
+  /** Sets up both hosts, and returns a function that transfers the new version. */
   prepare(pair: Pair, dir: string): Promise<() => Promise<unknown>>
   close(): Promise<void>
 }
@@ -27,18 +27,18 @@ const missing = (...programs: string[]): string | undefined =>
     : `the Debian package ${programs[0]} is not installed`
 
 export interface Fleetd {
-  /** Both hosts have the version before, and the receiver fetches the next. */
+  /** Both hosts have the old version, and the receiver fetches the new version. */
   readonly fetch: Contender
-  /** The same, with a tree as the gzip layer of a container. */
+  /** Like `fetch`, but each directory tree is packed as the gzip layer of a container image. */
   readonly container: Contender
-  /** The size of `image export --since`, after the receiver has imported it. */
+  /** Exports a bundle with `image export --since`, imports it on the receiver, and returns its size. */
   bundleBytes(pair: Pair, dir: string): Promise<number>
-  /** What `image diff` says of the pair that was measured last. */
+  /** Returns the output of `image diff` for the most recently measured pair. */
   lastDiff(): Promise<ImageDiff>
   close(): Promise<void>
 }
 
-/** One daemon on each host. */
+/** Starts one daemon on the sending host and one on the receiving host. */
 export async function fleetd({ seed, receivers }: Hosts): Promise<Fleetd> {
   const box: Sandbox = await sandbox()
   const nodes = [seed, receivers[0]!]
@@ -62,7 +62,7 @@ export async function fleetd({ seed, receivers }: Hosts): Promise<Fleetd> {
       return (await daemon.json<{ digest: string }>('--timeout', '120s', ...args)).digest
     }
   const storeBoth = async (store: Store, before: string, after: string) => {
-    // What the receiver holds of an earlier measurement would make this one smaller.
+    // Remove the images of earlier measurements. The receiver would reuse their chunks and transfer fewer bytes.
     const { images } = await receiver.json<{ images: { digest: string }[] }>('image', 'list')
     for (const { digest } of images) await onReceiver('image', 'rm', digest)
     const name = `image${made++}`
@@ -96,14 +96,14 @@ export async function fleetd({ seed, receivers }: Hosts): Promise<Fleetd> {
   }
 }
 
-/** The size of the patch between the plain tars. */
+/** Returns the size of zstd's patch between the uncompressed tar archives of the two versions. */
 export function zstdBytes({ before, after }: Pair, dir: string): number {
   const [old, next] = [tarOf(before, join(dir, 'zstd.1')), tarOf(after, join(dir, 'zstd.2'))]
   return execFileSync('zstd', ['-q', '-12', '--patch-from', old, '-c', next], { maxBuffer: 2 ** 30, stdio: 'pipe' })
     .length
 }
 
-/** From its daemon into a copy of the version before. By checksum, since npm gives all files the same time. */
+/** Updates a copy of the old version from an rsync daemon. Uses checksums, as npm gives all files one mtime. */
 export function rsync({ seed, receivers }: Hosts): Contender {
   let server: ChildProcess | undefined
   return {
@@ -123,7 +123,7 @@ export function rsync({ seed, receivers }: Hosts): Contender {
   }
 }
 
-/** Its store over HTTP, with the version before as seed, and its own settings otherwise. */
+/** Runs casync with its default settings against an HTTP chunk store, using the old version as the seed. */
 export function casync({ seed, receivers }: Hosts): Contender {
   let server: ChildProcess | undefined
   return {
@@ -143,7 +143,7 @@ export function casync({ seed, receivers }: Hosts): Contender {
   }
 }
 
-/** It knows files alone: of a tree, its tar. */
+/** Runs zsync. It only handles single files, so directory trees are transferred as tar archives. */
 export function zsync({ seed, receivers }: Hosts): Contender {
   let server: ChildProcess | undefined
   return {

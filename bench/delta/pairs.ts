@@ -10,11 +10,11 @@ export interface Pair {
   readonly kind: 'file' | 'tree'
   readonly before: string
   readonly after: string
-  /** They have nothing in common. */
+  /** Set if the two versions share no content. */
   readonly unrelated?: true
 }
 
-/** Bytes that are the same in every run and that nobody can compress: AES-CTR of zeros. */
+/** Generates deterministic, incompressible bytes by encrypting zeros with AES-CTR. */
 function noise(size: number, key: number): Buffer {
   return createCipheriv('aes-128-ctr', Buffer.alloc(16, key), Buffer.alloc(16)).update(Buffer.alloc(size))
 }
@@ -35,7 +35,7 @@ function overwritten(content: Buffer, changes: readonly (readonly [at: number, w
   return changed
 }
 
-/** Packages of ours that make an application: what is in them is what package-lock.json says. */
+/** The dependencies that are copied to form a sample application. package-lock.json pins their content. */
 const PACKAGES = [
   'typescript',
   'fastify',
@@ -48,7 +48,7 @@ const PACKAGES = [
   '@esbuild',
   'yaml',
 ]
-/** What the next version of the application changes, from one line to a few bytes of a program. */
+/** The edits that produce the sample application's second version, in source files and in one binary. */
 const CHANGES: readonly (readonly [path: string, change: (content: Buffer) => Buffer])[] = [
   [
     'typescript/lib/typescript.js',
@@ -75,7 +75,10 @@ function application(dir: string, modules: string): Pair {
   return { name: 'an application of which four files changed', kind: 'tree', ...paths }
 }
 
-/** Makes one pair after the other; the files of the one before may be removed. `modules` is a folder of installed packages. */
+/**
+ * Generates the synthetic pairs lazily, so the caller can delete each pair's files before requesting the next.
+ * `modules` is a node_modules directory.
+ */
 export function* pairs(dir: string, modules: string): Generator<Pair> {
   const disk = noise(128 * MIB, 1)
   yield file(dir, '100 bytes inserted in 128 MiB', disk, inserted(disk, 10 * MIB + 12_345, noise(100, 2)))

@@ -7,10 +7,10 @@ const NPM = [
   ['typescript', '5.8.2', '5.8.3'],
   ['typescript', '5.8.3', '5.9.2'],
 ] as const
-/** Mirrors drop old versions, so the two newest of each that apt knows are compared. */
+/** The Debian packages to measure. Mirrors drop old versions, so the two newest versions in apt's index are used. */
 const DEBIAN = ['libssl3', 'git']
 
-/** Runs a command that downloads one file, and returns its path. */
+/** Runs a command that downloads one file, and returns the file's path. */
 function download(dir: string, program: string, ...args: string[]): string {
   const cwd = mkdtempSync(join(dir, 'download-'))
   execFileSync(program, args, { cwd, stdio: 'pipe' })
@@ -29,13 +29,13 @@ function fromDebian(dir: string, name: string, version: string): string {
   return tree
 }
 
-/** Newest first. */
+/** Lists the versions of a package in apt's index, newest first. */
 export function debianVersions(name: string): string[] {
   const lines = execFileSync('apt-cache', ['madison', name], { encoding: 'utf8' }).split('\n')
   return [...new Set(lines.filter(line => line.endsWith('Packages')).map(line => line.split('|')[1]!.trim()))]
 }
 
-/** Published versions of packages, downloaded one pair after the other. */
+/** Yields pairs of published npm and Debian package versions, downloading each pair on demand. */
 export function* realPairs(dir: string): Generator<Pair> {
   mkdirSync(dir, { recursive: true })
   for (const [name, from, to] of NPM)

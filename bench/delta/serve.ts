@@ -1,4 +1,4 @@
-// A folder over HTTP with the ranges that zsync asks for: one or several at a time (RFC 9110, section 14).
+// Serves a directory over HTTP, with the single and multiple range requests that zsync needs (RFC 9110, section 14).
 import { openSync, readFileSync, readSync, statSync } from 'node:fs'
 import { createServer, type ServerResponse } from 'node:http'
 import { join, normalize } from 'node:path'

@@ -7,7 +7,7 @@ import { debianVersions } from './real-pairs.ts'
 const CHECKOUT = resolve(import.meta.dirname, '../..')
 const PACKAGE = 'libssl3'
 
-/** Two builds of examples/machine, with the two newest versions of one package and the same fleetd. */
+/** Builds examples/machine twice with the same fleetd, once for each of the two newest versions of PACKAGE. */
 export function systemPair(dir: string): Pair {
   const [to, from] = debianVersions(PACKAGE)
   if (to === undefined || from === undefined)

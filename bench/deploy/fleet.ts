@@ -14,9 +14,9 @@ const TICKS_PER_SECOND = 100
 
 export interface Timing {
   readonly seconds: number
-  /** Consecutive parts of `seconds`. */
+  /** The duration of each consecutive phase. They add up to `seconds`. */
   readonly phases: Readonly<Record<string, number>>
-  /** Processor time, with that of the child processes that have ended. */
+  /** The CPU time of each process, including its exited children. */
   readonly cpuSeconds: Readonly<Record<'fleetctl' | 'first daemon' | 'second daemon', number>>
 }
 
@@ -25,17 +25,20 @@ export interface Pair {
   configure(run: object): void
   /** Deploys the directory `tree` of the sandbox, and resolves when the second host runs it. */
   deploy(): Promise<Timing>
-  /** The seconds of `deploy --dry-run`, which builds and uploads nothing. It has a build cache of its own. */
+  /** Times `deploy --dry-run`, in seconds. It builds the image with a separate cache and skips the upload. */
   build(): Promise<number>
   peakMb(): Record<string, number>
   /** How often either daemon has listed a member as suspect or failed. */
   suspicions(): number
-  /** The longest that either daemon has taken to list its members. A probe would have waited as long. */
+  /** The slowest member list response from either daemon. It indicates how long a probe could be delayed. */
   slowestAnswerMs(): number
   stop(): void
 }
 
-/** Two daemons: the first takes the upload, and the second runs the app. Watching them costs them processor time. */
+/**
+ * Starts two daemons: the first receives the upload, and the second runs the app. `isWatched` polls their member lists,
+ * which adds to their CPU time.
+ */
 export async function startPair(box: Sandbox, { isWatched }: { readonly isWatched: boolean }): Promise<Pair> {
   const daemons = await box.fleet(2, index => ({ group: index === 0 ? 'ops' : GROUP, flags: ['--log-level', 'info'] }))
   const stopped = new AbortController()
@@ -111,7 +114,7 @@ async function fleetctlDeploy(
   return { began, uploaded, ended: Date.now() }
 }
 
-/** Fields 14 to 17 of /proc/PID/stat, in seconds. */
+/** Reads the CPU seconds of a process and of its exited children (fields 14 to 17 of /proc/PID/stat). */
 function cpuTimesOf(pid: number): { own: number; children: number } {
   const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ')
   const secondsAt = (at: number): number => (Number(fields[at]) + Number(fields[at + 1])) / TICKS_PER_SECOND

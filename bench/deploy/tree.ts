@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 const NODE_MODULES = resolve(import.meta.dirname, '../../node_modules')
 /** The file that the second version changes, in the middle of the tree. */
 const CHANGED = 'copy0/pino/pino.js'
-/** Shorter than the smallest chunk. */
+/** The spacing of the markers that make each copy unique. It is below the minimum chunk size. */
 const MARK_EVERY_BYTES = 8 * 1024
 
 export const run = promisify(execFile)
@@ -40,7 +40,7 @@ export async function changeOneFile(tree: string): Promise<void> {
   await run('sync')
 }
 
-/** The seconds that `rsync -a` and `sync` take. With `previous`, unchanged files are linked from there. */
+/** Times `rsync -a` plus `sync`, in seconds. Unchanged files are hard-linked from `previous`, if given. */
 export async function rsync(tree: string, to: string, previous?: string): Promise<number> {
   await run('sync')
   const began = performance.now()

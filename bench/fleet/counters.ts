@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers'
 import type { Daemon } from '../../test/support/daemons.ts'
 import { sum } from '../usage.ts'
 
-/** A daemon's metrics, by name and labels as Prometheus's text format writes them. */
+/** A daemon's metric values, keyed by `name{labels}` as in the Prometheus text format. */
 export type Samples = ReadonlyMap<string, number>
 
 export async function scrape({ socket }: Daemon): Promise<Samples> {
@@ -18,11 +18,11 @@ export async function scrape({ socket }: Daemon): Promise<Samples> {
 export const growth = (before: Samples, after: Samples): Samples =>
   new Map([...after].map(([series, value]) => [series, value - (before.get(series) ?? 0)]))
 
-/** The sum of the series that begin with this text. */
+/** Sums the series whose names start with `prefix`. */
 export const total = (samples: Samples, prefix: string): number =>
   sum([...samples].flatMap(([series, value]) => (series.startsWith(prefix) ? [value] : [])))
 
-/** The labelled counters that have grown, on one line. */
+/** Formats the labelled counters with a positive value as one line. */
 export const describe = (samples: Samples): string =>
   [...samples]
     .filter(([series, value]) => series.includes('_total{') && value > 0)

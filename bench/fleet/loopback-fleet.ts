@@ -10,13 +10,16 @@ import type { Daemon, Sandbox } from '../../test/support/daemons.ts'
 import { eventually } from '../../test/support/wait.ts'
 import { stopwatch } from '../usage.ts'
 
-/** Below the ports that the system gives to outgoing connections, of which the daemons have thousands. */
+/** Below the ephemeral port range, to avoid collisions with the daemons' thousands of outgoing connections. */
 const DAEMON_PORT = 20_000
 const APP_PORT = 20_001
 const PAYLOAD_BYTES = 2 ** 20
 const ROLLOUT = { maxUnavailable: '25%', minHealthy: '2s', deadline: '10m' }
 const PATIENCE_SECONDS = 3_600
-/** The first hosts are the seed and the voters. They have the most work, and would have processors of their own. */
+/**
+ * The number of hosts that keep normal CPU priority. These first hosts are the seed and the voters, which do the most
+ * work and would have their own CPUs in a real fleet.
+ */
 const FAVOURED = 5
 
 export interface FleetSetting {
@@ -36,7 +39,7 @@ export const say = (text: string): void => void process.stderr.write(`${new Date
 export class LoopbackFleet {
   readonly hosts: Daemon[] = []
   outsider: Daemon | undefined
-  /** How often the first daemon has seen a member take each status. Suspicions are gossiped, so it sees them all. */
+  /** Counts the transitions to each status, as seen by the first daemon. Gossip brings it every suspicion. */
   readonly seen = { suspect: 0, failed: 0 }
   readonly #box: Sandbox
   readonly #setting: FleetSetting
@@ -46,7 +49,7 @@ export class LoopbackFleet {
     this.#setting = setting
   }
 
-  /** Ends when every daemon has logged that it is ready, and the first and the last see all as alive. */
+  /** Starts the daemons. Resolves when all are ready, and the first and last daemon list every member as alive. */
   async form(): Promise<void> {
     const { count } = this.#setting
     const first = await this.#start(0, 'web', { init: true })
@@ -72,7 +75,7 @@ export class LoopbackFleet {
       )
   }
 
-  /** A favoured host other than the voter that proposes, so that the two roles can be measured apart. */
+  /** Picks a high-priority host for fleetctl to use. It avoids the proposing voter, to measure each role separately. */
   async operatorHost(): Promise<Daemon> {
     const { groups } = await this.#clientOf(this.hosts[0]!).call('GET /v1/voters', { query: { group: 'web' } })
     return this.hosts.find(({ name }) => name !== groups[0]!.voters[0]!.name)!
@@ -112,7 +115,7 @@ export class LoopbackFleet {
       readySeconds: PATIENCE_SECONDS,
       within: index < FAVOURED ? [] : ['nice', '-n', '10'],
       listen: [`${addressOf(index)}:${DAEMON_PORT}`],
-      // A dial-back that waits for a processor would look like NAT.
+      // Disable relays: a reachability check that times out under CPU load would be mistaken for NAT.
       flags: ['--profile', profile, '--log-level', 'info', '--no-relay'],
     })
   }
@@ -136,7 +139,7 @@ export class LoopbackFleet {
   }
 }
 
-/** Lets the fleet absorb the last joins. Otherwise handshakes time out, and repeating them takes all the time. */
+/** Waits for spare CPU before the next join. Otherwise handshakes time out, and their retries saturate the CPU. */
 async function untilIdle(): Promise<void> {
   for (let tries = 0; tries < 40; tries++) {
     const elapsed = stopwatch()

@@ -1,5 +1,5 @@
-// Stands in for membership/profiles.ts in the daemons of bench:fleet. Each has a fiftieth of a core, so a garbage
-// collection stops it for seconds. With the real profiles they would suspect each other, and spend their time refuting.
+// Replaces membership/profiles.ts with longer timeouts for the fleet benchmark. Each daemon gets 1/50 of a core, so
+// garbage collection pauses it for seconds. With the real timeouts, daemons would keep suspecting each other.
 import { type Profile, PROFILES as REAL, wan } from '../../membership/profiles.ts'
 
 export { lan, local, type Profile, wan } from '../../membership/profiles.ts'

@@ -5,7 +5,7 @@ import { eventually } from '../../test/support/wait.ts'
 
 const APPS = 'apps'
 
-/** Creates the parent of one run's cgroups below this process's own, and returns its directory. */
+/** Creates the parent cgroup for one run, under this process's cgroup, and returns its directory. */
 export function createCgroups(): string {
   const mount = /^\S+ (\S+) cgroup2 /m.exec(readFileSync('/proc/mounts', 'utf8'))?.[1]
   const own = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1]
@@ -13,7 +13,7 @@ export function createCgroups(): string {
     throw new Error('cannot count processor time: no cgroup2 file system is mounted')
   const parent = join(mount, own, `fleetd-bench-${process.pid}`)
   mkdirSync(join(parent, APPS), { recursive: true })
-  // An unprivileged app needs both files to move itself.
+  // An unprivileged app needs write access to both cgroup.procs files to move itself into the apps cgroup.
   for (const dir of [parent, join(parent, APPS)]) chmodSync(join(dir, 'cgroup.procs'), 0o666)
   return parent
 }
@@ -30,7 +30,7 @@ export async function removeCgroups(parent: string): Promise<void> {
 /** A shell command that moves its shell into a cgroup. */
 export const enter = (cgroup: string): string => `echo 0 >'${cgroup}/cgroup.procs'`
 
-/** Where apps run, so that they do not count as their host's work. */
+/** Returns the separate cgroup for apps, which keeps their CPU time out of the agents' figures. */
 export const appCgroup = (parent: string): string => join(parent, APPS)
 
 export function cgroupCpuSeconds(cgroup: string): number {

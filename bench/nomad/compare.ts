@@ -1,4 +1,4 @@
-// One comparison on one fleet size. bench/nomad.ts starts it in its namespaces.
+// Compares fleetd with Nomad at one fleet size. bench/nomad.ts runs this script in new network and pid namespaces.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { sandbox } from '../../test/support/daemons.ts'
 import { type Figure, report } from '../report.ts'
@@ -7,13 +7,13 @@ import { startFleetd } from './fleetd.ts'
 import { startNomad } from './nomad.ts'
 import type { Contender, Setting } from './setting.ts'
 
-/** Work after the command has returned, such as removing the old version, counts as part of the update. */
+/** How long to keep measuring after the deploy command returns, to include cleanup of the old version. */
 const AFTERMATH_MS = 3_000
 const MAX_CPU_RATIO = 1.5
 
 interface Usage {
   readonly seconds: number
-  /** The mean of the hosts. */
+  /** The mean CPU time per host. */
   readonly hostCpuSeconds: number
   readonly serverCpuSeconds: number
 }

@@ -1,9 +1,9 @@
-// Nomad by default checks for updates, asks each cloud's metadata address, and looks for Consul and Docker. Every start
-// of it goes through this file, which allows none of that.
+// By default, Nomad checks for updates, queries cloud metadata addresses, and looks for Consul and Docker. The
+// benchmark always starts Nomad through this module, which disables all of that.
 import { execFileSync } from 'node:child_process'
 import { networkInterfaces } from 'node:os'
 
-/** No `env_*`: those are the clouds'. */
+/** The fingerprinters that Nomad may run. The `env_*` ones are omitted because they query cloud metadata. */
 const FINGERPRINTS = 'arch,cpu,host,memory,network,nomad,signal,storage'
 
 export const CLIENT_OPTIONS = { 'fingerprint.allowlist': FINGERPRINTS, 'driver.allowlist': 'raw_exec' } as const

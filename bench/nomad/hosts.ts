@@ -2,11 +2,14 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { cgroupCpuSeconds, enter } from './cgroups.ts'
 
-/** A cgroup and a pid namespace. Both kinds of agent scan /proc, and must not pay for the other hosts' processes. */
+/**
+ * A simulated host: a cgroup and a pid namespace. Both fleetd and Nomad scan /proc, so seeing the other hosts'
+ * processes would inflate their CPU time.
+ */
 export interface Host {
-  /** What the host's agent is put behind. Killing that process kills everything on the host. */
+  /** The command prefix that runs an agent on this host. Killing the resulting process kills the whole host. */
   readonly within: readonly string[]
-  /** Of the agent and all its helpers so far. */
+  /** Returns the CPU time used so far by the agent and its helper processes. */
   cpuSeconds(): number
 }
 
@@ -16,7 +19,7 @@ export function createHost(cgroups: string, name: string): Host {
   return { within: inOwnProcessTable(enter(cgroup)), cpuSeconds: () => cgroupCpuSeconds(cgroup) }
 }
 
-/** Runs a command in a new pid namespace, after the shell command `prepare`. The shell stays, to reap orphans. */
+/** Returns a command prefix that enters a new pid namespace and runs `prepare`. Its shell stays to reap orphans. */
 export function inOwnProcessTable(prepare: string): string[] {
   return ['unshare', '--pid', '--kill-child', '--mount-proc', 'sh', '-c', `${prepare} && "$@"; exit $?`, 'sh']
 }

@@ -4,7 +4,7 @@ import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { unmet } from '../../test/support/needs.ts'
 
-/** Returns the path of Nomad's program, which it installs from conda-forge unless the cache has it. */
+/** Returns the path of the Nomad binary, installing it from conda-forge if it is not cached. */
 export function installNomad(): string {
   const prefix = resolve(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'fleetd-bench/nomad')
   const program = join(prefix, 'bin/nomad')

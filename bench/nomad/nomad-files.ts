@@ -50,7 +50,7 @@ plugin "raw_exec" {
 }
 `
 
-/** One instance on every client, which downloads the program from `artifactUrl`. */
+/** Returns a Nomad job that runs one instance per client. Each instance downloads the app from `artifactUrl`. */
 export function jobFile(cgroups: string, setting: Setting, artifactUrl: string): string {
   const [command, ...args] = appCommand(cgroups, 'local/server.js')
   return `

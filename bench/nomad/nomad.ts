@@ -17,14 +17,14 @@ interface NodeStub {
   readonly Drivers?: { readonly raw_exec?: { readonly Healthy: boolean } }
 }
 
-/** One server, and a client on each host. They run until this process's pid namespace ends. */
+/** Starts one Nomad server, and a client on each host. They run until this process's pid namespace is destroyed. */
 export async function startNomad(
   installed: string,
   parent: string,
   cgroups: string,
   setting: Setting,
 ): Promise<Contender> {
-  // `nobody` may have no access to the cache.
+  // Copy the binary, because the user `nobody` may be unable to read the cache directory.
   const program = join(parent, 'nomad')
   copyFileSync(installed, program)
   const consulMock = await serve((_, response) => response.writeHead(404).end())

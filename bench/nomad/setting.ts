@@ -3,14 +3,14 @@ import { SETTLE_SECONDS } from '../usage.ts'
 import { appCgroup, enter } from './cgroups.ts'
 import type { Host } from './hosts.ts'
 
-/** What is the same for both contenders. */
+/** The benchmark parameters, which apply to both fleetd and Nomad. */
 export interface Setting {
   readonly hosts: number
-  /** Hosts that are updated at a time. */
+  /** The number of hosts that are updated at a time. */
   readonly parallel: number
   readonly checkIntervalSeconds: number
   readonly minHealthySeconds: number
-  /** From the last agent's start until the idle measurement. */
+  /** The delay between starting the last agent and measuring idle usage. */
   readonly settleSeconds: number
   /** The length of the idle measurement. */
   readonly windowSeconds: number
@@ -26,7 +26,7 @@ export interface Contender {
   urls(): Promise<string[]>
 }
 
-/** One setting for each fleet size in `--hosts`. */
+/** Parses the flags into one Setting for each fleet size in `--hosts`. */
 export function parseSettings(args: string[]): Setting[] {
   const { values } = parseArgs({
     args,

@@ -8,7 +8,7 @@ import { eventually } from '../../test/support/wait.ts'
 import { startLoad } from './load.ts'
 import { mean, type Rolled, type Setting, writeVersion } from './setting.ts'
 
-/** The steps of a host, as an operator of the same service would write them: the new version beside the old one, and then the shortest way across. */
+/** Returns a typical playbook: it copies the new version next to the old, then switches with minimal downtime. */
 const playbook = ({ budget, minHealthy }: Setting, image: string): unknown => [
   {
     hosts: 'all',
@@ -32,7 +32,7 @@ const playbook = ({ budget, minHealthy }: Setting, image: string): unknown => [
   },
 ]
 
-/** The same program on as many hosts, which are directories of this one, rolled by `ansible-playbook` with `serial`. */
+/** Runs the rolling update with `ansible-playbook` and `serial`. Each host is a directory on this machine. */
 export async function rollByAnsible(dir: string, setting: Setting): Promise<Rolled> {
   const { count, budget } = setting
   const hosts: { name: string; dir: string; port: number }[] = []
@@ -85,7 +85,7 @@ export async function rollByAnsible(dir: string, setting: Setting): Promise<Roll
       try {
         process.kill(Number(readFileSync(join(home, 'pid'), 'utf8')), 'SIGKILL')
       } catch {
-        // It has ended.
+        // The process has already exited.
       }
     }
   }

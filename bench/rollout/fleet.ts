@@ -8,9 +8,9 @@ import { eventually } from '../../test/support/wait.ts'
 import { startLoad } from './load.ts'
 import { mean, type Rolled, type Setting, writeVersion } from './setting.ts'
 
-/** How many daemons are started at the same time: fifty of them share the processors of one machine. */
+/** The maximum number of daemons that start concurrently. It is low because all share one machine's CPUs. */
 const AT_ONCE = 2
-/** Below those that the system gives to connections (ip_local_port_range): fifty daemons have thousands. */
+/** Below ip_local_port_range, to avoid collisions with the daemons' thousands of outgoing connections. */
 const FIRST_PORT = 20_000
 
 interface Member {
@@ -19,12 +19,12 @@ interface Member {
   readonly layers: readonly { readonly layer: string; readonly version: string; readonly state: string }[]
 }
 
-/** Real daemons, each of which runs a small web server, brought from v1 to v2 by `fleetctl rollout start`. */
+/** Starts real daemons that each run a small web server, and updates them to v2 with `fleetctl rollout start`. */
 export async function rollByFleetd(box: Sandbox, { count, budget, minHealthy }: Setting): Promise<Rolled> {
   const ports = Array.from({ length: count }, (_, at) => FIRST_PORT + at)
   const options = (at: number): Partial<DaemonOptions> => ({
     group: 'web',
-    // Fifty daemons share the processors of one machine: each has to wait for them longer than a host on a LAN for an answer.
+    // Use the wan timeouts: with 50 daemons on one machine, scheduling delays exceed LAN response times.
     flags: ['--profile', 'wan', '--log-level', 'info'],
     layers: {
       app: {
@@ -51,7 +51,7 @@ export async function rollByFleetd(box: Sandbox, { count, budget, minHealthy }: 
     )
     if (code !== 0) throw new Error(`the rollout ended with ${code}: ${stderr}`)
   }
-  // Who joins a group later installs what the group runs, with nobody's permit.
+  // Roll out v1 before the other hosts join. They then install it on joining, without waiting for permits.
   await roll('v1', '--min-healthy', '100ms')
   const daemons = [first]
   for (let from = 1; from < count; from += AT_ONCE) {
@@ -89,7 +89,7 @@ export async function rollByFleetd(box: Sandbox, { count, budget, minHealthy }: 
 const runsFirst = ({ status, health, layers }: Member): boolean =>
   status === 'alive' && health === 'passing' && layers.some(({ version }) => version === 'shop:v1')
 
-/** Of all processors, over some seconds. */
+/** Measures the fraction of time that the CPUs are idle, over five seconds. */
 async function idleShare(): Promise<number> {
   const idle = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0)
   const all = (): number => cpus().reduce((sum, { times }) => sum + times.user + times.sys + times.irq + times.idle, 0)
@@ -100,7 +100,7 @@ async function idleShare(): Promise<number> {
 
 const say = (text: string): void => void process.stderr.write(`${new Date().toISOString()} ${text}\n`)
 
-/** When the host had been healthy for long enough, by its daemon's log. */
+/** Reads from the daemon's log the time at which the host completed its minimum healthy period. */
 function healthyAt(daemon: Daemon, from: number): number {
   const line = daemon
     .log()

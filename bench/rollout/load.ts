@@ -1,6 +1,6 @@
 import { get } from 'node:http'
 
-/** Requests a second: some hundred for each host in the course of a rollout, and little beside what two cores have to do. */
+/** Requests per second. This gives each host about a hundred per rollout, with little load on two cores. */
 const RATE = 20
 const TIMEOUT = 2_000
 
@@ -8,7 +8,7 @@ export interface Load {
   stop(): Promise<{ asked: number; failed: number; failedTwice: number }>
 }
 
-/** A client that goes round all hosts and knows nothing of them: what one refuses it asks of another, once. */
+/** Starts a round-robin client that ignores host health. It retries each failed request once, on another host. */
 export function startLoad(ports: readonly number[]): Load {
   const count = { asked: 0, failed: 0, failedTwice: 0 }
   const open = new Set<Promise<void>>()
@@ -16,7 +16,7 @@ export function startLoad(ports: readonly number[]): Load {
     count.asked += 1
     if (await answers(ports[at % ports.length]!)) return
     count.failed += 1
-    // Half way round: roster order has nothing to do with it on either side.
+    // Retry on the host halfway around the list, so that the update order favours neither fleetd nor Ansible.
     if (!(await answers(ports[(at + (ports.length >> 1)) % ports.length]!))) count.failedTwice += 1
   }
   let at = 0

@@ -4,26 +4,26 @@ import type { Figure } from '../report.ts'
 
 export interface Setting {
   readonly count: number
-  /** K: how many may be down at once. */
+  /** The maximum number of hosts that may be down at once (K). */
   readonly budget: number
-  /** How long each has to stay healthy. Milliseconds. */
+  /** How long each updated host must stay healthy, in milliseconds. */
   readonly minHealthy: number
 }
 
-/** What a rollout took, and what its clients noticed. */
+/** A rollout's timings, and the request failures that the client saw during it. */
 export interface Rolled {
-  /** From the command to the prompt. */
+  /** The total run time of the rollout command. */
   readonly seconds: number
-  /** From the moment that a host goes out of service until it is healthy again, mean. Seconds. */
+  /** The mean time from a host leaving service until it is healthy again, in seconds. */
   readonly disrupt: number
-  /** The most hosts that were out of service, or not proved yet, at one moment. */
+  /** The peak number of hosts that were out of service or still in their minimum healthy period. */
   readonly atOnce: number
   readonly asked: number
   readonly failed: number
   readonly failedTwice: number
 }
 
-/** The same small program on either side. It finishes what it has begun when it is told to stop. */
+/** The web server that both fleetd and Ansible deploy. On SIGTERM, it finishes its open requests and exits. */
 const SERVER = `
 const server = require('node:http').createServer((request, response) => response.end(VERSION))
 server.listen(Number(process.env.PORT), '127.0.0.1')
@@ -33,7 +33,7 @@ process.on('SIGTERM', () => server.close(() => process.exit(0)))
 export const writeVersion = (dir: string, version: string): void =>
   writeFileSync(join(dir, 'server.js'), `const VERSION = ${JSON.stringify(version)}\n${SERVER}`)
 
-/** No rollout of N hosts, K at a time, each of which is down for a while and then watched, can be over before. Seconds. */
+/** Returns the minimum rollout time in seconds: the number of batches times each one's downtime plus minHealthy. */
 export const boundOf = ({ count, budget, minHealthy }: Setting, disrupt: number): number =>
   Math.ceil(count / budget) * (disrupt + minHealthy / 1_000)
 

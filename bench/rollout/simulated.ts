@@ -8,7 +8,10 @@ import type { Figure } from '../report.ts'
 import { boundOf, mean, type Setting } from './setting.ts'
 import { LedgerTraffic } from './traffic.ts'
 
-/** What daemons do in a fleet of this size (daemon/ledger/group-ledger.ts): 5 s for fifty of them, and all together no more often. Milliseconds. */
+/**
+ * Returns each simulated host's ledger read interval in milliseconds. It is 5 s up to 50 hosts, and then grows so that
+ * the total read rate stays constant.
+ */
 const readEvery = (hosts: number): number => 5_000 * Math.max(1, hosts / 50)
 const VOTERS = 5
 
@@ -19,7 +22,7 @@ interface Turn {
   up?: number
 }
 
-/** The real machines, proposers and voters of so many hosts in virtual time, with nothing in their way but each other. Ends when the rollout is done. */
+/** Simulates a complete rollout in virtual time, with the real state machines, proposers and voters and no faults. */
 export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
   const { count, budget, minHealthy } = setting
   const plan = planOf({
@@ -69,7 +72,7 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
   }
   world.onMessage = (from, to, message) => {
     traffic.message(from.node, message)
-    // A daemon learns the value in the answer to its own proposal.
+    // The response to a host's proposal also tells that host the current ledger value.
     if (message.type === 'outcome' && message.body.type !== 'no-quorum') {
       const { value } = message.body
       world.at(to, 0, () => hearIfNew(to, value))

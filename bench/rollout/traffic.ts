@@ -5,9 +5,12 @@ import { encodeProposal, encodeReply, encodeRequest, encodeValue, type LedgerVal
 import type { LedgerMessage } from '../../test/sim/ledger/types.ts'
 import { type Figure, median } from '../report.ts'
 
-/** The most copies of a gossiped message that a host forwards: one to each other peer of its mesh, if none chokes it. */
+/** The maximum number of copies of a gossip message that a host forwards: one to each other unchoked mesh peer. */
 const GOSSIP_COPIES = 4
-/** An announcement without its delta, and a health report's delta with its audit head, as real daemons send them. */
+/**
+ * Message sizes of real daemons: a ledger announcement without its delta, and a delta-encoded health report including
+ * the audit log head.
+ */
 const ANNOUNCEMENT_BYTES = 420
 const REPORT_BYTES = 600
 
@@ -16,9 +19,9 @@ export class LedgerTraffic {
   readonly #hosts: number
   readonly #sent = new Map<NodeId, number>()
   readonly #requests = new Map<NodeId, number>()
-  /** The sizes of messages whose content is shared by many. */
+  /** Caches encoded sizes, because many messages share the same content object. */
   readonly #sizes = new WeakMap<object, number>()
-  /** What every host passes on. */
+  /** The gossip bytes that each host forwards. */
   #gossipBytes: number
   #notices = 0
   #base: Base | undefined
@@ -31,7 +34,7 @@ export class LedgerTraffic {
   notice(value: LedgerValue): void {
     const bytes = encodeValue(value)
     const delta = encodeDelta(this.#base?.bytes ?? new Uint8Array(), bytes).byteLength
-    // A delta that is too large for the announcement reaches each host once.
+    // A delta that does not fit in the announcement is transferred once per host instead of being gossiped.
     this.#gossipBytes +=
       GOSSIP_COPIES * ANNOUNCEMENT_BYTES + (delta > MAX_ANNOUNCED_DELTA_BYTES ? 1 : GOSSIP_COPIES) * delta
     this.#notices += 1

@@ -1,4 +1,4 @@
-// Stands in for daemon/ledger/askers.ts in the daemon of `bench scale`, where one peer asks for every host's permit.
+// Replaces daemon/ledger/askers.ts in `bench scale`, so that one mock peer may request permits for every host.
 import { createAskerCheck as createRealCheck } from '../../daemon/ledger/askers.ts'
 
 export type { CheckAsker } from '../../daemon/ledger/askers.ts'

@@ -57,7 +57,7 @@ export class MockHost {
     this.certificate = certify(token, this.node, wallClock()).bytes
   }
 
-  /** Each record refutes the suspicions of the one before. */
+  /** Signs a new member record. Its higher sequence number refutes any suspicion of the previous record. */
   record(address: Address): Statement<NodeRecord> {
     const { node, name, zone, certificate } = this
     const body: NodeRecord = {
@@ -82,7 +82,7 @@ export class MockHost {
     return sign(VITALS, this.#token.fleet, wallClock(), body, [this.key])
   }
 
-  /** Old enough that a receiver lists the subject as failed at once. */
+  /** Signs a suspicion that is backdated, so that the receiver marks its subject as failed immediately. */
   suspicionOf({ body: { node, epoch, seq } }: Statement<NodeRecord>): Statement<Suspicion> {
     const since = millis(wallClock() - FAILED_FOR_MS)
     return sign(SUSPICION, this.#token.fleet, since, { subject: node, epoch, seq, evidence: 'refused', since }, [

@@ -1,4 +1,4 @@
-// The one neighbour of the daemon in `bench scale`. It speaks the real protocols on loopback, for all mock hosts.
+// The daemon's only peer in `bench scale`. It speaks the real protocols over loopback on behalf of all mock hosts.
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { pino } from 'pino'
@@ -31,7 +31,7 @@ export interface MockPeer {
 
 export interface MockPeerInit {
   readonly fleet: FleetId
-  /** The peer has the key of the first. */
+  /** The mock hosts. The peer uses the first host's key as its own identity. */
   readonly hosts: readonly MockHost[]
   readonly running: Release
   readonly daemon: Address
@@ -58,7 +58,7 @@ export async function startMockPeer({ fleet, hosts, running, daemon }: MockPeerI
   const addressOf = (host: MockHost): Address => (host === self ? network.addresses()[0]! : sink.address)
   const send = (peer: NodeId, frame: Frame): void => void network.send(peer, encodeFrame(frame))
 
-  /** The daemon cannot reach its neighbours on the rings, and would otherwise mark one after the other as failed. */
+  /** Refutes suspicions of live mock hosts. They answer no probes, so the daemon would otherwise mark them failed. */
   function refute(message: Uint8Array): void {
     const [kind, bytes] = decodeGossip(message)
     const host = kind === 'suspicion' ? byNode.get(open(SUSPICION, fleet, bytes).body.subject) : undefined
@@ -126,7 +126,10 @@ function answersTo(frame: Frame, table: MembershipTable): readonly Frame[] {
   }
 }
 
-/** A member whose suspicion came in a later frame than its record would take minutes to be listed as failed. */
+/**
+ * Regroups items so that each member's statements share a frame. If a suspicion arrived in a later frame than the
+ * member's record, the daemon would take minutes to mark the member as failed.
+ */
 function withWholeMembers(frames: readonly Frame[]): Frame[] {
   const lists = frames.map(frame => (frame.type === 'items' ? [...frame.items] : []))
   for (const [at, items] of lists.entries())
@@ -134,7 +137,7 @@ function withWholeMembers(frames: readonly Frame[]): Frame[] {
   return lists.map((items, at) => ({ type: 'items', items, last: at === lists.length - 1 }))
 }
 
-/** The address of every other host. It accepts connections and never answers. */
+/** Starts a server that accepts connections and never answers. All mock hosts but the peer advertise its address. */
 async function startSink(): Promise<{ readonly address: Address; close(): void }> {
   const sockets = new Set<Socket>()
   const server = createServer(socket => {

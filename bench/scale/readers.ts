@@ -1,4 +1,4 @@
-// What operators, the page, Prometheus and a resolver read from the daemon of `bench scale`.
+// Generates the API reads of operators, the web UI, Prometheus and a DNS resolver for `bench scale`.
 import { get } from 'node:http'
 import { finished } from 'node:stream/promises'
 import { encode } from 'dns-packet'
@@ -10,7 +10,7 @@ const PAUSE_MS = 250
 const dnsPath = (name: string): string =>
   `/v1/dns?transport=tcp&query=${encode({ type: 'query', questions: [{ type: 'A', name }] }).toString('base64url')}`
 
-/** Each list has a reader of its own. The routes of the second wait for mock hosts, which do not answer. */
+/** One list of routes per concurrent reader. The second list is slow: its routes wait for silent mock hosts. */
 const READERS: readonly (readonly string[])[] = [
   [
     ...['/v1/members', '/v1/services', '/v1/sd/prometheus', '/v1/promises', '/metrics', '/v1/info', '/v1/rollouts'],

@@ -11,10 +11,10 @@ import type { MockPeer } from './peer.ts'
 const HOUR_MS = 3_600_000
 const PROPOSE_TIMEOUT_MS = 60_000
 const RETRY_MS = 250
-/** How many hosts ask, or finish, at the same time. A voter would wait for more if they did not fill a batch. */
+/** The number of concurrent ledger requests. It fills a batch, so that the voter does not wait for more requests. */
 const AT_ONCE = MAX_BATCH
 
-/** A plan for the daemon and all hosts, a quarter at a time. Unlike the draft, it names the failed hosts too. */
+/** Builds a plan that updates the daemon and all hosts, 25% at a time. Unlike `draft`, it includes failed hosts. */
 export function planFor(draft: RolloutDraft, daemon: NodeId, hosts: readonly MockHost[]): Plan {
   const { generation, previous, select, image } = draft
   const roster = [daemon, ...hosts.map(({ node }) => node)]
@@ -39,7 +39,10 @@ interface Holder {
   readonly token: number
 }
 
-/** Keeps the budget used up: hosts finish only when the next are refused. Returns the most permits held at once. */
+/**
+ * Updates the mock hosts with the budget fully used: permits are only released once new requests are refused. Returns
+ * the peak number of permits held.
+ */
 export async function updateHosts(init: RolloutInit): Promise<number> {
   const { peer, hosts, from, to, limitMs } = init
   const unavailable = hosts.filter(host => host.hasFailed).map(({ node, zone }) => ({ node, zone, apps: [APP] }))
@@ -79,7 +82,7 @@ async function propose(
   { peer, daemon }: RolloutInit,
   action: LedgerAction,
 ): Promise<Exclude<ProposerOutcome, { type: 'no-quorum' }>> {
-  // The daemon closes the link from time to time, because the peer is not its neighbour on the rings.
+  // Retry, because the daemon periodically closes the connection: the mock peer is not one of its probe neighbours.
   for (const signal = AbortSignal.timeout(PROPOSE_TIMEOUT_MS); ; await sleep(RETRY_MS)) {
     const outcome = await peer.network
       .request(daemon, PROPOSE_SERVICE, encodeProposal(GROUP, action), { signal })

@@ -1,15 +1,15 @@
 import { connect } from 'node:net'
 import { decodeMultiStream, encode } from '@msgpack/msgpack'
 
-/** One connection to an agent that speaks Serf's RPC protocol, version 1: fleetd or Serf itself, asked in the same words. */
+/** A connection to a fleetd or Serf agent, using version 1 of Serf's RPC protocol. */
 export interface SerfClient {
-  /** Sends a command and gives its body. Rejects when the agent says that it failed, or does not answer in time. */
+  /** Sends a command and returns the response body. Rejects on an error response or a timeout. */
   ask(command: string, body?: unknown): Promise<Record<string, unknown>>
   /** Calls `seen` with every event that the agent streams. */
   stream(type: string, seen: (event: Record<string, unknown>) => void): Promise<void>
   /**
-   * Resolves when the agent writes a line with this text to its log, from now on; rejects after three minutes. Other than being asked again and
-   * again it costs the agent nothing, and it says the moment.
+   * Resolves when the agent next logs a line that contains `text`, or rejects after three minutes. Unlike polling, this
+   * adds no load on the agent and gives exact timing.
    */
   logged(text: string): Promise<void>
   close(): void
@@ -17,9 +17,9 @@ export interface SerfClient {
 
 /** Commands whose answer has no body after its header. */
 const BARE: ReadonlySet<string> = new Set(['handshake', 'auth', 'event', 'monitor', 'stream', 'leave', 'tags'])
-/** So long is waited for a line in a log. Milliseconds. */
+/** The timeout for an expected log line, in milliseconds. */
 const LOGGED_WITHIN = 180_000
-/** An agent that is stopped does not answer; it is asked again later. Milliseconds. */
+/** The RPC timeout, in milliseconds. A paused agent does not answer, so callers retry later. */
 const PATIENCE = 10_000
 
 export async function connectSerf(host: string, key: string): Promise<SerfClient> {

@@ -7,7 +7,7 @@ import { eventually } from '../../test/support/wait.ts'
 import { connectSerf, type SerfClient } from './client.ts'
 import { addressOf, type Place } from './lan.ts'
 
-/** One agent of either kind, on a host of its own. */
+/** A fleetd or Serf agent, running on its own host. */
 export interface Agent {
   readonly name: string
   readonly host: string
@@ -15,11 +15,11 @@ export interface Agent {
   client: SerfClient
 }
 
-/** A kind of agent: how one is started on a host, the first of which all others join. */
+/** Describes how to run fleetd or Serf. All agents join through the agent with index 0. */
 export interface System {
   readonly name: 'fleetd' | 'serf'
   start(index: number, where: Where): ChildProcess
-  /** What an agent writes to its log when it sees that a member is there, and when it holds it for failed. */
+  /** The text that an agent logs when a member joins, and when it marks a member as failed. */
   readonly says: { joined(name: string): string; failed(name: string): string }
 }
 
@@ -28,7 +28,7 @@ export interface Where {
   readonly dir: string
 }
 
-/** Agents are asked from another host, which neither of them allows without a key. */
+/** The RPC auth key. Both fleetd and Serf need one here, because the client connects from another host. */
 const RPC_KEY = 'bench'
 
 function run({ place }: Where, index: number, program: string, args: readonly string[]): ChildProcess {
@@ -42,7 +42,7 @@ export const serf: System = {
   name: 'serf',
   says: { joined: name => `EventMemberJoin: ${name} `, failed: name => `EventMemberFailed: ${name} ` },
   start(index, where) {
-    // The key of the RPC port is none of its flags.
+    // Serf has no flag for the RPC auth key, so write a configuration file.
     const config = join(where.dir, 'serf.json')
     writeFileSync(config, JSON.stringify({ rpc_auth: RPC_KEY }))
     return run(where, index, 'serf', [
@@ -54,12 +54,12 @@ export const serf: System = {
   },
 }
 
-/** Daemons of one fleet; the first makes it, and its token lets the others in. */
+/** Returns the System for fleetd. The first daemon creates the fleet, and the others join with its invite token. */
 export function fleetd(): System {
   let token: string | undefined
   return {
     name: 'fleetd',
-    // Whatever it says first of a member: one that just starts may be doubted when it is first heard of.
+    // Any logged status counts as a join, because a starting member may first appear as suspect.
     says: { joined: name => ` ${name}: `, failed: name => ` ${name}: failed` },
     start(index, where) {
       const { dir } = where
@@ -86,7 +86,7 @@ export function fleetd(): System {
   }
 }
 
-/** Starts `count` agents, one after the other as soon as the one before answers. */
+/** Starts `count` agents in sequence, waiting for each to answer RPCs. */
 export async function startFleet(system: System, count: number, where: Where): Promise<Agent[]> {
   const agents: Agent[] = []
   for (let index = 0; index < count; index++) agents.push(await startAgent(system, index, where))
@@ -129,7 +129,7 @@ export async function members(agent: Agent): Promise<Seen[]> {
 export const residentMb = ({ process: { pid } }: Agent): number =>
   (Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) * 1024) / 1e6
 
-/** Seconds of processor time so far: fields 14 and 15 of /proc/PID/stat in hundredths, see proc(5). */
+/** Returns the agent's CPU seconds so far. Fields 14 and 15 of /proc/PID/stat count in 1/100 s; see proc(5). */
 export function processorSeconds({ process: { pid } }: Agent): number {
   const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ')
   return (Number(fields[11]) + Number(fields[12])) / 100

@@ -1,25 +1,25 @@
 import { execFileSync } from 'node:child_process'
 import { createWorld, type Host } from '../../test/support/netns.ts'
 
-/** Where the agents live: hosts on one LAN, each a network namespace, and one more from which they are asked. */
+/** The test network: one network namespace per agent and one for the RPC client (`asker`), all on one LAN. */
 export interface Place {
   /** The namespace of the bridge, through which every packet between hosts goes. */
   readonly lan: string
   readonly asker: string
-  /** One per agent, in the order of their addresses. */
+  /** Each agent's network namespace, in address order. */
   readonly hosts: readonly string[]
 }
 
 const ASKER = '10.77.255.254'
 export const addressOf = (index: number): string => `10.77.0.${index + 1}`
 
-/** Gives every agent's host Docker's bridge with the same address, or takes it away again. */
+/** Adds or removes a docker0 bridge on every agent's host. All of these bridges have the same address. */
 export function setContainerBridges({ hosts }: Place, present: boolean): void {
   const commands = present
     ? [
         'link add docker0 type bridge forward_delay 0',
         'addr add 172.17.0.1/16 dev docker0',
-        // A bridge has a carrier only while a container is attached.
+        // Attach a veth pair in place of a container, because a bridge without ports has no carrier.
         'link add veth0 type veth peer name veth1',
         'link set veth0 master docker0 up',
         'link set veth1 up',
@@ -52,8 +52,8 @@ interface Seat {
 }
 
 /**
- * Tells every host the hardware address of every other. The kernel's table of neighbours is one for all namespaces and holds 1024 that
- * were found by asking (arp(7), gc_thresh3): fifty hosts that all speak with each other are 2550, and lose packets to one another for seconds at a time.
+ * Adds static ARP entries between all hosts. All namespaces share one kernel neighbour table, limited to 1,024 dynamic
+ * entries (gc_thresh3 in arp(7)). A 50-agent run needs 2,550, and would lose packets for seconds at a time.
  */
 function acquaint(seats: readonly Seat[]): void {
   const neighbours = seats.map(({ host, address }) => {
@@ -68,8 +68,8 @@ function acquaint(seats: readonly Seat[]): void {
 }
 
 /**
- * Drops packets on the bridge, where no sender is told of it. What the asker says and hears is spared. One set of rules at a time.
- * `rules` are in the words of nft.
+ * Silently drops packets on the bridge according to the nftables `rules`, which replace any earlier rules. The RPC
+ * client's traffic is exempt.
  */
 export function dropOnTheWay({ lan }: Place, ...rules: readonly string[]): void {
   undisturbed({ lan })

@@ -14,20 +14,20 @@ import {
 } from './fleets.ts'
 import { dropOnTheWay, type Place, undisturbed } from './lan.ts'
 
-/** What is measured of one kind of agent at one size. Times in milliseconds. */
+/** The results for fleetd or Serf at one fleet size. Times are in milliseconds. */
 export interface Measured {
   readonly joined: number
   readonly crash: readonly number[]
   readonly silent: readonly number[]
   readonly events: readonly number[]
-  /** Pairs of an observer and a member that was up and that it held for failed, counted anew each time. */
+  /** How many times any agent marked a live member as failed, including repeats. */
   readonly falselyFailed: number
-  /** How many different members that were. */
+  /** The number of distinct members that were wrongly marked as failed. */
   readonly membersFalselyFailed: number
   readonly residentMb: number
-  /** Of a core, idle. */
+  /** An idle agent's CPU use, as a percentage of one core. */
   readonly processorPercent: number
-  /** Sent by each agent while nothing happens, with what its connections cost below it. */
+  /** An idle agent's outgoing traffic, including transport overhead. */
   readonly bytesPerSecond: number
 }
 
@@ -40,15 +40,15 @@ export interface Settings extends Where {
   readonly lossSeconds: number
 }
 
-/** All agents are asked this often whom they see, where it is not timed: being asked costs them processor time, which fifty on one machine do not have. Milliseconds. */
+/** The member list polling interval in untimed phases, in milliseconds. It is long to save the agents' shared CPUs. */
 const LOOK_EVERY = 500
-/** And the one that has just been started. Milliseconds. */
+/** The member list polling interval for the agent whose join is being timed, in milliseconds. */
 const LOOK_AT_ONE_EVERY = 30
-/** A young fleet is not idle: what the way in has left behind is closed and collected within a minute and a quarter. Milliseconds. */
+/** Milliseconds to wait before measuring idle use, while connections and garbage from the joins are cleaned up. */
 const SETTLE = 75_000
-/** Between one event and the next: fifty agents that share two processors are asked how long a word takes, and not how many they can take. Milliseconds. */
+/** Milliseconds between events. The rate is low, so that 50 agents on two cores show latency and not throughput. */
 const EVENT_EVERY = 1_000
-/** Between one fault and the next, so that the one before is over for everybody. Milliseconds. */
+/** Milliseconds between injected faults, so that all agents recover from the previous fault. */
 const BETWEEN = 8_000
 
 export async function measure(system: System, settings: Settings): Promise<Measured> {
@@ -94,7 +94,7 @@ export async function measureDetection(system: System, settings: Settings): Prom
 async function detectFailures(system: System, agents: Agent[], settings: Settings): Promise<Detection> {
   const { count, place } = settings
   const say = progress(system, count)
-  // The first of the fleet is spared: the others join through it.
+  // Never pick agent 0 as the victim, because the others join through it.
   const victim = (n: number): number => 1 + ((n * 3) % (count - 1))
   const crash: number[] = []
   for (let n = 0; n < settings.crashes; n++) {
@@ -116,7 +116,7 @@ const progress =
 
 const isAlive = ({ status }: { status: string }): boolean => status === 'alive'
 
-/** Asks each agent until it holds there, and then no more. */
+/** Polls each agent until `holds` is true for that agent. */
 async function everywhere(
   agents: readonly Agent[],
   holds: (agent: Agent) => Promise<boolean>,
@@ -133,7 +133,7 @@ async function everywhere(
   )
 }
 const seesAll = (count: number) => async (agent: Agent) => (await members(agent)).filter(isAlive).length === count
-/** Resolves when each of them has said so in its log. */
+/** Resolves when every agent has logged `text`. */
 const tell = (agents: readonly Agent[], text: string) => Promise.all(agents.map(({ client }) => client.logged(text)))
 
 async function crashOne(system: System, agents: Agent[], index: number, where: Where): Promise<number> {
@@ -151,7 +151,7 @@ async function crashOne(system: System, agents: Agent[], index: number, where: W
   return took
 }
 
-/** No packet of one host gets through, either way, as when its cable is pulled. */
+/** Drops all packets to and from one host, and returns the time until all other agents mark it as failed. */
 async function silenceOne(system: System, agents: readonly Agent[], index: number, place: Place): Promise<number> {
   const victim = agents[index]!
   const others = agents.filter(agent => agent !== victim)
@@ -166,7 +166,7 @@ async function silenceOne(system: System, agents: readonly Agent[], index: numbe
   return took
 }
 
-/** Fires events from agents in turn, and notes when each agent hands each of them out. */
+/** Sends events from each agent in turn, and returns the delivery latency of every event at every agent. */
 async function deliverEvents(agents: readonly Agent[], count: number): Promise<number[]> {
   const firedAt = new Map<string, number>()
   const took: number[] = []
@@ -183,7 +183,7 @@ async function deliverEvents(agents: readonly Agent[], count: number): Promise<n
   }
   const end = performance.now() + 30_000
   while (took.length < count * agents.length && performance.now() < end) await sleep(20)
-  // What never came counts as what came last.
+  // Count each missing delivery as the full 30-second timeout.
   while (took.length < count * agents.length) took.push(30_000)
   return took
 }
@@ -203,7 +203,7 @@ async function quietly(agents: readonly Agent[], seconds: number) {
 }
 const mean = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0) / values.length
 
-/** A fifth of all packets between agents is lost, and one agent in ten is stopped for two to ten seconds, again and again. */
+/** Counts false failures under 20% packet loss, while 10% of the agents are repeatedly paused for 2 to 10 seconds. */
 async function underLoss(agents: readonly Agent[], seconds: number, place: Place) {
   if (seconds === 0) return { falselyFailed: 0, membersFalselyFailed: 0 }
   const random = seededRandom(1)

@@ -2,9 +2,9 @@ import type { MemberEvent } from '../../membership/index.ts'
 import { seededRandom } from '../../protocol/index.ts'
 import { createWorld, type Host, type World, type WorldOptions } from '../../test/sim/membership/index.ts'
 
-// Each experiment is a fleet of its own under the virtual clock, profile lan, with the latencies of the simulator (1 to 4 ms a frame).
-// Vitals are not said: they say how a host is and nothing of whether it is there, and ten thousand of them that everybody hears are a
-// hundred million deliveries. What one statement to everybody costs is measured by itself (`load`).
+// Each experiment simulates its own fleet in virtual time, with the lan profile and 1 to 4 ms of latency per frame.
+// Health reports are disabled: they do not affect failure detection, and 10,000 nodes would need 100 million
+// deliveries. The `load` experiment separately measures the cost of gossiping one statement.
 
 export interface Measured {
   readonly what: string
@@ -14,28 +14,28 @@ export interface Measured {
 export type Experiment = (nodes: number) => Measured[]
 
 const SEED = 7
-/** What a hop of gossip takes, with its verifying: real daemons hand an event on over two hops in some 40 ms (bench:serf). Milliseconds. */
+/** Milliseconds per gossip hop, including verification. In the Serf benchmark, two real hops take about 40 ms. */
 const GOSSIP_HOP = 20
-/** The host that gets another tag. */
+/** The index of the host whose tags are changed. */
 const CHANGED = 1
-/** Long enough for the rounds of all nodes to be out of step and for the first probes to be over. Milliseconds. */
+/** The warm-up time in milliseconds. It lets the first probes finish and the nodes' probe rounds drift apart. */
 const WARM = 3_000
 
 interface Fleet {
   readonly world: World
-  /** Times at which somebody came to hold a member for failed that was up, by whether the two were healthy. */
+  /** Counts live members wrongly marked as failed: `both` if observer and member were healthy, otherwise `faulty`. */
   readonly wrong: { both: number; faulty: number }
   readonly wronged: Set<Host>
-  /** When the last of those that were marked as gone was failed at somebody, and how often. */
+  /** Correct failure detections of the hosts in `gone`: their count, and the times of the first and last. */
   readonly right: { count: number; first: number; last: number }
   readonly faulty: Set<Host>
   readonly gone: Set<Host>
-  /** At how many the record of CHANGED has been told to have changed, and when the last was. */
+  /** The number of nodes that have seen the update of host CHANGED, and the time at which the last node saw it. */
   readonly updates: { count: number; last: number }
 }
 
 interface Setting extends Pick<WorldOptions, 'loss' | 'frames'> {
-  /** So many are there from the start; the others have not been started. */
+  /** The number of nodes that are members from the start. The rest are not started yet. */
   readonly assembled?: number
 }
 
@@ -69,7 +69,7 @@ function fleet(nodes: number, { loss = 0, frames = 'counted', assembled = nodes 
   return { world, wrong, wronged, right, faulty, gone, updates }
 }
 
-/** Says every half minute how far the virtual clock has come. */
+/** Prints the simulated time every 30 seconds of real time. */
 function showProgress(world: World): void {
   const began = world.now
   let shownAt = performance.now()
@@ -106,7 +106,7 @@ const load: Experiment = nodes => {
   ]
 }
 
-/** Those end, and everybody else is asked until all hold all of them for failed. */
+/** Stops the victims and runs until all survivors detect it. Returns the seconds to the first and last detection. */
 function end(fleetOf: Fleet, victims: readonly Host[], how: 'crash' | 'powerOff', within: number): number[] {
   const { world, right, gone } = fleetOf
   const began = world.now
@@ -177,7 +177,7 @@ const lossy =
     ]
   }
 
-/** Of the pairs of a healthy node and a faulty one, those in which it is failed now. */
+/** Returns the percentage of (healthy, faulty) node pairs in which the healthy node lists the other as failed. */
 function heldFailed({ world, faulty }: Fleet): number {
   let count = 0
   let pairs = 0
@@ -189,7 +189,7 @@ function heldFailed({ world, faulty }: Fleet): number {
   return (100 * count) / pairs
 }
 
-/** How often it is on and off. What 10 000 nodes hear of one time takes ten minutes. */
+/** Returns the number of on/off fault cycles to run. One cycle with 10,000 nodes takes ten minutes to simulate. */
 const cyclesFor = (nodes: number): number => (nodes > 1_000 ? 1 : 3)
 const deafTwenty: Experiment = nodes => {
   const it = fleet(nodes, { frames: 'handed' })
@@ -279,7 +279,10 @@ const joined =
     ]
   }
 
-/** `about` says what the figures mean; `most` is the largest fleet that it is run with unless asked for by name, where more does not fit ten minutes or 8 GiB. */
+/**
+ * The experiments by name. `about` explains the figures. `most` limits the fleet size to stay within ten minutes and 8
+ * GiB, unless `--only` selects the experiment.
+ */
 export const EXPERIMENTS: Readonly<Record<string, { run: Experiment; about: string; most?: number }>> = {
   load: {
     run: load,

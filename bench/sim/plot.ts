@@ -12,7 +12,7 @@ export interface Run {
   readonly node: string
 }
 
-/** One line for each of these figures, over the size of the fleet; both axes logarithmic. */
+/** The figures that are plotted against fleet size, one line each. Both axes are logarithmic. */
 const LINES: readonly { experiment: string; figure: number; label: string; colour: string }[] = [
   { experiment: 'crash-one', figure: 1, label: 'one killed, detected by every member', colour: '#1f6f54' },
   { experiment: 'crash-10', figure: 1, label: '10 % killed, all detected by every member', colour: '#a01f4f' },
@@ -25,7 +25,7 @@ const FRAME = { left: 64, right: 250, top: 40, bottom: 52 }
 const SIZES = [100, 10_000] as const
 const SECONDS = [0.05, 100] as const
 
-/** How long the whole fleet takes to know, by its size. */
+/** Renders an SVG chart of convergence time against fleet size. */
 export function plot(runs: readonly Run[]): string {
   const x = (nodes: number): number => scale(nodes, SIZES, FRAME.left, WIDTH - FRAME.right)
   const y = (seconds: number): number => scale(seconds, SECONDS, HEIGHT - FRAME.bottom, FRAME.top)
@@ -49,7 +49,7 @@ export function plot(runs: readonly Run[]): string {
       `<polyline fill="none" stroke="${colour}" stroke-width="2" points="${points.map(point => point.join()).join(' ')}"/>`,
       ...points.map(([px, py]) => `<circle cx="${px}" cy="${py}" r="3.5" fill="${colour}"/>`),
     )
-    // Labels at the right, one below the other where lines meet.
+    // Place the label to the right of its line, and move it down until it overlaps no other label.
     let at = last[1]
     while ([...ends].some(other => Math.abs(other - at) < 16)) at += 16
     ends.add(at)

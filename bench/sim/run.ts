@@ -1,4 +1,4 @@
-// One experiment with one size, in a process of its own: prints what it measured, how long it took and what memory it needed.
+// A child process that runs one experiment at one fleet size, and prints its results, run time and peak memory.
 import { cpus } from 'node:os'
 import { EXPERIMENTS } from './experiments.ts'
 

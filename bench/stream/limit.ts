@@ -15,7 +15,7 @@ const RECORD = 64 * 1024
 const TAG = 16
 const KEY = Buffer.alloc(32, 7)
 
-/** Every record has a nonce of its own, as it must. */
+/** Returns a unique nonce for each record, as GCM requires. */
 const nonceOf = (record: number): Buffer => {
   const nonce = Buffer.alloc(12)
   nonce.writeUInt32BE(record, 8)
@@ -34,7 +34,7 @@ async function sendAll(write: (piece: Buffer) => boolean, drained: () => Promise
   }
 }
 
-/** Reads whole records and opens each. */
+/** Reassembles the records from the socket and decrypts them. */
 async function receiveRecords(socket: Socket): Promise<void> {
   let parts: Buffer[] = []
   let have = 0

@@ -12,7 +12,7 @@ import { torrent } from './torrent.ts'
 /** A way to bring one file from the seed to all receivers. */
 export interface Contender {
   readonly name: string
-  /** Gets everything ready; `fetch` begins at one receiver and resolves when it has the whole file, checked. */
+  /** Sets up the hosts. The result's `fetch` downloads and verifies the whole file on one receiver. */
   start(hosts: Hosts, file: string, dir: string): Promise<Started>
 }
 
@@ -55,7 +55,7 @@ export const daemonsOf = (build: Build): Contender => ({
   },
 })
 
-/** BitTorrent with a tracker of its own on the seed, no DHT, and aria2's own settings otherwise. */
+/** BitTorrent through aria2, with a tracker on the seed host, DHT disabled, and otherwise default settings. */
 export const aria2: Contender = {
   name: 'aria2',
   async start({ seed, receivers }, file, dir) {
@@ -82,7 +82,8 @@ export const aria2: Contender = {
       (await get(receivers[0]!, `http://${seed.address}:8080/peers`)).includes(seed.address),
     )
     return {
-      // It seeds on after it has all, as our daemons do: complete is when the whole file has been checked, which it tells by a hook.
+      // aria2 keeps seeding after its download, as fleetd does, so a hook reports when the file is complete and
+      // verified.
       async fetch(node, index) {
         const folder = join(dir, `aria2-${index}`)
         const done = join(dir, `aria2-${index}.done`)
@@ -100,7 +101,7 @@ export const aria2: Contender = {
   },
 }
 
-/** Everybody downloads from the seed. */
+/** Plain HTTP: every receiver downloads the file from the seed. */
 export const http: Contender = {
   name: 'http',
   async start({ seed, receivers }, file, dir) {
@@ -114,8 +115,8 @@ export const http: Contender = {
 }
 
 /**
- * No way to spread a file, but what this machine leaves of the limit: every host has the file already, and sends it to the next one, which throws
- * it away. The links carry what a perfect swarm would put on them, and nothing is encrypted, checked or stored.
+ * A baseline for the capacity of the emulated links. Every host already has the file and sends it to the next host,
+ * which discards it. This produces the traffic of a perfect swarm, without encryption, verification or storage.
  */
 export const links: Contender = {
   name: 'links',
@@ -136,7 +137,7 @@ function curl({ host }: Node, url: string, to: string): Promise<unknown> {
   return run(program!, args, LONG)
 }
 
-/** The tracker and the HTTP server, in one program. */
+/** Starts serve.ts on a host. It acts as both the BitTorrent tracker and the HTTP file server. */
 function serve({ host }: Node, file: string): ChildProcess {
   const [program, ...args] = [
     ...host.within,

@@ -11,7 +11,7 @@ export interface Hosts {
   close(): void
 }
 
-/** A seed and its receivers on one LAN, each behind a link of so many Mbit/s each way. */
+/** Creates a seed and its receivers on one LAN. Each host's link is limited to `mbit` Mbit/s in each direction. */
 export function createHosts(receivers: number, mbit = 32): Hosts {
   const world = createWorld()
   try {
@@ -30,7 +30,7 @@ export function createHosts(receivers: number, mbit = 32): Hosts {
   }
 }
 
-/** Bytes that have left a host or come in since it was made, with all headers. */
+/** Returns the total bytes that a host has sent and received, including packet headers. */
 export function passedBytes({ host }: Node): number {
   const [sent, received] = ['tx_bytes', 'rx_bytes'].map(name =>
     Number(host.run('cat', `/sys/class/net/eth0/statistics/${name}`)),
@@ -39,15 +39,18 @@ export function passedBytes({ host }: Node): number {
 }
 
 /**
- * Has a host's packets pass its shapers sixteen at a time, as network cards with segmentation offload take them. Rate and headers count as
- * before; the kernel, which plays every link on the processors that the hosts need, has a third of the work.
+ * Emulates segmentation offload by passing a host's packets through its traffic shapers in batches of 16. Rates and
+ * header accounting are unchanged, but emulating the links takes a third of the CPU time, leaving more for the hosts.
  */
 export function offload({ host }: Node): void {
-  // Fewer than the shaper's burst holds, or it would cut them apart again (tc-tbf(8)).
+  // A batch must fit in the shaper's burst size, or the shaper splits it again (tc-tbf(8)).
   host.run('ip', 'link', 'set', 'eth0', 'gso_max_segs', '16')
 }
 
-/** Bytes that have left a host since it was made, with the headers of every packet: the interface's own count has one for all that pass together. */
+/**
+ * Returns the bytes that a host has sent, including all packet headers. Reads the traffic shaper's counter, because the
+ * interface counts only one header per offloaded batch.
+ */
 export function sentBytes({ host }: Node): number {
   const [shaper] = JSON.parse(host.run('tc', '-s', '-j', 'qdisc', 'show', 'dev', 'eth0')) as [{ bytes: number }]
   return shaper.bytes

@@ -4,10 +4,10 @@ import { stat } from 'node:fs/promises'
 import { basename } from 'node:path'
 import bencode from 'bencode'
 
-/** What tools that make torrents take for a file of this size. Bytes. */
+/** The piece size in bytes. Torrent tools typically choose it for a file as large as the benchmark's. */
 const PIECE = 256 * 1024
 
-/** The metainfo of one file (BEP 3). */
+/** Builds the .torrent metainfo for one file (BEP 3). */
 export async function torrent(file: string, announce: string): Promise<Uint8Array> {
   const pieces: Buffer[] = []
   for await (const piece of createReadStream(file, { highWaterMark: PIECE }))

@@ -1,4 +1,4 @@
-// The `build` section of deploy.yaml, which stands in place of `source`.
+// The `build` section of deploy.yaml, which is an alternative to `source`.
 import * as z from 'zod'
 import { settings } from '../../protocol/index.ts'
 
@@ -8,7 +8,10 @@ export const PLATFORM: RegExp = /^linux\/(?!x86_64|aarch64)\w+(\/v[\d.]+)?$/
 
 const platform = z.string().regex(PLATFORM, 'expected a Linux platform, such as linux/amd64 or linux/arm/v7')
 
-/** It has no short form for a context alone, which an environment's `build` would replace instead of adding to. */
+/**
+ * The schema of `build`. There is no `build: DIR` shorthand, because an environment's `build` section would replace
+ * that string instead of merging with it.
+ */
 export const buildSection = z.strictObject(
   {
     /** A directory, relative to the deploy file, or the URL of a Git repository. */
@@ -20,7 +23,8 @@ export const buildSection = z.strictObject(
     platform: z.array(platform).max(8).default([]),
   },
   {
-    error: ({ code }) => (code === 'invalid_type' ? 'expected its settings, as in "build: { context: . }"' : undefined),
+    error: ({ code }) =>
+      code === 'invalid_type' ? 'expected a mapping of build settings, as in "build: { context: . }"' : undefined,
   },
 )
 
@@ -28,7 +32,7 @@ export type Build = z.output<typeof buildSection>
 
 export const isRemoteContext = (context: string): boolean => /^([a-z]+:\/\/|git@)/.test(context)
 
-/** A deploy file has either `source` or `build`. */
+/** Checks that a deploy file has exactly one of `source` and `build`. */
 export function checkOrigin(file: unknown, context: z.RefinementCtx): void {
   if (!settings.isRecord(file)) return
   const report = (key: string, message: string): void => context.addIssue({ code: 'custom', path: [key], message })

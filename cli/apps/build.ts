@@ -1,4 +1,4 @@
-// Builds the image of a deploy file with the local engine.
+// Builds the container image of a deploy file with the local podman or Docker.
 import { createHash } from 'node:crypto'
 import { stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
@@ -16,15 +16,15 @@ import { localSource } from '../images/build/container/local.ts'
 import { type Build, isRemoteContext } from './build-section.ts'
 import type { DeployFile } from './file.ts'
 
-/** In order of preference. */
+/** The default Dockerfile names, in order of preference. */
 export const DOCKERFILES = ['Dockerfile', 'Containerfile', 'dockerfile'] as const
 
-/** Runs the build, with its output on standard error. Returns the source that names the result. */
+/** Runs the build, with its output on standard error. Returns a `source` value that refers to the built image. */
 export async function buildImage(caller: Caller, file: DeployFile, build: Build): Promise<string> {
   const paths = await pathArguments(file, build)
   const engine = await workingEngine(caller, file)
   const settings = [
-    // Podman's own format has no place for a HEALTHCHECK.
+    // Use the Docker image format, because podman's default format drops HEALTHCHECK.
     ...(engine === 'podman' ? ['--format=docker'] : []),
     ...Object.entries(build.args).map(([name, value]) => `--build-arg=${name}=${value}`),
     ...(build.target === undefined ? [] : [`--target=${build.target}`]),
@@ -57,7 +57,10 @@ async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags:
   )
 }
 
-/** For a stage that starts from scratch, podman's cache and Docker's legacy builder ignore the platform. */
+/**
+ * Throws if the image has the wrong architecture. This can happen because podman's cache and Docker's legacy builder
+ * ignore the platform of a `FROM scratch` stage.
+ */
 function assertBuiltFor(platform: string, { engine, architecture }: LocalImage, file: DeployFile): void {
   if (architecture === undefined || architecture === platform.split('/')[1]) return
   throw new FleetError(
@@ -68,8 +71,8 @@ function assertBuiltFor(platform: string, { engine, architecture }: LocalImage, 
 }
 
 /**
- * A tag keeps the image, and with it the engine's cache, from being pruned, so that an unchanged build gives the same
- * image. Builds with other settings get other tags, and can run at the same time.
+ * Derives an image tag from the app and the build flags. The tag protects the image and its build cache from pruning,
+ * so an unchanged build gives the same image. Builds with different flags get different tags and can run concurrently.
  */
 function tagOf(app: string, flags: readonly string[]): string {
   const name = ['fleetctl', ...(app.toLowerCase().match(/[a-z0-9]+/g) ?? [])].join('-')
@@ -104,11 +107,11 @@ async function pathArguments(file: DeployFile, { context, dockerfile }: Build): 
   throw new FleetError(
     'bad-input',
     `${file.placeOf('build', 'dockerfile')}: there is no ${resolve(root, dockerfile ?? DOCKERFILES[0])}; ` +
-      'set build.dockerfile to its path from the context',
+      "set build.dockerfile to the Dockerfile's path, relative to build.context",
   )
 }
 
-/** The path of the named file, or of the first that has a usual name. */
+/** Returns the path of the Dockerfile in `context`: `named` if given, or else the first of DOCKERFILES that exists. */
 export async function findDockerfile(context: string, named?: string): Promise<string | undefined> {
   for (const name of named === undefined ? DOCKERFILES : [named])
     if ((await stat(resolve(context, name)).catch(() => undefined))?.isFile()) return resolve(context, name)

@@ -1,4 +1,4 @@
-// Makes a release from a deploy file, and compares it with what the group has.
+// Makes a release from a deploy file, and compares it with the group's current release.
 import {
   type AppView,
   FleetError,
@@ -55,7 +55,7 @@ export async function releaseOf(context: Context, file: DeployFile, group: strin
   return checked(releaseSchema, { layer: file.layer, run: file.written, secrets, select: file.rollout.select ?? {} })
 }
 
-/** The versions that the current release has of the file's secrets. Undefined unless it has them all. */
+/** Returns the current release's version of each secret in the deploy file, or undefined if any is missing. */
 async function secretsInUse(
   context: Context,
   { layer, run }: DeployFile,
@@ -82,7 +82,7 @@ export async function candidateOf(
   const app = await findApp(context, release.layer, group)
   const running = app?.target == null ? undefined : await manifestOf(context, app.target.digest)
   const named = (as: string | undefined): Manifest => releaseManifest(name, as, measured.fields, release)
-  // What runs already keeps the version that it was given.
+  // If nothing changed and no version was given, reuse the running manifest so that its version name is kept.
   const isSame =
     version === undefined && running !== undefined && digestOf(named(running.version)) === digestOf(running)
   const manifest = isSame ? running : named(version)

@@ -31,7 +31,7 @@ function settingsOf(manifest: Manifest | undefined): Map<string, string> {
   ])
 }
 
-/** A list of plain values, such as a command, is one setting. */
+/** Flattens nested settings into [dotted path, JSON] pairs. A list of scalars, such as a command, stays one pair. */
 function flatten(path: string, value: unknown): (readonly [string, string])[] {
   const isNested = (item: unknown): item is object => typeof item === 'object' && item !== null
   if (!isNested(value) || (Array.isArray(value) && !value.some(isNested))) return [[path, JSON.stringify(value)]]

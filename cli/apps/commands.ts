@@ -12,7 +12,7 @@ const GROUP: Flag = {
 }
 const ROLLOUT_OPTIONS = 'Rollout options'
 const ROLLOUT: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
-  { flags: '--detach', help: 'start the rollout and do not follow it' },
+  { flags: '--detach', help: 'start the rollout and return without waiting for it' },
   { flags: '--no-copy', help: 'do not wait until a second member has the image' },
   { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
   { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
@@ -20,7 +20,7 @@ const ROLLOUT: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
 const PACE: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
   {
     flags: '--max-unavailable <n>',
-    help: 'hosts that may be down at once, or a share (default: as last deployed)',
+    help: 'number or percentage of hosts that may be down at once (default: as last deployed)',
     parse: countOrShare,
   },
   {
@@ -46,7 +46,7 @@ export const APPS: readonly Spec[] = [
     summary: 'Build a release from deploy.yaml, sign it and roll it out',
     flags: [
       GROUP,
-      { flags: '--env <environment>', help: 'merge this section of "environments" over deploy.yaml' },
+      { flags: '--env <environment>', help: 'apply the overrides of this entry under "environments" in deploy.yaml' },
       {
         flags: '--version <version>',
         help: "the release's version (default: a hash of its files and settings)",
@@ -55,7 +55,7 @@ export const APPS: readonly Spec[] = [
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
       { flags: '--export <file>', help: 'also write a bundle with the release and its plan, for offline devices' },
       { flags: '--init', help: 'write deploy files for the directory, from its Compose file or Dockerfile if any' },
-      { flags: '--schema', help: 'only write or refresh the JSON Schema with which editors check deploy.yaml' },
+      { flags: '--schema', help: 'only write the JSON Schema that editors use to validate deploy.yaml' },
       FORCE,
       ...ROLLOUT,
     ],
@@ -65,10 +65,10 @@ export const APPS: readonly Spec[] = [
   },
   {
     usage: 'status [app]',
-    summary: "Show each app's target, and the hosts that are not healthy on it",
+    summary: "Show each app's target release and any unhealthy hosts",
     flags: [{ flags: '--group <group>', help: 'only this group' }, ENV],
     example: `fleetctl status shop
-    how many hosts run the target and are healthy, and why the others are not`,
+    shows how many hosts are healthy on the target release, and why the others are not`,
     load: async () => forApp(withEnv(status)),
   },
   {
@@ -76,7 +76,7 @@ export const APPS: readonly Spec[] = [
     summary: 'List which host runs which app',
     flags: [{ flags: '--group <group>', help: 'only this group' }, ENV],
     example: `fleetctl ps shop
-    one line for each host that runs the app or should, with its release and health`,
+    lists each host that runs or should run the app, with its release and health`,
     load: async () => forApp(withEnv((await import('./ps.ts')).ps)),
   },
   {
@@ -90,13 +90,20 @@ export const APPS: readonly Spec[] = [
       ...ROLLOUT,
     ],
     example: `fleetctl scale worker 3
-    makes no new release, and does not restart the replicas that stay`,
+    runs the current release on 3 hosts, without restarting the replicas that remain`,
     load: async () => forApp(withEnv((await load()).scale)),
   },
   {
     usage: 'restart <app>',
-    summary: 'Restart an app host by host, within its budget',
-    flags: [GROUP, ENV, { flags: '--node <node>', help: 'only on this host' }, ...PACE, FORCE, ...ROLLOUT],
+    summary: 'Restart an app host by host, within its max-unavailable limit',
+    flags: [
+      GROUP,
+      ENV,
+      { flags: '--node <node>', help: 'restart the app only on this host' },
+      ...PACE,
+      FORCE,
+      ...ROLLOUT,
+    ],
     example: `fleetctl restart shop
     also applies run settings that changed in a host's own configuration`,
     load: async () => forApp(withEnv((await load()).restart)),
@@ -107,7 +114,11 @@ export const APPS: readonly Spec[] = [
     flags: [
       GROUP,
       ENV,
-      { flags: '--to <version>', help: 'go back to this release instead', parse: storedVersion },
+      {
+        flags: '--to <version>',
+        help: 'roll back to this version instead of the previous release',
+        parse: storedVersion,
+      },
       ...PACE,
       FORCE,
       ...ROLLOUT,
@@ -119,9 +130,15 @@ export const APPS: readonly Spec[] = [
   {
     usage: 'undeploy <app>',
     summary: 'Stop an app and remove it from its hosts',
-    flags: [GROUP, ENV, { flags: '--purge', help: 'delete its data (FLEET_DATA) too' }, FORCE, ...ROLLOUT],
+    flags: [
+      GROUP,
+      ENV,
+      { flags: '--purge', help: "also delete the app's data directory (FLEET_DATA)" },
+      FORCE,
+      ...ROLLOUT,
+    ],
     example: `fleetctl undeploy shop
-    its data stays, and is there again for the next deploy`,
+    removes the app, but keeps its data for a later deploy`,
     load: async () => forApp(withEnv((await load()).undeploy)),
   },
   {
@@ -133,7 +150,11 @@ export const APPS: readonly Spec[] = [
       { flags: '--node <node>', help: 'only this host, by name or id' },
       { flags: '--job <job>', help: 'only the output of this job, or of preDeploy' },
       { flags: '-f, --follow', help: 'keep printing new lines' },
-      { flags: '--since <time>', help: 'only lines since then: 10m, 1h30m or 2025-01-31T09:00:00Z', parse: sinceTime },
+      {
+        flags: '--since <time>',
+        help: 'only lines newer than this age or time: 10m, 1h30m or 2025-01-31T09:00:00Z',
+        parse: sinceTime,
+      },
       { flags: '-n, --tail <lines>', help: 'only the last lines of each host (default: all)', parse: lineCount },
       { flags: '-t, --timestamps', help: 'show when each line was written' },
     ],
@@ -146,8 +167,8 @@ export const APPS: readonly Spec[] = [
     flags: [
       GROUP,
       ENV,
-      { flags: '--node <node>', help: 'on this host (default: a healthy one)' },
-      { flags: '--no-tty', help: 'give the command no terminal, even if fleetctl has one' },
+      { flags: '--node <node>', help: 'the host to run the command on (default: a healthy host)' },
+      { flags: '--no-tty', help: 'do not allocate a terminal for the command, even in an interactive session' },
       { flags: '--sign <file>', help: 'save the signed command for other operators to approve, instead of running it' },
       { flags: '--approve <file>', help: 'sign a saved command, and run it if no other signature is missing' },
       { flags: '--dry-run', help: 'show what would run, and where' },
@@ -161,7 +182,7 @@ export const APPS: readonly Spec[] = [
     summary: "List the recent and missed runs of an app's jobs",
     flags: [GROUP, ENV],
     example: `fleetctl jobs shop
-    the host, duration and exit code of each run, also of the pre-deploy command`,
+    shows the host, duration and exit code of each job run and pre-deploy command`,
     load: async () => forApp(withEnv((await import('./jobs/list.ts')).listJobs)),
   },
 ]

@@ -101,7 +101,7 @@ export async function deploy(context: Context, place: string | undefined, option
 async function start(context: Context, deployment: Deployment): Promise<number> {
   const { signer, candidate, hosts, pace } = deployment
   const { app, group, manifest, release, placement } = candidate
-  // A local plan must name the absent devices too, so that it can reach them in a bundle.
+  // A locally coordinated plan must include offline devices too, because they may receive it later in a bundle.
   const isLocal = pace.coordination === 'local'
   context.show(
     summaryOf(candidate, true),
@@ -112,7 +112,7 @@ async function start(context: Context, deployment: Deployment): Promise<number> 
   if (pace.coordination === undefined && placement == null && areDevicesWithSomeOffline(hosts))
     warn(
       context,
-      'a device that goes offline during its turn holds up the others; to let each update by itself, set rollout.coordination to local',
+      'a device that goes offline while it updates holds up the others; to let each update by itself, set rollout.coordination to local',
     )
   return rollOut(context, signer, {
     action: 'deploy',
@@ -129,16 +129,19 @@ async function start(context: Context, deployment: Deployment): Promise<number> 
 
 async function warnOfLeftRunning(context: Context, { app, release }: Candidate): Promise<void> {
   const text = app && (await leftRunning(context, app, release))
-  if (text !== undefined) warn(context, `${text}; to stop it there, ${USE_PLACEMENT}`)
+  if (text !== undefined) warn(context, `${text}; to stop the app on those hosts, ${USE_PLACEMENT}`)
 }
 
-/** The `rollout` section. Its selector is part of the release instead. */
+/** Returns the plan options from the `rollout` section. `select` is omitted, because it is stored in the release. */
 function paceIn({ rollout: { select: _, ...pace } }: DeployFile): PlanOptions {
   for (const window of pace.window ?? []) parseWindow(window)
   return Object.fromEntries(Object.entries(pace).filter(([, value]) => value !== undefined))
 }
 
-/** The exit code if the release runs where it should already, or is being rolled out. */
+/**
+ * Handles a release that is already deployed or being rolled out, and returns the exit code. Returns undefined if a new
+ * rollout is needed.
+ */
 async function withoutRollout(
   context: Context,
   candidate: Candidate,
@@ -156,7 +159,10 @@ async function withoutRollout(
     )
     if (dryRun === true || detach === true) {
       if (!isPlacedAs(app, placement))
-        warn(context, 'that rollout keeps the placement that it started with; to change it, deploy again when it ends')
+        warn(
+          context,
+          'the rollout in progress keeps the placement that it started with; to change the placement, deploy again when it ends',
+        )
       return 0
     }
     const report = appReport(context, app.app, 'deploy')

@@ -1,11 +1,11 @@
-// The group that `deploy` sends a release to.
+// Chooses the group that `deploy` sends a release to.
 import { FleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import type { DeployFile } from './file.ts'
 import { findApp } from './group.ts'
 import { warn } from './preflight.ts'
 
-/** The flag, the file, the one group that runs the app already, or the fleet's only group. */
+/** Chooses the group from --group or the deploy file, or else the fleet's only group or the group that runs the app. */
 export async function groupFor(context: Context, file: DeployFile, given: string | undefined): Promise<string> {
   const groups = await groupsOf(context)
   const group = given ?? file.group ?? (await impliedGroup(context, file, groups))
@@ -13,14 +13,15 @@ export async function groupFor(context: Context, file: DeployFile, given: string
     const subject = file.environment === undefined ? file.path : `${file.path}: environment ${file.environment}`
     const problem = group === undefined ? `${subject} names no group` : `no host is in group ${group}`
     const names = file.others.flatMap(({ environment }) => environment ?? [])
-    const orEnv = file.environment === undefined && names.length > 0 ? `; or --env to one of: ${names.join(', ')}` : ''
+    const orEnv =
+      file.environment === undefined && names.length > 0 ? `; or set --env to one of: ${names.join(', ')}` : ''
     throw new FleetError('bad-input', `${problem}; set "group" or --group to one of: ${groups.join(', ')}${orEnv}`)
   }
   assertNotOfAnotherEnvironment(file, group)
   if (given === undefined && file.inheritsDestination)
     warn(
       context,
-      `${file.placeOf()}: environment ${file.environment} names no group, so it replaces what a deploy without --env runs in group ${group}; set its "group"`,
+      `${file.placeOf()}: environment ${file.environment} names no group, so it replaces the app deployed without --env in group ${group}; set "group" in the environment`,
     )
   return group
 }
@@ -38,14 +39,17 @@ async function groupsOf({ client }: Context): Promise<string[]> {
 
 async function impliedGroup(context: Context, file: DeployFile, groups: string[]): Promise<string | undefined> {
   if (groups.length === 1) return groups[0]
-  // The one group that runs the app is most likely another environment's.
+  // With --env, do not infer the group from where the app runs: that group probably belongs to another environment.
   return file.environment === undefined ? (await findApp(context, file.layer, undefined))?.group : undefined
 }
 
-/** A forgotten or wrong --env must not give a group the settings that are meant for another. */
+/** Throws if the group belongs to another environment, so that a missing or wrong --env cannot misconfigure it. */
 function assertNotOfAnotherEnvironment(file: DeployFile, group: string): void {
   const owner = file.others.find(other => other.group === group && other.layer === file.layer)
   if (owner === undefined || group === file.group) return
   const remedy = owner.environment === undefined ? 'without --env' : `with --env ${owner.environment}`
-  throw new FleetError('bad-input', `${file.path} has other settings for group ${group}; deploy to it ${remedy}`)
+  throw new FleetError(
+    'bad-input',
+    `${file.path} has other settings for group ${group} than the selected ones; deploy to that group ${remedy}`,
+  )
 }

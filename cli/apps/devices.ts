@@ -1,4 +1,4 @@
-// Deploying to hosts that are all intermittent, where a rollout may wait for weeks.
+// Helpers for deploying to devices (hosts of class `intermittent`), where a rollout may wait weeks for offline hosts.
 import { type AppView, type Plan, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { hasEnded, readRollout } from '../rollouts/find.ts'
@@ -12,7 +12,10 @@ export const areDevices = (hosts: readonly Host[]): boolean => hosts.every(({ in
 export const areDevicesWithSomeOffline = (hosts: readonly Host[]): boolean =>
   areDevices(hosts) && hosts.some(({ leftOut }) => leftOut === 'down' || leftOut === 'out-of-range')
 
-/** The rollout that an app's next plan must not wait for. One that an operator or a failure has paused stays. */
+/**
+ * Returns the generation of an unfinished device rollout that the next plan should abort instead of waiting for. A
+ * rollout that was paused by an operator or by a failure is never aborted.
+ */
 export async function rolloutToSupersede(
   context: Context,
   app: AppView | undefined,
@@ -21,7 +24,7 @@ export async function rolloutToSupersede(
   if (app?.rollout == null || !areDevicesWithSomeOffline(hosts)) return undefined
   const status = await readRollout(context, app)
   const { phase, cause, generation } = status
-  // The ledger itself completes a local rollout when the next one starts.
+  // A locally coordinated rollout needs no abort, because the ledger completes it when the next rollout starts.
   const endsByItself = app.rollout.local === true && (phase === 'rolling' || phase === 'soaking')
   return hasEnded(status) || endsByItself || (phase === 'paused' && cause?.code !== 'stalled') ? undefined : generation
 }

@@ -1,4 +1,4 @@
-// What a Dockerfile says about running its image.
+// Extracts the base image, ports, volumes and health check from a Dockerfile.
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import ignore from 'ignore'
@@ -10,9 +10,9 @@ import { interpolate } from './compose/interpolate.ts'
 const MAX_FILE_BYTES = 1024 * 1024
 
 export interface ImageFacts {
-  /** The image that its first stage starts from. */
+  /** The external base image, found by following FROM through any earlier stages. */
   readonly base: string
-  /** Such as `80` or `53/udp`. One that uses an unknown variable is as it was written. */
+  /** The EXPOSE ports, such as `80` or `53/udp`. Unknown variables in them are left unexpanded. */
   readonly ports: readonly string[]
   readonly volumes: readonly string[]
   readonly hasHealthcheck: boolean
@@ -37,7 +37,7 @@ export async function readDockerfile(file: string, settings: BuildSettings = {})
   return parseDockerfile(decodeText(bytes), settings)
 }
 
-/** The facts of the target stage, or of the last, with those that it inherits from earlier stages. */
+/** Returns the facts of the `target` stage (default: the last), including those inherited from earlier stages. */
 export function parseDockerfile(text: string, { target, args = {} }: BuildSettings = {}): ImageFacts {
   const stages = new Map<string, Stage>()
   let stage: Stage = { ...NO_FACTS, variables: new Map() }
@@ -87,12 +87,12 @@ function expand(text: string, variables: Stage['variables']): string {
       use: (name, value) => value ?? `$${name}`,
     })
   } catch {
-    // The builder has more operators, and is the judge of what is valid.
+    // Keep the text unexpanded. The image builder supports more operators than this parser, and reports real errors.
     return text
   }
 }
 
-/** Each instruction in capitals, followed by its words without their quotes. */
+/** Yields each instruction as its upper-case keyword followed by its unquoted arguments. */
 function* instructionsOf(text: string): Iterable<string[]> {
   const continued = /^(?:#.*\n)*?#\s*escape\s*=\s*`/i.test(text) ? /`[ \t]*\n/g : /\\[ \t]*\n/g
   const lines = text.split('\n').filter(line => !/^\s*(#|$)/.test(line))

@@ -3,14 +3,17 @@ import { FleetError } from '../../protocol/errors.ts'
 import { warnOfIgnored } from '../input/flag-warnings.ts'
 import type { CommandAction, Flag } from '../spec.ts'
 
-export const ENV: Flag = { flags: '--env <environment>', help: 'the group of this environment in ./deploy.yaml' }
+export const ENV: Flag = {
+  flags: '--env <environment>',
+  help: 'use the group that ./deploy.yaml sets for this environment',
+}
 
 interface Options {
   readonly env?: string
   readonly group?: string
 }
 
-/** Turns `--env` into `--group` for an action. Unless `takesApp` is false, its first argument is an app. */
+/** Wraps an action to translate `--env` into `--group`. `takesApp` says that the action's first argument is an app. */
 export const withEnv =
   (action: CommandAction, { takesApp = true } = {}): CommandAction =>
   async (context, ...args) => {
@@ -28,8 +31,11 @@ async function groupOf(environment: string, app: string | undefined): Promise<st
       'bad-input',
       `${path}: environment ${environment} names no group; set its "group", or use --group`,
     )
-  // The same app under its name in another environment, which may run in this group too.
+  // Reject the name that the app has in another environment, because an app of that name may run in this group too.
   if (app !== undefined && app !== chosen.layer && all.some(({ layer }) => layer === app))
-    throw new FleetError('bad-input', `in environment ${environment} the app is ${chosen.layer}, not ${app}; name that`)
+    throw new FleetError(
+      'bad-input',
+      `in environment ${environment} the app is ${chosen.layer}, not ${app}; run the command with ${chosen.layer}`,
+    )
   return chosen.group
 }

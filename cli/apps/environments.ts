@@ -1,4 +1,4 @@
-// The `environments` of a deploy file. Each is merged over the rest of the file, whatever keys that has.
+// Handles the `environments` of a deploy file. Each environment can override any key in the rest of the file.
 import * as z from 'zod'
 import { FleetError, fields, nearest, settings } from '../../protocol/index.ts'
 import type { Finding, YamlFile } from '../input/yaml-file.ts'
@@ -9,21 +9,21 @@ export const MAX_ENVIRONMENTS = 64
 
 type Path = readonly PropertyKey[]
 
-/** The file with one environment merged over it, or without any. It has not been validated. */
+/** The unvalidated content of a deploy file, either with one environment's overrides applied or with none. */
 export interface Variant {
   readonly environment: string | undefined
   readonly value: unknown
-  /** Found before validation. Each stands for what the schema says about the same key. */
+  /** Errors found before schema validation. Each replaces the schema's error for the same key. */
   readonly problems: readonly Finding[]
-  /** Warnings, or the cause if the schema refuses the same key. */
+  /** Warnings about unexpanded variables. If the schema rejects the same key, the warning becomes the error text. */
   readonly literals?: readonly Finding[]
-  /** Where in the file a key of `value` was written. */
+  /** Maps a key path in `value` to its path in the YAML file, which may be under `environments`. */
   locate(path: Path): Path
 }
 
 const sectionsSchema = z.looseObject({
   environments: z
-    .record(fields.label, z.custom(isSection, 'expected the settings that differ, such as "group: staging"'))
+    .record(fields.label, z.custom(isSection, 'expected a mapping of settings to override, such as "group: staging"'))
     .refine(all => Object.keys(all).length <= MAX_ENVIRONMENTS, `expected at most ${MAX_ENVIRONMENTS} environments`)
     .optional(),
 })
@@ -34,7 +34,7 @@ function isSection(value: unknown): boolean {
 
 const isNull = (value: unknown): value is settings.Literal => value instanceof Literal && value.value === null
 
-/** The file by itself, and then with each of its environments. `schema` says which values are maps and lists. */
+/** Returns the base variant, followed by one per environment. `schema` determines which values are maps and lists. */
 export function variantsOf(yaml: YamlFile, schema: z.ZodType): Variant[] {
   const plain = { environment: undefined, problems: [], locate: (path: Path) => path }
   if (!isRecord(yaml.content)) return [{ ...plain, value: coerce(schema, yaml.content) }]
@@ -49,7 +49,7 @@ export function variantsOf(yaml: YamlFile, schema: z.ZodType): Variant[] {
   ]
 }
 
-/** Throws `bad-input` unless the file has that environment. */
+/** Returns the variant for `environment`. Throws `bad-input` if the file has no such environment. */
 export function chooseVariant<V extends Variant>(
   file: string,
   variants: readonly V[],
@@ -81,20 +81,20 @@ function withEnvironment(schema: z.ZodType, base: unknown, name: string, section
   }
 }
 
-/** Maps are merged key by key. Anything else, a list too, replaces what the file has. */
+/** Applies overrides. Maps are merged key by key; any other value, including a list, replaces the base value. */
 function merge(base: unknown, overrides: unknown): unknown {
   if (!isRecord(base) || !isRecord(overrides)) return overrides
   const merged = Object.entries(overrides).map(([key, value]) => [key, merge(valueAt(base, [key]), value)])
   return { ...base, ...Object.fromEntries(merged) }
 }
 
-/** The keys whose value is `null` or `~` (`isWritten`), or that have nothing after them. */
+/** Lists the keys with null values. `isWritten` is true for an explicit `null` or `~`, and false for an empty value. */
 function nullsIn(value: unknown, path: Path): { path: Path; isWritten: boolean }[] {
   if (isNull(value)) return [{ path, isWritten: value.source !== '' }]
   return isRecord(value) ? Object.entries(value).flatMap(([key, item]) => nullsIn(item, [...path, key])) : []
 }
 
-/** A misspelt key would leave the file's value in force. */
+/** Reports a `null` for a key that the base lacks. Such a typo would otherwise leave the intended key in effect. */
 function removalProblem(base: unknown, path: Path): string | undefined {
   if (valueAt(base, path) !== undefined) return undefined
   const parent = valueAt(base, path.slice(0, -1))
@@ -103,11 +103,11 @@ function removalProblem(base: unknown, path: Path): string | undefined {
   return `null removes a key, but the file has no ${path.join('.')}; ${remedy}`
 }
 
-/** It could mean to keep the file's value or to remove it. */
+/** Reports an empty override of an existing key. It is ambiguous: it could mean to keep or to remove the base value. */
 const emptyKeyProblem = (base: unknown, path: Path): string | undefined =>
   valueAt(base, path) == null
     ? undefined
-    : `it is empty; give it a value, write null to remove the file's ${path.join('.')}, or delete the key to keep that`
+    : `it is empty; give it a value, write null to remove the inherited ${path.join('.')}, or delete this key to inherit the value`
 
 function isOverridden(base: unknown, overrides: unknown, [key, ...rest]: Path): boolean {
   if (overrides === undefined) return false
@@ -124,7 +124,10 @@ function without(value: unknown, [key, ...rest]: Path): unknown {
   return rest.length === 0 ? others : { ...value, [key]: without(inner, rest) }
 }
 
-/** A long form, such as that of a port, is refused as a whole. */
+/**
+ * Replaces a schema error with an earlier finding for the same key. A finding inside a list item also matches that
+ * item, because the schema rejects items such as long-form ports as a whole.
+ */
 const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Finding =>
   [...problems, ...literals].find(({ path }) =>
     [path, ...(typeof path.at(-2) === 'number' ? [path.slice(0, -1)] : [])].some(
@@ -133,8 +136,8 @@ const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Findin
   ) ?? problem
 
 /**
- * Validates every variant, and throws `bad-input` with the problems of all. Returns the results. The file by itself
- * may leave required keys to its environments, unless it is `chosen`, and then has no result.
+ * Validates every variant and returns the parsed results, or throws `bad-input` with all problems. Unless it is
+ * `chosen`, the base variant may omit required keys that the environments supply. It then has no entry in the results.
  */
 export function checkVariants<S extends z.ZodType, V extends Variant>(
   yaml: YamlFile,

@@ -22,7 +22,7 @@ import { isUnderWay, rollOut } from './roll-out.ts'
 /** The settings that only the group's voters can enforce. */
 const SHARED = ['strategy', 'canary', 'waves', 'soak', 'maxUnavailable', 'maxPerZone', 'orderBy'] as const
 
-/** Throws before anything is deployed if no bundle could be written. */
+/** Throws if the bundle cannot be exported. Called before deploying, so that the failure changes nothing. */
 export async function assertExportable(
   context: Context,
   { authority, key }: Signer,
@@ -37,7 +37,9 @@ export async function assertExportable(
   assertOperator(authority, key.publicKey, context.keyFile)
   if (sign !== undefined) refuse('the plan must be approved first; then deploy again with --export and without --sign')
   if (file.placement !== undefined)
-    refuse(`${file.path} has a placement, which needs the voters; choose the devices with rollout.select`)
+    refuse(
+      `${file.path} has a placement, which offline devices cannot follow without the group's voters; choose the devices with rollout.select`,
+    )
   if (output === '' || output === '-') refuse('name a file')
   if ((await stat(output).catch(() => undefined))?.isDirectory() || output.endsWith('/'))
     refuse('it is a directory; name a file')
@@ -46,7 +48,10 @@ export async function assertExportable(
     warn(context, `${output} is inside the source, so the next release will contain it unless "exclude" matches it`)
 }
 
-/** One local plan serves both the devices that are online and the bundle, unless the hosts must share a budget. */
+/**
+ * Chooses the rollout options for `--export`. Unless the hosts must share an unavailability budget, it selects local
+ * coordination, so that online devices and the bundle can use the same plan.
+ */
 export function paceForExport(
   asked: RolloutStartOptions,
   hosts: readonly Host[],
@@ -62,7 +67,7 @@ export function paceForExport(
   if (asked.detach === true && !isDeployed)
     throw new FleetError(
       'bad-input',
-      '--export cannot be used with --detach here: the hosts share a budget, so the bundle is written after their rollout',
+      '--export cannot be used with --detach when the hosts share a max-unavailable budget, because the bundle is written after their rollout',
     )
   return asked
 }
@@ -73,21 +78,21 @@ const localPace = (asked: RolloutStartOptions): RolloutStartOptions => ({
   coordination: 'local',
 })
 
-/** When the app's local plan for an image expires. Undefined unless a device could still start one. */
+/** Returns the expiry time of the app's locally coordinated plan for `image`, if devices can still start that plan. */
 function expiryOf(app: AppView | undefined, image: Digest): number | undefined {
   const rollout = app?.rollout
   const isOpen = rollout?.image.digest === image && (rollout.phase === 'rolling' || rollout.phase === 'soaking')
   return isOpen && rollout.expires !== undefined && rollout.expires > Date.now() ? rollout.expires : undefined
 }
 
-/** Starts a local plan for the deployed release unless it has one, and writes the bundle. Returns the exit code. */
+/** Writes the bundle, first starting a locally coordinated plan if the release has none. Returns the exit code. */
 export async function exportRelease(context: Context, deployment: Deployment, output: string): Promise<number> {
   const { group, manifest, release } = deployment.candidate
   const image = digestOf(manifest)
   const app = await findApp(context, release.layer, group)
   const expires = expiryOf(app, image) ?? (await startLocalPlan(context, deployment, app))
   await imageExport(context, image, { output, withPlan: true })
-  announce(context, `a device must import it by ${stamp(expires)}`)
+  announce(context, `a device must import the bundle by ${stamp(expires)}`)
   const secrets = Object.keys(release.secrets)
   if (secrets.length > 0)
     warn(
@@ -97,7 +102,7 @@ export async function exportRelease(context: Context, deployment: Deployment, ou
   return 0
 }
 
-/** Returns when the plan expires. */
+/** Starts a locally coordinated plan for the release, and returns the plan's expiry time. */
 async function startLocalPlan(
   context: Context,
   { signer, candidate: { group, manifest, release }, hosts, pace }: Deployment,
@@ -111,11 +116,11 @@ async function startLocalPlan(
   if (pace.coordination !== 'local' && isUnderWay(app?.rollout ?? null) && waiting.length > 0)
     throw new FleetError(
       'conflict',
-      `no bundle was written: its plan would update ${listed(waiting.map(({ name }) => name))} without the budget; deploy with --export again once the rollout has reached them`,
+      `no bundle was written: its plan would update ${listed(waiting.map(({ name }) => name))} without the max-unavailable limit; deploy with --export again once the rollout has reached them`,
     )
   const devices = hosts.filter(({ intermittent }) => intermittent).map(({ node }) => node)
   const isMixed = devices.length > 0 && !areDevices(hosts)
-  // A release that has completed here is not denied because one more device cannot run it.
+  // If the release already completed a rollout, lift the failure limit, so that a failing device cannot get it denied.
   const limit = app?.target?.digest === image ? { maxFailed: hosts.length + 1 } : {}
   const options = { ...localPace(pace), ...limit, detach: true, copy: false } as const
   const expires = Date.now() + options.expires!

@@ -44,7 +44,7 @@ export const deployFileSchema = z
       .prefault({}),
     placement: placementSection.optional(),
     rollout: planFileSchema.omit({ layer: true, image: true, group: true }).prefault({}),
-    // The file's own are taken out before this applies.
+    // This only rejects nested environments, because the top-level `environments` key is removed before validation.
     environments: z.never('an environment cannot have environments').optional(),
   })
   .refine(({ placement, rollout }) => placement === undefined || rollout.select === undefined, {
@@ -53,13 +53,13 @@ export const deployFileSchema = z
   })
   .refine(({ placement, rollout }) => placement === undefined || rollout.coordination !== 'local', {
     path: ['rollout', 'coordination'],
-    message: 'local cannot be used with placement, which needs the voters',
+    message: `local cannot be used with placement, because the group's voters assign the replicas`,
   })
   .refine(({ preDeploy, jobs, rollout }) => (preDeploy ?? jobs) === undefined || rollout.coordination !== 'local', {
     path: ['rollout', 'coordination'],
-    message: 'local cannot be used with preDeploy or jobs, which need the voters',
+    message: `local cannot be used with preDeploy or jobs, because the group's voters coordinate their runs`,
   })
-  // Also when other settings are invalid, so that all errors are reported at once.
+  // Run these checks even if other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
   .superRefine(checkOrigin, { when: () => true })
 
@@ -77,7 +77,7 @@ function checkVariables(file: unknown, context: z.RefinementCtx): void {
   }
 }
 
-/** Where the file by itself, or one of its environments, deploys to. */
+/** The group and app that a deploy file targets, for one environment or for none. */
 export interface Destination {
   readonly environment: string | undefined
   readonly group: string | undefined
@@ -86,18 +86,18 @@ export interface Destination {
 
 export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'layer' | 'environments'> {
   readonly path: string
-  /** With `build`, its context. */
+  /** The `source` setting, or the build context if the file uses `build`. */
   readonly source: string
   readonly layer: string
   /** The environment that was merged over the file. */
   readonly environment: string | undefined
-  /** Where the file deploys to with any other choice of environment. */
+  /** The destinations of the variants that were not selected: the other environments, and the base settings. */
   readonly others: readonly Destination[]
-  /** The environment changes settings, but neither the group nor the app. */
+  /** True if the environment overrides settings but inherits both the group and the app name. */
   readonly inheritsDestination: boolean
   /** `run` as it goes into the manifest: without defaults, and without the names of secrets. */
   readonly written: Record<string, unknown>
-  /** Values that are not used as they were written. */
+  /** Warnings about values that may be interpreted differently than the author intended. */
   readonly warnings: readonly string[]
   /** `FILE:LINE` of a key. */
   placeOf(...keys: string[]): string
@@ -105,7 +105,7 @@ export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'lay
   assertRunnable(isContainer: boolean): void
 }
 
-/** The deploy file of a directory, or the file itself. Undefined if the directory has none. */
+/** Finds the deploy file in a directory, or returns undefined. If `place` is not a directory, returns it unchanged. */
 export async function findDeployFile(place: string): Promise<string | undefined> {
   const info = await stat(place).catch(() => undefined)
   if (info?.isDirectory() !== true) return place
@@ -126,7 +126,7 @@ async function openDeployFile(place: string): Promise<{ path: string; yaml: Yaml
   return { path, yaml, variants }
 }
 
-/** The file with `environment` merged over it. The other environments are checked too. */
+/** Reads a deploy file and applies the overrides of `environment`. Also validates the other environments. */
 export async function readDeployFile(place: string, environment?: string): Promise<DeployFile> {
   const { path, yaml, variants: merged } = await openDeployFile(place)
   const variants = merged.map(interpolated)
@@ -136,7 +136,8 @@ export async function readDeployFile(place: string, environment?: string): Promi
   const file = results.get(chosen)!
   const [base, ...environments] = variants as [Resolved, ...Resolved[]]
   const parsed = Object.fromEntries(environments.map(each => [each.environment, results.get(each)]))
-  // What kind another source is, is known only once it has been opened.
+  // Check run settings only for variants with the same source. Other sources are not opened, so it is unknown whether
+  // they are containers.
   const ofSameSource = [...results]
     .filter(([variant, { source }]) => variant === chosen || (variant !== base && source === file.source))
     .map(([variant, { run }]) => ({
@@ -180,7 +181,7 @@ function writtenOf({ value, templates }: Resolved): Record<string, unknown> {
   return { ...written, env: only(false), envTemplates: only(true) }
 }
 
-/** The manifest is complete only after the source was read, which can take minutes. */
+/** Throws if `run` exceeds the manifest size limit. This fails early, since reading the source can take minutes. */
 function assertFitsManifest(yaml: YamlFile, variant: Resolved): void {
   if (encode(writtenOf(variant)).byteLength > LIMITS.manifest)
     throw new FleetError(
@@ -205,14 +206,14 @@ const inheritsDestination = (variant: Variant, base: Variant): boolean =>
   variant.locate(['group'])[0] === 'group' &&
   destinationOf(variant).layer === destinationOf(base).layer
 
-/** Checks only the keys that name the app and its group, so that a mistake elsewhere cannot prevent a rollback. */
+/** Reads only the app and group of each environment, so that an error elsewhere in the file cannot block a rollback. */
 export async function readDestinations(
   place: string,
   environment?: string,
 ): Promise<{ path: string; chosen: Destination; all: Destination[] }> {
   const { path, yaml, variants } = await openDeployFile(place)
   const chosen = chooseVariant(path, variants, environment)
-  // A misspelt "group" would select the file's own.
+  // Look for invalid keys in the environment, because a misspelt "group" would silently select the top-level group.
   const unknown = yaml
     .attempt(deployFileSchema, chosen.value, chosen.locate)
     .problems.filter(({ path }) => path[0] === 'environments' && path.length === 3)
@@ -224,7 +225,7 @@ export async function readDestinations(
   return { path, chosen: destinationOf(chosen), all: variants.map(destinationOf) }
 }
 
-/** The group that the current directory's deploy file names, if it is about `app` or no app is given. */
+/** Returns the group set in ./deploy.yaml. If `app` is given, the file must be for that app. */
 export async function deployFileGroup(app?: string): Promise<string | undefined> {
   if ((await findDeployFile('.')) === undefined) return undefined
   // A mistake in the file must not prevent inspecting an app or rolling it back.
@@ -241,13 +242,17 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
       report('command', 'it is required for a program, as in "command: ./server --port 8080"')
     for (const key of ['ports', 'volumes'] as const)
       if (run[key].length > 0)
-        report(key, 'only a container has them; a program opens its ports itself, and keeps its data in $FLEET_DATA')
+        report(
+          key,
+          'this setting is only for containers; a program opens its ports itself, and keeps its data in $FLEET_DATA',
+        )
     for (const [name, template] of Object.entries(run.envTemplates ?? {})) {
       const unset = unsetForProgram(template, run.secrets)
       const message = `${unset} is not in run.env or run.secrets, and a program inherits only ${settings.INHERITED_VARIABLES.join(', ')}; write \${${unset}:-default}, or $$ for a dollar sign`
       if (unset !== undefined) context.addIssue({ code: 'custom', path: ['run', 'env', name], message })
     }
-    if (run.healthcheck !== undefined) report('healthcheck', 'only a container image has one; use run.checks')
+    if (run.healthcheck !== undefined)
+      report('healthcheck', 'this setting is only for container images; use run.checks')
   })
 
 function unknownVariables(value: unknown, path: PropertyKey[]): { path: PropertyKey[]; name: string }[] {
@@ -261,7 +266,7 @@ function unknownVariables(value: unknown, path: PropertyKey[]): { path: Property
     .map(name => ({ path, name }))
 }
 
-/** A key with nothing after it counts as absent, except where that could lift a restriction. */
+/** Removes keys with empty values. An empty `placement` is kept, because dropping it would deploy to every host. */
 function withoutEmptyKeys(file: unknown): unknown {
   const tidy = (section: unknown): unknown =>
     isRecord(section)

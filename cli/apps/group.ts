@@ -2,7 +2,7 @@ import type { AppView, Call, Result } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 
-/** Throws `refused` if the daemon is from before apps existed, which is the only way for this route to be missing. */
+/** Fetches the apps. Throws `refused` if the route is missing, which means that the daemon predates apps. */
 export const readApps = ({ client }: Context, query: Call<'GET /v1/apps'>['query']): Promise<Result<'GET /v1/apps'>> =>
   client.call('GET /v1/apps', { query }).catch((error: unknown) => {
     if (!(error instanceof FleetError) || error.code !== 'not-found') throw error
@@ -10,8 +10,8 @@ export const readApps = ({ client }: Context, query: Call<'GET /v1/apps'>['query
   })
 
 /**
- * An app in the group that was given, else in the one group that runs it, else in the one that ./deploy.yaml names.
- * Undefined if it runs in none. Throws `bad-input` if that leaves several.
+ * Finds an app, in `group` if given, or returns undefined. If the app runs in several groups, uses the group named in
+ * ./deploy.yaml, and throws `bad-input` if that file names none of them.
  */
 export async function findApp(
   context: Context,
@@ -32,7 +32,7 @@ export async function findApp(
   )
 }
 
-/** Like `findApp`, and throws `not-found` with the apps that there are. */
+/** Like `findApp`, but throws `not-found` with a list of the deployed apps if the app does not exist. */
 export async function requireApp(context: Context, app: string, group: string | undefined): Promise<AppView> {
   const found = await findApp(context, app, group)
   if (found !== undefined) return found
@@ -40,13 +40,16 @@ export async function requireApp(context: Context, app: string, group: string | 
   const others = apps.map(each => (each.app === app ? `${app} in group ${each.group}` : each.app))
   throw new FleetError(
     'not-found',
-    `there is no app ${app}${group === undefined ? '' : ` in group ${group}`}; ${others.length === 0 ? 'nothing is deployed' : `deployed are: ${[...new Set(others)].join(', ')}`}`,
+    `there is no app ${app}${group === undefined ? '' : ` in group ${group}`}; ${others.length === 0 ? 'nothing is deployed' : `deployed apps: ${[...new Set(others)].join(', ')}`}`,
   )
 }
 
 export const groupOfApp = async (context: Context, app: string, given: string | undefined): Promise<string> =>
   (await requireApp(context, app, given)).group
 
-/** The target as the app's next plan finds it. That plan completes a local rollout which still waits for devices. */
+/**
+ * Returns the release that the app's next plan will replace. A locally coordinated rollout that still waits for devices
+ * counts as done, because starting the next plan completes it.
+ */
 export const settledTarget = ({ rollout, target }: AppView): AppView['target'] =>
   rollout?.local === true && ['rolling', 'soaking'].includes(rollout.phase) ? rollout.image : target

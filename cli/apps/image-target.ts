@@ -1,4 +1,4 @@
-// What the choice among a container image's platforms needs to know of the fleet.
+// Collects the facts about the fleet that determine which platforms of a container image to deploy.
 import { agentArchitectureOf, hostPlatform, type MemberView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import type { ImageTarget } from '../images/build/container/platforms.ts'
@@ -8,7 +8,7 @@ import { manifestOf } from './release.ts'
 
 export async function imageTargetOf(context: Context, file: DeployFile, group: string): Promise<ImageTarget> {
   return {
-    // Only a host with the agent layer announces its processor.
+    // Only hosts with the agent layer (fleetd's self-upgrade) advertise their CPU architecture. Skip the others.
     hosts: (await hostsFor(context, file, group)).flatMap(({ name, features }) => {
       const architecture = agentArchitectureOf(features)
       return architecture === undefined ? [] : [{ name, platform: hostPlatform(architecture) }]
@@ -21,7 +21,7 @@ export async function imageTargetOf(context: Context, file: DeployFile, group: s
   }
 }
 
-/** Hosts that are down count too, so that an outage does not change the release. */
+/** Lists the hosts that the deploy file selects. Includes failed hosts, so an outage does not change the release. */
 async function hostsFor({ client, signal }: Context, { placement, rollout }: DeployFile, group: string) {
   const { members } = await client.call('GET /v1/members')
   const hosts = members.filter(

@@ -30,7 +30,7 @@ export async function initFromCompose(context: Context, files: string[], group: 
   context.show({ file: paths[0], from: files, services: written, secrets, notes, commands, ...schema }, () =>
     [summary, ...sections, 'Then run:'].join('\n\n'),
   )
-  // A command must stay on one line to be copied.
+  // Print the commands without line wrapping, so that they can be copied.
   if (!context.json) for (const command of commands) context.print(`  ${command}`)
   return 0
 }

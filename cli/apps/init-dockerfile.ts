@@ -17,7 +17,7 @@ const named = (path: string): string =>
     ?.join('-')}:${path}`
 const isVolume = (path: string): boolean => !path.includes('$') && settings.volumeProblem(named(path)) === undefined
 
-/** What the Dockerfile says and the deploy file cannot. */
+/** Returns warnings about EXPOSE and VOLUME instructions that cannot be converted, and about a missing EXPOSE. */
 export function dockerfileWarnings({ ports, volumes }: ImageFacts): string[] {
   return [
     ...(ports.length === 0 ? ['the Dockerfile has no EXPOSE; if the app listens on a port, add run.ports'] : []),
@@ -32,7 +32,7 @@ function checkLines({ ports, base, hasHealthcheck }: ImageFacts): string {
   const numbers = ports.filter(port => /^\d+(\/tcp)?$/i.test(port)).map(port => Number.parseInt(port, 10))
   const port = numbers.find(each => [80, 3000, 5000, 8000, 8080].includes(each)) ?? numbers[0]
   if (port === undefined) return '  # checks:\n  #   - http: http://127.0.0.1:8080/'
-  // The image's own check knows better which path to ask for.
+  // Use only a TCP check if the image has a HEALTHCHECK, which is more reliable than a guessed HTTP path.
   const isHttp = !hasHealthcheck && port !== 443 && (port === 80 || softwareOf(base)?.port !== port)
   return `  checks:\n    - ${isHttp ? `http: http://127.0.0.1:${port}/` : `tcp: 127.0.0.1:${port}`}`
 }

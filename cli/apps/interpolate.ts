@@ -1,5 +1,6 @@
-// References to variables in a deploy file. With `interpolate: true`, those to `run.env` are replaced here, so that the
-// result can be validated. What only a host knows, such as a secret or PATH, stays a template for it to fill in.
+// Expands variables in a deploy file that has `interpolate: true`. References to `run.env` are replaced here, so that
+// the result can be validated. References to secrets or inherited variables such as PATH are left for the host to
+// expand.
 import { LIMITS, nearest, settings } from '../../protocol/index.ts'
 import type { Finding } from '../input/yaml-file.ts'
 
@@ -10,24 +11,24 @@ type Part = settings.TemplatePart
 
 const MAX_NESTING = 32
 
-/** The values that no shell reads. A command that is a string gets the variables from its environment instead. */
+/** Matches the key paths that are interpolated. String commands are excluded, since their shell expands variables. */
 const INTERPOLATED =
   /^run\.(env|ports|volumes)\.|(^preDeploy|\.command)\.\d+$|\.checks\.\d+\.(http|tcp|tls\.\w+)$|^run\.services\.[^.]+\.port$/
 const SHELL = /(^|\/)(a|ba|da|k|z)?sh$/
 
 export interface Interpolated {
   readonly value: unknown
-  /** The keys of `run.env` whose values are templates for the host. */
+  /** The keys of `run.env` whose values still contain references that the host must expand. */
   readonly templates: readonly string[]
   readonly problems: readonly Finding[]
   /** References that stay as they are, because the file does not ask for interpolation. */
   readonly literals: readonly Finding[]
 }
 
-/** A mistake in one value. */
+/** An invalid variable reference in a single value. */
 class BadReference extends Error {}
 
-/** `file` has not been validated. `locate` says where in the file a key was written. */
+/** Expands the variables in an unvalidated deploy file. `locate` maps a key to its YAML path for error messages. */
 export function interpolate(file: unknown, locate: (path: Path) => Path): Interpolated {
   const found = { templates: [] as string[], problems: [] as Finding[], literals: [] as Finding[] }
   if (!isRecord(file) || file.interpolate === false) return { value: file, ...found }
@@ -63,7 +64,7 @@ export function interpolate(file: unknown, locate: (path: Path) => Path): Interp
   return { value, ...found }
 }
 
-/** Applies `change` to each interpolated value. `isScript`: it is in a command such as `[sh, -c, SCRIPT]`. */
+/** Applies `change` to each value that allows variables. `isScript` is true for the SCRIPT in `[sh, -c, SCRIPT]`. */
 function mapTexts(
   value: unknown,
   path: Path,
@@ -86,7 +87,7 @@ class Scope {
   private readonly env: ReadonlyMap<string, unknown>
   private readonly secrets: readonly unknown[]
   private readonly resolved = new Map<string, Part[]>()
-  /** Of all that was resolved. A few lines that each repeat the one before could otherwise fill the memory. */
+  /** The total size of all expansions. It is capped, because nested references can grow exponentially. */
   private size = 0
 
   constructor(run: unknown) {
@@ -107,10 +108,11 @@ class Scope {
     return nearest(name, [...this.env.keys()])
   }
 
-  /** The value of a key of `run.env`. `within` are the variables that are waiting for it. */
+  /** Resolves a variable of `run.env`. `within` is the chain of variables being resolved, used to detect cycles. */
   variable(name: string, within: readonly string[] = []): Part[] {
     if (within.includes(name)) throw new BadReference(`variables refer to each other: ${[...within, name].join(', ')}`)
-    if (within.length > MAX_NESTING) throw new BadReference(`more than ${MAX_NESTING} variables are nested in it`)
+    if (within.length > MAX_NESTING)
+      throw new BadReference(`variable references are nested more than ${MAX_NESTING} levels deep`)
     const parts = this.resolved.get(name) ?? this.resolve(String(this.env.get(name)), [...within, name])
     this.resolved.set(name, parts)
     return parts
@@ -127,7 +129,7 @@ class Scope {
   private lookUp(reference: settings.Reference, within: readonly string[]): Part[] {
     const { name, fallback } = reference
     if (isOfHost(name) || this.isSecret(name) || name === within.at(-1)) return [reference]
-    // Only a value of `run.env` can use what is inherited.
+    // Within `run.env`, an unknown variable may be inherited on the host, so keep it. Elsewhere, apply its default.
     if (!this.env.has(name)) return [within.length === 0 ? (fallback ?? reference) : reference]
     const parts = this.variable(name, within)
     return parts.length === 0 && fallback !== undefined ? [fallback] : parts
@@ -136,14 +138,14 @@ class Scope {
   private counted(parts: Part[]): Part[] {
     if (this.size <= 2 * LIMITS.manifest) this.size += settings.formatTemplate(parts).length + parts.length
     if (this.size <= 2 * LIMITS.manifest) return parts
-    throw new BadReference(`with their variables, the settings are larger than ${LIMITS.manifest / 1024} KiB`)
+    throw new BadReference(`after variables are expanded, the settings are larger than ${LIMITS.manifest / 1024} KiB`)
   }
 }
 
 const plainText = (parts: readonly Part[]): string =>
   parts.map(part => (isReference(part) ? `\${${part.name}}` : part)).join('')
 
-/** Whether every host makes the same of it without a template: they all replace `${FLEET_…}`, and nothing else. */
+/** Whether the parts can be sent as plain text, in which hosts expand `${FLEET_…}` and nothing else. */
 function isPlain(parts: readonly Part[]): boolean {
   const references = parts.filter(isReference)
   return (
@@ -152,12 +154,12 @@ function isPlain(parts: readonly Part[]): boolean {
   )
 }
 
-/** Values other than those of `run.env` appear in process lists and messages, so they may hold no secret. */
+/** Renders a value outside `run.env`. Rejects secrets, because such values appear in process lists and messages. */
 function withoutTemplate(parts: readonly Part[], path: Path, scope: Scope): string | number {
   const text = plainText(parts)
   if (isPlain(parts)) return path.at(-1) === 'port' && /^\d+$/.test(text) ? Number(text) : text
   const name = parts.filter(isReference).find(part => !isOfHost(part.name))?.name
-  if (name === undefined) throw new BadReference('only in run.env can ${FLEET_…} have a default or be escaped')
+  if (name === undefined) throw new BadReference('${FLEET_…} can have a default or be escaped only in run.env')
   if (scope.isSecret(name))
     throw new BadReference(
       `secret ${name} can only be used in run.env, because other settings show in process lists and messages`,
@@ -165,11 +167,11 @@ function withoutTemplate(parts: readonly Part[], path: Path, scope: Scope): stri
   if (scope.defines(name) || settings.INHERITED_VARIABLES.includes(name))
     throw new BadReference(`the inherited value of ${name} can only be used in run.env, or by a shell command line`)
   const meant = scope.nearest(name)
-  const remedy = meant === undefined ? 'set it there, or write $$ for a dollar sign' : `did you mean ${meant}?`
+  const remedy = meant === undefined ? 'add it to run.env, or write $$ for a dollar sign' : `did you mean ${meant}?`
   throw new BadReference(`run.env has no variable ${name}; ${remedy}`)
 }
 
-/** The first text that is most likely meant as a reference. Password hashes and scripts have other dollar signs. */
+/** Finds the first likely variable reference, ignoring other dollar signs such as in password hashes and scripts. */
 function literalReference(text: string, scope: Scope): string | undefined {
   const hostVariables: readonly string[] = settings.HOST_VARIABLES
   for (const [token, brace, name = '', closing] of text.matchAll(/\$(\{?)([A-Za-z_]\w*)(\}?)/g)) {
@@ -187,7 +189,10 @@ function literalReference(text: string, scope: Scope): string | undefined {
 const literalWarning = (reference: string): string =>
   `${reference} is not replaced by its value; add "interpolate: true" to the file, or "interpolate: false" to keep the text`
 
-/** The first variable in a template for the host that a program would not have. A container's image may set any. */
+/**
+ * Finds the first variable in a template that would be unset for a program. This does not apply to containers, whose
+ * images may set any variable.
+ */
 export const unsetForProgram = (template: string, secrets: readonly string[]): string | undefined =>
   (settings.parseTemplate(template) ?? [])
     .filter(isReference)

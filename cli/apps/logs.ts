@@ -16,7 +16,7 @@ interface Options {
 
 export async function run(context: Context, app: string, options: Options): Promise<undefined> {
   const { client, terminal, signal, json } = context
-  // With --group no ledger is read, so logs can be had while the group has no quorum.
+  // --group skips the ledger lookup, so logs stay available while the group has no quorum.
   const group = options.group ?? (await groupOfApp(context, app, undefined))
   const query = {
     node: options.node,
@@ -35,7 +35,7 @@ export async function run(context: Context, app: string, options: Options): Prom
         : `fleetctl: logs: ${printable(message)}`
       terminal.stderr.write(`${text}\n`)
     }
-    // While a pager does not read, the daemon does not fetch.
+    // Apply backpressure, so that the daemon stops fetching logs while a pager is not reading.
     else if (!terminal.stdout.write(update.lines.map(line => `${format(line)}\n`).join('')))
       await once(terminal.stdout, 'drain', { signal })
   }
@@ -43,7 +43,7 @@ export async function run(context: Context, app: string, options: Options): Prom
     throw new FleetError('unavailable', `the daemon at ${client.address} has stopped; run the command again`)
 }
 
-/** Host names are padded to the longest so far. */
+/** Returns a log line formatter that pads each host name to the longest name seen so far. */
 function textFormat({ paint }: Context, timestamps: boolean): (line: LogLine) => string {
   let width = 0
   return ({ name: host, job, at, text }) => {
@@ -57,7 +57,7 @@ function textFormat({ paint }: Context, timestamps: boolean): (line: LogLine) =>
 /** Color and cursor sequences, and short title and link sequences (ECMA-48, 5.4 and 5.6). */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: this pattern matches control characters
 const SEQUENCE = /\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]|\x1b\][^\x07\x1b]{0,2048}(?:\x07|\x1b\\)/g
-/** Control characters but the tab, and those that reverse or break a line. */
+/** Matches control characters except tab, plus Unicode line separators and bidirectional controls. */
 const CONTROL = /[^\P{Cc}\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu
 
 function escaped(character: string): string {
@@ -68,8 +68,8 @@ function escaped(character: string): string {
 
 const unicodeEscape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
 
-/** A program's line as text that cannot steer a terminal: sequences are dropped, other controls spelled out. */
+/** Makes a log line safe for a terminal by removing escape sequences and escaping other control characters. */
 export const printable = (line: string): string => line.replaceAll(SEQUENCE, '').replaceAll(CONTROL, escaped)
 
-/** JSON.stringify leaves C1 controls and bidirectional marks as they are, and terminals interpret those too. */
+/** Like JSON.stringify, but also escapes C1 controls and bidirectional marks, which terminals interpret. */
 export const printableJson = (value: unknown): string => JSON.stringify(value).replaceAll(CONTROL, unicodeEscape)

@@ -1,4 +1,4 @@
-// Apps that run on more or fewer hosts than they should. `status` loads this with every command.
+// Describes apps that run on more or fewer hosts than they should. Every command loads this file, through `status`.
 
 import type { AppView, Release } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
@@ -29,11 +29,11 @@ export function missingReplicas({ app, group, placement, assigned, hosts, memory
   const shortfall = `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}`
   const isUnassigned = assigned !== undefined && assigned < placement.replicas
   if (memory !== undefined && memory.full.length > 0 && (isUnassigned || placement.failover !== null))
-    return `${shortfall}; no other host has the ${size(memory.needed)} of memory that one needs: ${leftOn(memory.full)}`
+    return `${shortfall}; no other host has the ${size(memory.needed)} of memory that a replica needs: ${leftOn(memory.full)}`
   if (isUnassigned) return `${shortfall}; too few hosts in service match its placement`
   const outlook =
     placement.failover === null
-      ? 'with failover never, a replica does not move by itself'
+      ? 'failover is set to never, so replicas are not moved automatically'
       : `a replica moves after its host is down for ${span(placement.failover)}, if another host can take it`
   return `${shortfall}; ${outlook}`
 }

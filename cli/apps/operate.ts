@@ -18,9 +18,9 @@ import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, paceOf, rollOut, withQuickPace } from './roll-out.ts'
 
-// restart, rollback and undeploy. Each is a rollout, so each keeps the app's budget.
+// The restart, rollback and undeploy commands. Each runs as a rollout, and so respects the app's max-unavailable limit.
 
-/** Throws if the key may not change the app, or its group has no quorum. */
+/** Loads the signer. Throws if its key may not change the app, or if the app's group has no quorum. */
 export async function signerFor(context: Context, { app, group }: Pick<AppView, 'app' | 'group'>): Promise<Signer> {
   const signer = await signerOf(context)
   assertMayDeploy(signer.authority, signer.key.publicKey, { app, layer: app, group, secrets: [] }, context.keyFile)
@@ -118,7 +118,8 @@ export async function rollback(
 }
 
 /**
- * After an aborted rollout, the hosts that took part go back to the target. Otherwise all go to the release before it.
+ * Picks the release to roll back to: the current target if an aborted rollout left some hosts on its image, and
+ * otherwise the release before the target.
  */
 function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): Image {
   const isMixed =
@@ -132,7 +133,7 @@ function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): I
   )
 }
 
-/** `text` is a version, `name:version`, or the start of a digest. A version means its newest release. */
+/** Finds a release by version, `name:version` or digest prefix. If several share a version, the newest wins. */
 function releaseNamed({ app, group, target, earlier }: AppView, text: string): Image {
   const known = [...(target === null ? [] : [target]), ...earlier]
   const image =
@@ -174,7 +175,7 @@ export async function undeploy(
   const holders = asked.filter(({ hasLayer }) => hasLayer)
   const isUp = ({ node }: { readonly node: string }): boolean =>
     app.hosts.find(host => host.node === node)?.reachable !== false
-  // A plan needs a host to run on, even if the app's own are all gone or never started it.
+  // A plan needs at least one reachable host. If no reachable host has the app, add another host of the group.
   const chosen = holders.some(isUp) ? holders : [...holders, ...asked.filter(isUp).slice(0, 1)]
   const hosts = rosterOf(chosen) ?? chosen.map(({ node }) => node)
   const image = await publish(context, signer, measured, manifest)

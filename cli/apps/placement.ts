@@ -1,4 +1,4 @@
-// The placement that `deploy` and `scale` ask for.
+// Parses and describes the placement (which hosts run an app) for `deploy` and `scale`.
 
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
@@ -21,26 +21,30 @@ const failover = settings.timeText.transform((text, context) => {
   return z.NEVER
 })
 
-/** The `placement` section of deploy.yaml. An empty key is an error, since it could lift a restriction. */
+/** The `placement` section of deploy.yaml. Empty values are rejected, since ignoring them could select more hosts. */
 export const placementSection = z.strictObject({
   replicas: z
     .number()
     .int()
-    .min(1, 'expected at least 1; "fleetctl undeploy" stops an app')
+    .min(1, 'expected at least 1; to stop an app, run "fleetctl undeploy"')
     .max(LIMITS.replicas)
     .optional(),
   tags: z
     .record(z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern))
     .refine(tags => Object.keys(tags).length <= LIMITS.tagPatterns, `expected at most ${LIMITS.tagPatterns} tags`)
     .optional(),
-  hosts: z.array(fields.label).min(1, 'name a host, or remove the key').max(LIMITS.replicas).optional(),
+  hosts: z
+    .array(fields.label)
+    .min(1, 'expected at least one host; name a host, or remove the key')
+    .max(LIMITS.replicas)
+    .optional(),
   failover: failover.optional(),
 })
 
 const keepsData = ({ run }: Release): boolean =>
   (Array.isArray(run.volumes) && run.volumes.length > 0) || JSON.stringify(run).includes('FLEET_DATA')
 
-/** Fills in the defaults. Lists are sorted, so that their order in the file is no change. */
+/** Builds a placement with defaults applied. Lists are sorted, so that reordering them does not count as a change. */
 export function placementOf(section: z.output<typeof placementSection>, release: Release): Placement {
   const { replicas = null, tags = {}, hosts = [], failover = keepsData(release) ? null : DEFAULT_FAILOVER_MS } = section
   return { replicas, tags: Object.entries(tags).sort(), hosts: [...new Set(hosts)].sort(), failover }
@@ -48,15 +52,16 @@ export function placementOf(section: z.output<typeof placementSection>, release:
 
 export function placementLine(placement: Placement | null, release: Release): string {
   if (placement?.replicas === null) return `placement: ${describePlacement(placement)} (no failover without replicas)`
-  const note = placement !== null && keepsData(release) ? ' (the app keeps data, which does not move)' : ''
+  const note =
+    placement !== null && keepsData(release) ? ' (the app keeps data, which does not move to another host)' : ''
   return `placement: ${describePlacement(placement)}${note}`
 }
 
-/** Whether the app has this placement, and a host for each replica. It lacks one after that host was written off. */
+/** Whether the app has the wanted placement and a host for each replica. Writing off a host can leave it short. */
 export const isPlacedAs = ({ placement, hosts }: AppView, wanted: Placement | null | undefined): boolean =>
   isDeepStrictEqual(placement ?? null, wanted ?? null) && hosts.length >= (wanted?.replicas ?? 0)
 
-/** The placement to send. A daemon of 0.2 takes none, so for it null becomes undefined, and any other is refused. */
+/** Adapts a placement to the daemon's version. For 0.2, which has no placements, omits null and rejects all else. */
 export async function placementToSend(
   context: Context,
   placement: Placement | null,
@@ -66,7 +71,7 @@ export async function placementToSend(
   return placement
 }
 
-/** For a dry run, which has no draft: the names of the app's hosts that are not among `placed`. */
+/** Lists the hosts that run the app but are not in `placed`. Dry runs need this, as they get no draft plan. */
 export const hostsThatStop = ({ hosts }: AppView, placed: readonly Host[]): string[] =>
   hosts
     .filter(({ node, digest }) => digest !== null && !placed.some(host => host.node === node))

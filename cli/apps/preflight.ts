@@ -39,7 +39,7 @@ export async function preflight(
   return hosts
 }
 
-/** The hosts that the rollout waits for. A plan needs one, so offline devices count if there is no other. */
+/** Returns the hosts that the rollout waits for. Falls back to offline devices, as a plan needs at least one host. */
 export function takingPart(hosts: readonly Host[]): readonly Host[] {
   const present = hosts.filter(({ leftOut }) => leftOut === undefined)
   return present.length > 0
@@ -47,11 +47,14 @@ export function takingPart(hosts: readonly Host[]): readonly Host[] {
     : hosts.filter(({ leftOut, intermittent }) => leftOut === 'out-of-range' || intermittent)
 }
 
-/** Narrows a plan's roster if hosts are out of range. The daemon's draft leaves out the other absent ones itself. */
+/**
+ * Returns an explicit host list for the plan if some devices are out of range, in order to exclude them. Otherwise
+ * returns undefined, because the daemon excludes other absent hosts by itself.
+ */
 export const rosterOf = (hosts: readonly Host[]): NodeId[] | undefined =>
   hosts.some(({ leftOut }) => leftOut === 'out-of-range') ? takingPart(hosts).map(({ node }) => node) : undefined
 
-/** One line for each distinct text, after the hosts that it is about. */
+/** Groups identical messages into lines of the form `HOST, HOST: TEXT`. */
 export function byText(entries: readonly { readonly name: string; readonly text: string }[]): string[] {
   const names = new Map<string, string[]>()
   for (const { name, text } of entries) names.set(text, [...(names.get(text) ?? []), name])
@@ -66,5 +69,5 @@ export function listed(names: readonly string[]): string {
   return names.length > MAX_NAMES ? `${shown} and ${names.length - MAX_NAMES} more` : shown
 }
 
-/** Unlike a hint, a warning also reaches the log of a pipeline. */
+/** Prints a warning. Unlike a hint, it is also printed without a terminal, such as in CI logs. */
 export const warn = (context: Context, text: string): void => printWarnings(context, [plain(text)])

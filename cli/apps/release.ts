@@ -18,7 +18,7 @@ export const digestOf = (manifest: Manifest): Digest => sha256(encodeManifest(ma
 
 export const labelOf = ({ name, version }: Manifest): string => `${name}:${version}`
 
-/** Without `version`, the version is a hash of all the rest, so the same release always gets the same one. */
+/** Builds a release's manifest. `version` defaults to a hash of the other fields, so it is reproducible. */
 export function releaseManifest(
   name: string,
   version: string | undefined,
@@ -32,7 +32,7 @@ export function releaseManifest(
   return version === undefined ? { ...manifest, version: short(digestOf(manifest)) } : manifest
 }
 
-/** Undefined if no member that can be reached has the image. */
+/** Fetches an image's manifest. Returns undefined if no reachable member has the image. */
 export const manifestOf = ({ client }: Context, digest: Digest): Promise<Manifest | undefined> =>
   client.call('GET /v1/manifests/:digest', { params: { digest } }).catch((error: unknown) => {
     if (error instanceof FleetError && error.code === 'not-found') return undefined

@@ -11,7 +11,7 @@ import { delayOf, pausedHint, reasonsOf } from '../rollouts/reasons.ts'
 import { findApp } from './group.ts'
 import { listed, warn } from './preflight.ts'
 
-/** Unhealthy hosts that are named after a rollback. */
+/** The maximum number of unhealthy hosts listed after a rollback. */
 const MAX_LISTED = 5
 
 export type Action = 'deploy' | 'rollback' | 'restart' | 'scaling' | 'removal' | 'local plan'
@@ -46,7 +46,7 @@ export function appReport(context: Context, app: string, action: Action): Report
       const text = `${subjectOf(status)} ${state}, and goes on by itself as these offline devices return: ${listed(devices)}`
       if (context.json) warn(context, text)
       else say(text)
-      context.hint(`See how far each is behind with: fleetctl status ${app}`)
+      context.hint(`See how far behind each device is with: fleetctl status ${app}`)
     },
     async conclude(status, code, failures) {
       const { phase, group } = status
@@ -90,7 +90,7 @@ function endingOf(app: string, { phase, stopped }: RolloutStatusView): string {
   return phase === 'paused' ? 'is paused' : phase === 'aborted' ? 'was aborted' : 'was rolled back'
 }
 
-/** Whether the release that came back is healthy. Never rejects, so that the exit code stays the rollout's. */
+/** Describes the health of the release that a rollback restored. Never rejects, so it cannot alter the exit code. */
 async function healthOf(context: Context, name: string, group: string): Promise<{ lines: string[]; isDown?: boolean }> {
   const app = await findApp(context, name, group, true).catch(() => undefined)
   if (app?.target == null) return { lines: [`the health of ${name} is unknown; see "fleetctl status ${name}"`] }

@@ -9,7 +9,7 @@ import { endFailedFirstRollout } from './legacy/failed-first-rollout.ts'
 import { listed, warn } from './preflight.ts'
 import { type Action, announce, appReport } from './report.ts'
 
-/** Quicker than those of `rollout start`, which also replaces whole hosts. */
+/** The default timings for apps. They are shorter than those of `rollout start`, which also updates whole systems. */
 const MIN_HEALTHY_MS = 10_000
 const DEADLINE_MS = 2 * 60_000
 
@@ -21,7 +21,7 @@ export interface Rollout extends PlanScope {
   readonly options: RolloutStartOptions
 }
 
-/** Fills in the defaults for replacing a program, rather than a host. */
+/** Fills in the rollout defaults for apps, which are shorter than those for whole-system updates. */
 export function withQuickPace(options: RolloutStartOptions): RolloutStartOptions {
   const {
     deadline = Math.max(DEADLINE_MS, 2 * (options.minHealthy ?? 0)),
@@ -36,7 +36,7 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
   await endFailedFirstRollout(context, signer, group, layer)
   const request = { ...withQuickPace(options), group, layer, image }
   if (supersedes !== undefined && options.sign === undefined && signsAlone(signer)) {
-    // Draft first, so that a refusal leaves the earlier rollout as it is.
+    // Draft the new plan before aborting the earlier rollout, so that a refused draft leaves that rollout running.
     const { plan } = await draftPlan(context, signer.authority, request, { ...scope, supersedes })
     await supersede(context, signer, plan, supersedes)
   }
@@ -57,7 +57,7 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
 export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<AppView['rollout']> =>
   rollout !== null && rollout.phase !== 'rolled-back' && rollout.phase !== 'aborted'
 
-/** The pace of the app's last deploy, for a command that has no deploy file. Flags override it. */
+/** Reuses the budget and timings of the app's last deploy, for commands without a deploy file. Flags override them. */
 export function paceOf(
   { pace, hosts }: Pick<AppView, 'pace'> & { readonly hosts: readonly unknown[] },
   flags: RolloutStartOptions,

@@ -5,7 +5,7 @@ const PLAN_FLAG =
 
 const keyOf = (flag: string): string => flag.replaceAll(/-(\w)/g, (_, letter: string) => letter.toUpperCase())
 
-/** Errors about a plan name the flags of `rollout start`. `deploy` has keys in its file instead. */
+/** Rethrows a plan error with each `rollout start` flag replaced by the matching key of the deploy file. */
 export function throwWithRolloutKeys(error: unknown): never {
   if (!(error instanceof FleetError)) throw error
   const message = error.message.replaceAll(PLAN_FLAG, (_, flag: string) => `rollout.${keyOf(flag)}`)

@@ -9,7 +9,7 @@ import { hostsThatStop, isPlacedAs, placementLine, placementOf, placementToSend 
 import { listed, preflight } from './preflight.ts'
 import { isUnderWay, paceOf, rollOut } from './roll-out.ts'
 
-/** Rolls out the app's target with another number of replicas. Hosts that run it already have nothing to do. */
+/** Rolls out the app's current release with a new replica count. Replicas that remain are not restarted. */
 export async function scale(
   context: Context,
   name: string,
@@ -21,12 +21,13 @@ export async function scale(
   const { group } = app
   const target = settledTarget(app)
   const refusal = (why: string): FleetError => new FleetError('refused', `cannot scale ${name}: ${why}`)
-  if (target === null) throw refusal(`no rollout of it has completed in group ${group}; deploy it first`)
+  if (target === null) throw refusal(`no rollout of the app has completed in group ${group}; deploy it first`)
   const manifest = await requireManifest(context, target)
   const { release } = manifest
   if (release === undefined || release.undeploy !== undefined)
-    throw refusal('it runs no release; see "fleetctl deploy --help"')
-  if (Object.keys(release.select).length > 0) throw refusal(`its release selects hosts; ${USE_PLACEMENT}`)
+    throw refusal('it has no deployed release; see "fleetctl deploy --help"')
+  if (Object.keys(release.select).length > 0)
+    throw refusal(`its release selects hosts with rollout.select; ${USE_PLACEMENT}`)
   const wanted = { ...(app.placement ?? placementOf({}, release)), replicas }
   const placement = await placementToSend(context, wanted)
   const summary = { app: name, group, image: target, placement }
@@ -50,7 +51,7 @@ export async function scale(
   )
   if (signer === undefined) return 0
   context.hint(`The next deploy applies deploy.yaml again; to keep ${amount}, set placement.replicas there.`)
-  // The plan's budget becomes the app's, and must leave a replica serving.
+  // Cap max-unavailable by the new host count. The app keeps this limit, which must leave one replica serving.
   const options = paceOf({ pace: app.pace, hosts }, flags)
   return rollOut(context, signer, {
     action: 'scaling',

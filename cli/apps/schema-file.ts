@@ -11,17 +11,17 @@ export type BuildPaths = Pick<Build, 'context' | 'dockerfile'>
 
 export interface WrittenSchema {
   readonly schema: string
-  /** The ignore files to which it was added. */
+  /** The ignore files, such as .dockerignore, to which the schema's file name was added. */
   readonly ignoredIn: readonly string[]
 }
 
 /** `deploy --schema`. `place` is a directory or a deploy file. */
 export async function refreshSchema(context: Context, place: string): Promise<number> {
   const isFile = (await stat(place).catch(() => undefined))?.isFile() === true
-  // A file with mistakes needs the schema most.
+  // Ignore errors in the deploy file, because the schema helps the user to fix them.
   const build = (await readDeployFile(place).catch(() => undefined))?.build
   const written = await writeSchema(isFile ? dirname(place) : place, build === undefined ? [] : [build])
-  context.show(written, () => `${describeSchema(written)}\nA deploy file uses it if it starts with this line:`)
+  context.show(written, () => `${describeSchema(written)}\nTo use the schema, start a deploy file with this line:`)
   if (!context.json) context.print(SCHEMA_LINE)
   return 0
 }
@@ -31,7 +31,7 @@ export async function writeSchema(directory: string, builds: readonly BuildPaths
   const { default: content } = await import('../../protocol/schemas/fleetd-deploy.schema.json')
   const schema = join(directory, DEPLOY_SCHEMA)
   try {
-    // It may be a link to a package's copy, which must stay as it is.
+    // Remove the old file first. It may be a link to an installed package's copy, which must not be overwritten.
     await rm(schema, { force: true })
     await writeFile(schema, `${JSON.stringify(content, null, 2)}\n`)
     const ignoredIn: string[] = []
@@ -47,7 +47,10 @@ export async function writeSchema(directory: string, builds: readonly BuildPaths
 export const describeSchema = ({ schema, ignoredIn }: WrittenSchema): string =>
   `wrote ${schema} for your editor${ignoredIn.length === 0 ? '' : `, and listed it in ${ignoredIn.join(' and ')}`}`
 
-/** With `COPY . .`, each new schema would otherwise make a new image. Returns the files that were changed. */
+/**
+ * Adds the schema to the build's ignore files, and returns the changed files. Otherwise, with `COPY . .`, every schema
+ * update would change the image.
+ */
 async function keepOutOfBuild(
   directory: string,
   { context, dockerfile = 'Dockerfile' }: BuildPaths,
@@ -55,12 +58,12 @@ async function keepOutOfBuild(
   const root = isAbsolute(context) ? context : join(directory, context)
   if (isRemoteContext(context) || relative(root, directory).startsWith('..')) return []
   const changed: string[] = []
-  // The engines read the last two instead of the first, if they exist.
+  // Also update the two alternative ignore files, because container engines prefer them to .dockerignore.
   for (const name of ['.dockerignore', '.containerignore', `${dockerfile}.dockerignore`]) {
     const file = join(root, name)
     const text = await readFile(file, 'utf8').catch(() => undefined)
     if (text === undefined ? name !== '.dockerignore' : text.includes(DEPLOY_SCHEMA)) continue
-    // A new file lists itself, so that the image stays the same.
+    // A newly created .dockerignore also ignores itself, so that adding it does not change the image.
     const before = text === undefined ? `${name}\n` : /[^\n]$/.test(text) ? '\n' : ''
     await appendFile(file, `${before}**/${DEPLOY_SCHEMA}\n`)
     changed.push(file)

@@ -1,5 +1,5 @@
-/** The JSON Schema that is written beside a deploy file. The name is distinctive, since releases leave it out. */
+/** The file name of the deploy file's JSON Schema. It must be distinctive, as releases exclude files of this name. */
 export const DEPLOY_SCHEMA = 'fleetd-deploy.schema.json'
 
-/** Editors resolve the path from the deploy file, so it works in every checkout. */
+/** The comment that points editors to the schema. Its path is relative, so that it works in every checkout. */
 export const SCHEMA_LINE: string = `# yaml-language-server: $schema=./${DEPLOY_SCHEMA}`

@@ -2,7 +2,7 @@ import { toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { listed, warn } from './preflight.ts'
 
-/** Warns of each of these services that another group offers too, because its name without a group gives both. */
+/** Warns about services that another group also offers, because NAME.service.fleet then resolves to both groups. */
 export async function warnOfSharedServices(context: Context, group: string, names: readonly string[]): Promise<void> {
   for (const service of names) {
     const others = (await groupsOffering(context, service)).filter(other => other !== group)
@@ -10,13 +10,13 @@ export async function warnOfSharedServices(context: Context, group: string, name
     const where = `${others.length === 1 ? 'group' : 'groups'} ${listed(others)}`
     warn(
       context,
-      `service ${service} is also in ${where}, so ${service}.service.fleet mixes their hosts; ` +
+      `service ${service} is also in ${where}, so ${service}.service.fleet resolves to hosts of several groups; ` +
         `use ${service}.service.${group}.fleet, or ${service}.service.\${FLEET_GROUP}.fleet in a deploy file`,
     )
   }
 }
 
-/** Empty for a deployer key, which may not list services. */
+/** Lists the groups that offer a service. Returns none for a deployer key, which may not list services. */
 async function groupsOffering({ client }: Context, service: string): Promise<string[]> {
   try {
     const { services } = await client.call('GET /v1/services', { query: { service } })

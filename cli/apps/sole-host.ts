@@ -2,8 +2,9 @@ import type { Context } from '../context.ts'
 import type { Deployment } from './candidate.ts'
 
 /**
- * Whether the app's first deploy has one host, which will fetch the image at once. That host would get the spare copy,
- * and the rollout cannot do without its download either way. With the plan first, it unpacks while it downloads.
+ * Whether `deploy` can skip waiting for a second copy of the image. This holds for a first deploy to a single other
+ * host, whose immediate download creates that copy anyway. Starting the plan first lets the host unpack as it
+ * downloads.
  */
 export async function makesItsOwnCopy({ client }: Context, { candidate, hosts, pace }: Deployment): Promise<boolean> {
   const [host, ...others] = hosts

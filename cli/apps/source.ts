@@ -21,15 +21,15 @@ import { packageUse } from './legacy/unpacked-package.ts'
 import { warn } from './preflight.ts'
 import { DEPLOY_SCHEMA } from './schema-name.ts'
 
-/** An image that the fleet has already, such as one that was pushed to its registry. */
+/** The `source` prefix for an image that is already in the fleet, such as one pushed to the fleet's registry. */
 const IN_FLEET = 'fleet://'
 
-/** Without a tag, a digest or `localhost/`, a directory that has not been built yet could pass for an image. */
+/** Matches a container image name. Requires a tag, a digest or `localhost/`, so a missing directory does not match. */
 const IMAGE_NAME = /^(?=localhost\/|.*:[^/]+$)[a-z0-9][\w.:/@-]*$/
 
 const isInFleet = (source: string): boolean => source.startsWith(IN_FLEET)
 
-/** A path that exists wins over an image of the same name. */
+/** Whether `source` names a container image. An existing path of the same name takes precedence. */
 const isImageName = async ({ path, source }: DeployFile): Promise<boolean> =>
   IMAGE_NAME.test(source) && (await stat(resolve(dirname(path), source)).catch(() => undefined)) === undefined
 
@@ -69,7 +69,7 @@ export async function withSource<T>(
   }
 }
 
-/** The source with its transport, after the build if there is one. */
+/** Returns the container source with a transport prefix such as `docker://`, first running any configured build. */
 async function containerSource(context: Context, file: DeployFile): Promise<string> {
   const { path, source, build } = file
   if (build !== undefined) return buildImage(context, file, build)
@@ -92,7 +92,7 @@ export async function locateTree({ path, source, exclude }: DeployFile): Promise
       : 'build it first, or correct the path; a local container image needs its tag, as in shop:latest'
     throw new FleetError('bad-input', `${path}: source: there is no ${root}; ${remedy}`)
   }
-  // The deploy file stays out too, so that a change of settings alone moves no content.
+  // Exclude the deploy file too, so that changing only settings requires no content transfer.
   const itself = relative(await realpath(root), await realpath(path))
   const own = itself.startsWith('../') || itself === '' ? [] : [`/${itself.replaceAll(/[\\*?[\]]/g, '\\$&')}`]
   return { root, exclude: [...own, ...exclude] }

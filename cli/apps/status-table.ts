@@ -7,7 +7,7 @@ type Image = NonNullable<AppView['target']>
 
 const FORWARD_PHASES: readonly string[] = ['canary', 'rolling', 'soaking', 'paused']
 
-/** The release that a rollout is bringing. The API calls it the target only once that rollout is done. */
+/** Returns the release being rolled out. The API only reports it as `target` once the rollout is done. */
 const incoming = ({ rollout }: AppView): Image | undefined =>
   rollout !== null && FORWARD_PHASES.includes(rollout.phase) ? rollout.image : undefined
 
@@ -18,10 +18,10 @@ function onTarget(app: AppView): number {
   return image === undefined ? app.onTarget : selected(app).filter(({ digest }) => digest === image.digest).length
 }
 
-/** A host counts on any release, since the old and the new one both serve during a rollout. */
+/** Counts the healthy hosts regardless of release, since the old and new releases both serve during a rollout. */
 const healthy = (app: AppView): number => selected(app).filter(({ health }) => health === 'passing').length
 
-/** `count` out of the hosts that should run the app. */
+/** Formats `count/total` as a table cell, where the total is the number of hosts that should run the app. */
 function share(app: AppView, count: number, tintIfShort: Tint): TableCell {
   const wanted = Math.max(app.placement?.replicas ?? 0, selected(app).length)
   return { text: `${count}/${wanted}`, tint: count > 0 && count === wanted ? 'green' : tintIfShort }

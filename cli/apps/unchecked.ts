@@ -11,7 +11,7 @@ const reference = z.object({ digest: z.string() })
 const documentSchema = z.union([z.object({ manifests: z.array(reference) }), z.object({ config: reference })])
 const configSchema = z.object({ config: z.object({ Healthcheck: settings.healthcheckSchema }) })
 
-/** Warns of a release that has no check, of its own or from its image. */
+/** Warns if a release has neither `run.checks` nor a HEALTHCHECK in its image. */
 export async function warnIfUnchecked(context: Context, { path, run }: DeployFile, measured: Measured): Promise<void> {
   if (run.checks.length > 0) return
   const mayBringOne = measured.fields.kind === 'oci' && run.healthcheck !== false
@@ -19,12 +19,12 @@ export async function warnIfUnchecked(context: Context, { path, run }: DeployFil
     const blobs = measured.parts.flatMap(part => ('blob' in part ? [part.blob] : []))
     if (await hasHealthcheck(blobs[0]!, blobs)) return
   }
-  // An image that the fleet has already is not read on this machine.
+  // A fleet:// image is not downloaded to this machine, so it is unknown whether it has a HEALTHCHECK.
   const unless = mayBringOne && 'stored' in measured ? ', unless its image has a HEALTHCHECK' : ''
   warn(context, `${path} has no run.checks, so the release counts as healthy as long as it keeps running${unless}`)
 }
 
-/** Whether every platform of a manifest or index has one. */
+/** Whether an OCI manifest, or every platform of an OCI index, defines a HEALTHCHECK. */
 async function hasHealthcheck(root: ContentBlob, blobs: readonly ContentBlob[]): Promise<boolean> {
   const find = ({ digest }: z.infer<typeof reference>): ContentBlob =>
     blobs.find(blob => `sha256:${blob.digest}` === digest)!

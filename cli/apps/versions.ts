@@ -1,4 +1,5 @@
-// A version names an app's files. Each group runs them with its own settings and secrets, as a release of its own.
+// Detects conflicting uses of a version name. A version must have the same files in every group, but each group may
+// combine them with its own settings and secrets.
 import { type Digest, FleetError, hasSameFiles, type Manifest, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { short } from '../output/text.ts'
@@ -7,17 +8,17 @@ import { changesBetween } from './changes.ts'
 import { listed } from './preflight.ts'
 import { digestOf, labelOf, manifestOf } from './release.ts'
 
-/** An image that has a release's name and version already. */
+/** An existing image with the same name and version as the release being deployed. */
 export interface Namesake {
   readonly digest: Digest
-  /** Undefined if no reachable member has it, or the key may not read it. */
+  /** Undefined if no reachable member has the image, or if the user's key may not read its manifest. */
   readonly manifest: Manifest | undefined
   readonly hasOtherFiles: boolean
-  /** The same app has had it in the same group. */
+  /** Whether the image was previously deployed for the same app in the same group. */
   readonly isOwn: boolean
 }
 
-/** Those on the daemon, and those in the group's history. */
+/** Finds images with the candidate's name and version, in the daemon's store and in the group's rollout history. */
 export async function namesakesOf(context: Context, { group, manifest, release, app }: Candidate): Promise<Namesake[]> {
   const [{ images }, { generations }] = await Promise.all([
     context.client.call('GET /v1/images'),
@@ -31,7 +32,7 @@ export async function namesakesOf(context: Context, { group, manifest, release, 
   const named = [...own, ...stored].filter(({ version }) => version === labelOf(manifest))
   const describe = async (digest: Digest): Promise<Namesake> => {
     const found = digest === digestOf(manifest) ? manifest : await readableManifest(context, digest)
-    // Without its manifest, only its size can be compared.
+    // If the existing image's manifest is unavailable, compare sizes instead of content.
     const size = images.find(image => image.digest === digest)?.size
     const hasOtherFiles = found === undefined ? size !== manifest.size : !hasSameFiles(found, manifest)
     return { digest, manifest: found, hasOtherFiles, isOwn: own.some(image => image.digest === digest) }
@@ -45,7 +46,7 @@ const readableManifest = (context: Context, digest: Digest): Promise<Manifest | 
     return undefined
   })
 
-/** Throws `conflict` if the version would mean two things to `rollback --to`. New values of secrets are allowed. */
+/** Throws `conflict` if reusing the version would make `rollback --to` ambiguous. Changed secret values are allowed. */
 export function assertVersionFree({ manifest, group }: Candidate, namesakes: readonly Namesake[]): void {
   if (namesakes.some(({ digest }) => digest === digestOf(manifest))) return
   for (const other of namesakes) {
@@ -59,10 +60,13 @@ export function assertVersionFree({ manifest, group }: Candidate, namesakes: rea
 }
 
 function differenceTo(manifest: Manifest, other: Namesake, group: string): string | undefined {
-  if (other.isOwn && other.manifest === undefined) return `group ${group} has had it, and no reachable host still has`
-  if (other.hasOtherFiles) return 'its files differ, and a version has the same files in every group'
+  if (other.isOwn && other.manifest === undefined)
+    return `group ${group} deployed that image earlier, and no reachable host still has it for comparison`
+  if (other.hasOtherFiles) return 'its files differ, and a version must have the same files in every group'
   const changed = changesBetween(other.manifest, manifest)
     .filter(({ setting, from, to }) => !setting.startsWith('run.secrets.') || from === null || to === null)
     .map(({ setting }) => setting)
-  return other.isOwn && changed.length > 0 ? `in group ${group} it has another ${listed(changed)}` : undefined
+  return other.isOwn && changed.length > 0
+    ? `in group ${group} it was deployed with a different ${listed(changed)}`
+    : undefined
 }

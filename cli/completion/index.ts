@@ -8,7 +8,7 @@ import { VERSION } from '../version.ts'
 import { liveNames } from './live.ts'
 import { beginning, type Completion, type Live, wantedBy } from './wanted.ts'
 
-/** Short, because the user is waiting at the prompt. */
+/** The timeout for fetching completions from the daemon. It is short, because the user is waiting at the prompt. */
 const TIMEOUT_MS = 1_500
 
 /** Candidates may come from other nodes and end up on a command line, so allow no shell metacharacters. */
@@ -49,7 +49,7 @@ async function askDaemon(
   const client = createClient({
     endpoint: select(given, env).endpoint,
     timeout: TIMEOUT_MS,
-    // An SSH login is outside the time limit of a request, and must not ask the user anything here.
+    // Limit the total time, because the request timeout excludes the SSH login. BatchMode stops ssh from prompting.
     signal: AbortSignal.any([interrupted, AbortSignal.timeout(2 * TIMEOUT_MS)]),
     ssh: { env, flags: ['-o', 'BatchMode=yes'] },
   })

@@ -6,16 +6,16 @@ export interface Completion {
   readonly help: string
 }
 
-/** Names that only the daemon knows. */
+/** The kinds of names whose completions must be fetched from the daemon. */
 export const LIVE = ['node', 'image', 'group', 'zone', 'layer', 'service', 'evidence', 'generation'] as const
 export type Live = (typeof LIVE)[number]
 
-/** What can complete the last word of a command line. */
+/** Describes where the completions for the last word of a command line come from. */
 export interface CompletionRequest {
   /** Matching candidates that need no daemon. */
   readonly words: readonly Completion[]
   readonly live?: Live
-  /** The names in the deploy file's `environments`. */
+  /** Set if the environment names in the deploy file should be offered. */
   readonly environments?: true
   readonly files: boolean
   /** The partial last word. For `--flag=value`, only the value. */
@@ -82,7 +82,7 @@ interface Before {
   /** The option whose value comes next. */
   readonly awaiting: Option | undefined
   readonly given: Readonly<Record<string, string>>
-  /** After `--`. */
+  /** True after `--`, where no word is treated as an option. */
   readonly onlyArguments: boolean
 }
 

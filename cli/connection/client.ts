@@ -23,7 +23,7 @@ export interface ApiClient {
     name: N,
     input: Call<N>,
   ): Promise<{ readonly size: number | undefined; readonly bytes: AsyncIterable<Uint8Array> }>
-  /** A stream to a host, for one session of `fleetctl run`. */
+  /** Opens a two-way stream to a host through the daemon, for one `fleetctl run` session. */
   tunnel(node: string): Promise<Duplex>
 }
 
@@ -50,13 +50,13 @@ export type Prover = (socket: TLSSocket) => string
 
 export interface ClientInit {
   readonly endpoint: ApiEndpoint
-  /** Used over TLS without a token file. Resolves to undefined if the caller has no key. */
+  /** Loads the key-based authenticator for TLS without a token file. Resolves to undefined if the user has no key. */
   readonly prover?: () => Promise<Prover | undefined>
   /** Time limit for one response, in milliseconds. */
   readonly timeout: number
   /** Aborts all requests in flight. */
   readonly signal: AbortSignal
-  /** Called when a call starts that may take long. Returns the function to call at its end. */
+  /** Called when a long-running request starts. The function that it returns is called when the request ends. */
   readonly onLongCall?: (activity: string) => () => void
   readonly ssh?: Omit<SshOptions, 'signal'>
 }
@@ -66,7 +66,7 @@ export interface OwnedClient extends ApiClient {
   close(): Promise<void>
 }
 
-/** Calls that take as long as the daemon has data to read or move, with what it does meanwhile. They have no timeout. */
+/** The routes that have no timeout because their duration depends on data size, each with its progress label. */
 const LONG_CALLS: Partial<Record<PlainName, string>> = {
   'GET /v1/images/:ref/diff': 'comparing the images',
   'POST /v1/images/:ref/remove': 'removing the image',
@@ -75,7 +75,7 @@ const LONG_CALLS: Partial<Record<PlainName, string>> = {
   'GET /v1/audit/verify': 'verifying the audit log',
 }
 
-/** The member list of a fleet of 4,000 is about 4 MiB. */
+/** The maximum size of a response body. For scale, a list of 4,000 members is about 4 MiB. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
 /** How long a daemon may take to reach the other end of a tunnel. */
@@ -132,7 +132,7 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
           headers: {
             ...(isTls(where) ? { host: address.slice(HTTPS.length) } : {}),
             ...(authorize === undefined ? {} : { authorization: authorize(socket as TLSSocket) }),
-            // RFC 7240: lets the daemon report why it cannot answer before the client times out.
+            // Tell the daemon the client's timeout (RFC 7240), so that it can report the cause of a delay in time.
             ...(timeoutMs === undefined ? {} : { prefer: `wait=${Math.max(1, Math.ceil(timeoutMs / 1_000))}` }),
             ...(body === undefined ? {} : { 'content-type': type, 'content-length': Buffer.byteLength(body) }),
           },

@@ -27,7 +27,7 @@ export async function connectTls(
     // RFC 6066, section 3: the server name must not be an IP address.
     ...(isIP(host) === 0 ? { servername: host } : {}),
     minVersion: 'TLSv1.3',
-    // `verifyCertificate` checks it instead, so that the error can give the fingerprint and a remedy.
+    // `verifyCertificate` checks the certificate instead, so that the error can give the fingerprint and a remedy.
     rejectUnauthorized: false,
   })
   const abort = (): void => void socket.destroy(signal.reason as Error)

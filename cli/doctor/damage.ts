@@ -3,7 +3,7 @@ import { type Check, names } from './types.ts'
 
 const shellQuoted = (text: string): string => (/^[\w/.-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
 
-/** Files of the data directory that the daemon found damaged or missing. One finding for each consequence. */
+/** Reports damaged or missing files in the data directory. Files whose loss has the same effect share a finding. */
 export const DAMAGE: Check = {
   name: 'damage',
   inspect({ info, checkup: { damagedFiles = [], disk } }) {
@@ -16,7 +16,7 @@ export const DAMAGE: Check = {
       return {
         severity: 'warning',
         what: `fleetd found ${listed} at ${last}${files.length > 1 ? '; for each,' : ':'} ${consequence}`,
-        mend: 'Check the disk (dmesg, smartctl). Deleting the files that were set aside clears this warning.',
+        mend: 'Check the disk (dmesg, smartctl). To clear this warning, delete the damaged files that fleetd set aside.',
         on: info.name,
         run: `rm -r ${shellQuoted(`${disk.path}/damaged`)}`,
       }

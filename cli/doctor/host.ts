@@ -3,8 +3,8 @@ import { span as inWords, plural, size } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
 /**
- * Clock skew that is a warning, and that is a problem. Clocks need not agree to the second, but a statement dated over
- * five minutes ahead is refused (LIMITS.clockSkew), and expiry times and maintenance windows depend on them.
+ * The clock skew thresholds for a warning and for a problem. Small skew is harmless, but a statement dated over five
+ * minutes ahead is refused (LIMITS.clockSkew), and expiry times and maintenance windows need accurate clocks.
  */
 const CLOCK_SKEW_MS = { warning: 5_000, problem: 60_000 }
 
@@ -70,11 +70,11 @@ const CLOCKS: Check = {
       found.push({
         severity: severity(drift),
         what: `plans expire ${span(drift)} early on this host: its clock was set back, or a plan or policy was signed with a clock that was ahead`,
-        mend: "Check that this host's clock is right. If it is, this ends when other members confirm the time, or when the clock catches up.",
+        mend: "Check that this host's clock is right. If it is, the problem clears when other members confirm the time, or when the clock catches up.",
         on: info.name,
         run: 'timedatectl status',
       })
-    // fleetd 0.1 signs with a clock that never goes back.
+    // Only fleetd 0.1 omits `trusted`. Its signing clock never goes back, so it needs a restart.
     else
       found.push({
         severity: severity(drift),

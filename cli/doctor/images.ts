@@ -6,11 +6,11 @@ import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import type { Check, Finding } from './types.ts'
 
-/** Hosts that fetch the same image give the same answer, so a few of each layer are enough. */
+/** The maximum number of fetching hosts to query per layer. Hosts that fetch the same image give the same answer. */
 const ASKED_PER_LAYER = 2
 const MAX_ASKED = 16
 
-/** The images that fetching hosts find no holder of. They may be catching up outside any rollout. Never throws. */
+/** Lists the images that hosts are trying to fetch but no peer can supply, even outside a rollout. Never throws. */
 export async function gatherFetches(
   client: Context['client'],
   members: readonly MemberView[],
@@ -36,7 +36,8 @@ export async function gatherFetches(
 export const HOLDERS: Check = {
   name: 'holders',
   inspect({ rollouts, fetches = [], info }) {
-    // A host that lacks the manifest names the image by its digest, so its finding would repeat that of the rollout.
+    // Deduplicate findings by remedy. The same image may be named by version, or by digest on hosts without its
+    // manifest.
     const found = new Map<string, Finding>()
     const inRollouts = rollouts.flatMap(({ cause, reason, missingImage }) =>
       cause === undefined ? missingImagesInText(reason) : (missingImage ?? []),
@@ -48,12 +49,12 @@ export const HOLDERS: Check = {
       found.set(remedy, {
         severity: 'problem',
         what: `hosts cannot finish fetching: ${problem}`,
-        mend: `To let them continue, ${remedy}.`,
+        mend: `To let the hosts continue, ${remedy}.`,
         on: holder ?? info.name,
         run: holder === undefined ? 'fleetctl image import BUNDLE' : 'systemctl start fleetd',
       })
     }
     return [...found.values()]
   },
-  good: () => 'no host waits for an image that no live member has',
+  good: () => 'no host is waiting for an unavailable image',
 }

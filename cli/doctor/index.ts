@@ -9,7 +9,7 @@ import { bySeverity, type CheckResult, diagnose } from './diagnose.ts'
 import { gather } from './facts.ts'
 import type { Finding } from './types.ts'
 
-/** The width of `problem` and the gap after it. */
+/** Aligns continuation lines with the text after the severity label ("problem" plus two spaces). */
 const INDENT = ' '.repeat(9)
 
 /** Exits with 1 if there is a problem, and with 0 otherwise, even with warnings. Errors keep their own exit codes. */

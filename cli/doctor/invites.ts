@@ -6,7 +6,7 @@ import { plural, short } from '../output/text.ts'
 import { hostLabel, ignoringInviteLimits } from '../trust/invites/list.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
-/** A daemon of version 0.1 lacks the route. */
+/** Fetches the invites. Returns nothing for a 0.1 daemon, which lacks the route. */
 export const gatherInvites = (client: Context['client']): Promise<Pick<Facts, 'invites' | 'invitesError'>> =>
   client.call('GET /v1/invites').catch((error: unknown) => {
     const { code, message } = toFleetError(error)
@@ -20,7 +20,7 @@ function overused({ id, once, hosts }: InviteView, { info }: Facts): Finding[] {
     {
       severity: 'problem',
       what: `invite ${short(id)} is for one host, but admitted ${hosts.length}: ${names(hosts.map(hostLabel))}`,
-      mend: 'They joined through members that had not heard of the first use, as in a partition. Find out which host is yours, and revoke the others; the order of joining does not prove it.',
+      mend: 'The extra hosts joined through members that did not know the invite was used, for example during a partition. Find out which host is yours, and revoke the others; the first to join is not necessarily yours.',
       on: info.name,
       run: `fleetctl revoke ${admitted.at(-1)!.id} --reason "reused invite ${short(id)}"`,
     },
@@ -51,7 +51,7 @@ function unenforced({ invites = [], members, info, checkup }: Facts): Finding[] 
     {
       severity: 'warning',
       what: `fleetd 0.1 on ${old} admits any number of hosts with a revoked or one-use invite: ${names(limited.map(({ id }) => short(id)))}`,
-      mend: 'Upgrade fleetd there. Until then, or until the invite expires, watch which hosts join.',
+      mend: 'Upgrade fleetd on those hosts. Until then, or until the invite expires, watch which hosts join.',
       on: info.name,
       run: 'fleetctl invites list',
     },
@@ -68,7 +68,7 @@ export const INVITES: Check = {
         { severity: 'warning', what, mend: "Check the daemon's log.", on: info.name, run: 'fleetctl invites list' },
       ]
     }
-    // An operator who keeps the extra hosts is not reminded for ever.
+    // Skip long-expired invites, so that an operator who keeps the extra hosts is not warned forever.
     const recent = invites.filter(({ expires }) => checkup.at - expires <= LIMITS.inviteHistory)
     return [
       ...recent.flatMap(invite => [...overused(invite, facts), ...usedAfterRevocation(invite, facts)]),
@@ -77,6 +77,6 @@ export const INVITES: Check = {
   },
   good: ({ invites }) =>
     invites === undefined
-      ? 'this daemon is too old to list them'
+      ? 'this daemon is too old to list invites'
       : `${plural(invites.filter(({ state }) => state === 'open').length, 'open invite')}, and none used beyond its limit`,
 }

@@ -2,7 +2,7 @@ import { toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
-/** Never throws. An older daemon does not have the route. */
+/** Fetches the apps that share an OS user. Never throws, and returns nothing if an older daemon lacks the route. */
 export function gatherSharedUsers(client: Context['client']): Promise<Pick<Facts, 'sharedUsers' | 'sharedUsersError'>> {
   return client.call('GET /v1/shared-users').then(
     ({ shared }) => ({ sharedUsers: shared }),
@@ -13,7 +13,7 @@ export function gatherSharedUsers(client: Context['client']): Promise<Pick<Facts
   )
 }
 
-/** Releases that this host runs as plain programs. A container does not see the host's files. */
+/** Lists the apps that this host runs as plain programs. Containers are omitted, as they cannot see host files. */
 const programsHere = ({ releases, info }: Facts): string[] =>
   releases.filter(({ isContainer, runsOn }) => !isContainer && runsOn.includes(info.id)).map(({ app }) => app)
 
@@ -41,20 +41,20 @@ function missingProtections({ info, checkup: { protections } }: Facts): Finding[
   const findings: Omit<Finding, 'severity' | 'on'>[] = []
   if (protections?.descriptors === false)
     findings.push({
-      what: 'fleetd cannot close descriptors here, so a program can inherit a file that the daemon opens as it starts',
-      mend: 'Install bash, util-linux and GNU coreutils 8.30 or later. The command is for Alpine Linux.',
+      what: 'fleetd cannot close file descriptors for the programs that it starts on this host, so they can inherit files that the daemon has open',
+      mend: 'Install bash, util-linux and GNU coreutils 8.30 or later. The command below is for Alpine Linux.',
       run: 'apk add bash setpriv coreutils',
     })
   if (protections?.hardLinks === false)
     findings.push({
-      what: "fs.protected_hardlinks is off, so an app can link a file of root's into a directory that fleetd gives it",
-      mend: 'Turn it on, and set it in /etc/sysctl.conf too.',
+      what: 'fs.protected_hardlinks is off, so an app can hard-link a root-owned file into a directory whose ownership fleetd transfers to the app',
+      mend: 'Enable fs.protected_hardlinks, and persist the setting in /etc/sysctl.conf.',
       run: 'sysctl fs.protected_hardlinks=1',
     })
   return findings.map(finding => ({ ...finding, severity: 'warning', on: info.name }))
 }
 
-/** One finding for each set of apps, however many hosts run it. */
+/** Returns one finding for each set of apps that share an OS user, listing all affected hosts. */
 function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>, { info }: Facts): Finding[] {
   const keyOf = ({ group, message }: (typeof shared)[number]): string => `${group} ${message}`
   return [...new Set(shared.map(keyOf))].map(key => {
@@ -63,7 +63,7 @@ function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>, { info }:
     return {
       severity: 'warning',
       what: `on ${names(alike.map(host => host.name))}, ${message}`,
-      mend: `To keep them apart, ${remedy}.`,
+      mend: `To isolate the apps from each other, ${remedy}.`,
       ...(unprivileged
         ? { on: name, run: 'systemctl edit fleetd' }
         : { on: info.name, run: `fleetctl deploy --group ${group}` }),
@@ -75,7 +75,7 @@ function daemonUser({ checkup: { user }, releasesError }: Facts): string {
   if (user?.uid === 0) return 'fleetd is root, so releases run as another user'
   return releasesError !== undefined
     ? `a release would run as ${user?.name}, like fleetd itself`
-    : `no release runs here as a program; one would run as ${user?.name}, like fleetd itself`
+    : `no release runs here outside a container; such a release would run as ${user?.name}, like fleetd itself`
 }
 
 export const ISOLATION: Check = {
@@ -88,8 +88,8 @@ export const ISOLATION: Check = {
     if (sharedUsersError !== undefined)
       findings.push({
         severity: 'warning',
-        what: `the users of the apps could not be checked: ${sharedUsersError}`,
-        mend: 'Fix what else is reported here, then try again with more time.',
+        what: `failed to check whether apps share an OS user: ${sharedUsersError}`,
+        mend: 'Fix the other reported problems, then try again with a longer timeout.',
         on: info.name,
         run: 'fleetctl doctor --timeout 1m',
       })
@@ -98,7 +98,7 @@ export const ISOLATION: Check = {
   good(facts) {
     if (facts.checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
     return facts.sharedUsers === undefined
-      ? `${daemonUser(facts)}; it is too old to check whether apps share a user`
+      ? `${daemonUser(facts)}; this fleetd is too old to check whether apps share a user`
       : `${daemonUser(facts)}; no app with secrets shares its user`
   },
 }

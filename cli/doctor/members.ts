@@ -5,9 +5,9 @@ import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
-/** Daemons that share a key notice each other every few seconds, so a duplicate this long silent has stopped. */
+/** The age at which a report of a duplicate node key is ignored. Running duplicates are detected every few seconds. */
 const DUPLICATE_GONE_MS = 10 * 60_000
-/** A refused host redials about once a minute. */
+/** The age at which a refused join is ignored. A host that is still refused retries about once a minute. */
 const REFUSAL_STALE_MS = 5 * 60_000
 const SEPARATE_COPIES =
   'Stop the copy, empty its data directory and rejoin it with a new invite. If both have run for a while, revoke the node and rejoin both.'
@@ -35,13 +35,13 @@ const otherKeysShared = ({ info, members }: Facts): Finding[] =>
     .map(member => ({
       severity: 'problem',
       what: `two daemons use the key of ${member.name} (${located(member)}): its data directory or disk image was copied, and the fleet treats both as one node`,
-      mend: `Run doctor on that host to see the address of the other. ${SEPARATE_COPIES}`,
+      mend: `Run "fleetctl doctor" on that host to see the other daemon's address. ${SEPARATE_COPIES}`,
       on: member.name,
       run: 'fleetctl doctor',
     }))
 
 function sharedNames({ members }: Facts): Finding[] {
-  // DNS does not tell names apart by case.
+  // Compare names in lower case, because DNS is case-insensitive.
   const membersByName = new Map<string, MemberView[]>()
   for (const member of members.filter(isLiving)) {
     const key = member.name.toLowerCase()
@@ -58,7 +58,10 @@ function sharedNames({ members }: Facts): Finding[] {
     }))
 }
 
-/** One permit for each holder. A rollout lists only those of its app, and a group's ledger may be unreadable. */
+/**
+ * Lists one permit per holding host. Merges rollouts and ledgers, because a rollout only lists its own app's permits
+ * and a ledger may be unreadable.
+ */
 export function permitsOf({ rollouts, ledgers }: Facts): (PermitView & { readonly group: string })[] {
   const all = [...rollouts, ...ledgers.flatMap(({ ledger }) => ledger ?? [])].flatMap(({ group, permits }) =>
     permits.map(permit => [`${group} ${permit.node}`, { ...permit, group }] as const),
@@ -66,7 +69,7 @@ export function permitsOf({ rollouts, ledgers }: Facts): (PermitView & { readonl
   return [...new Map(all).values()]
 }
 
-/** Why a host that is down or written off does not serve. It need not be listed. */
+/** Explains why a host that is down or written off is out of service. The host need not be in the member list. */
 export function diagnoseMember(
   facts: Facts,
   { id, name, group }: Pick<MemberView, 'id' | 'name' | 'group'>,
@@ -96,7 +99,7 @@ function oldIdentities({ info, members }: Facts): Finding[] {
     }))
 }
 
-/** Why members refuse this node. Undefined if they do not, or if it has a link after all. */
+/** Returns a finding if members recently refused to admit this node and it has no peer connection. */
 export function lockedOut({ info, members, checkup: { at, links, refusal } }: Facts): Finding | undefined {
   if (refusal === undefined || links > 0 || at - refusal.at > REFUSAL_STALE_MS) return undefined
   const { cause, remedy } = describeRejection(refusal)

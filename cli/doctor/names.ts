@@ -1,7 +1,7 @@
 import { isReachable } from '../../protocol/member-status.ts'
 import { type Check, type Facts, names } from './types.ts'
 
-/** The services that several groups offer. That is no fault as long as their callers name the group. */
+/** Lists the services that several groups offer. This is harmless if clients include the group in the DNS name. */
 function sharedServices({ members }: Facts): string[] {
   const groups = new Map<string, Set<string>>()
   for (const { group, services } of members.filter(isReachable))

@@ -8,13 +8,13 @@ import type { Facts, ReleaseFact } from './types.ts'
 
 const CONCURRENCY = 8
 
-/** An older daemon does not have these routes, and no reachable member may have the manifest. */
+/** Ignores `not-found`, which occurs if an older daemon lacks a route or no reachable member has a manifest. */
 function unlessNotFound(error: unknown): undefined {
   if (toFleetError(error).code !== 'not-found') throw error
   return undefined
 }
 
-/** Never throws: the other checks matter most in a fleet that is too broken to answer this. */
+/** Fetches the facts about releases. Never throws, so that the other checks still run in a badly broken fleet. */
 export function gatherReleases(
   context: Context,
   members: readonly MemberView[],
@@ -25,7 +25,7 @@ export function gatherReleases(
   )
 }
 
-/** The apps whose target is a release, and why hosts that should run one do not have it. */
+/** Lists the deployed apps, each with the reasons why any of its hosts refuse its release. */
 async function readReleases(context: Context, members: readonly MemberView[]): Promise<ReleaseFact[]> {
   const { client } = context
   const answer = await client.call('GET /v1/apps', { query: {} }).catch(unlessNotFound)

@@ -4,7 +4,7 @@ import { USE_PLACEMENT } from '../apps/misplaced.ts'
 import { plural } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names, type ReleaseFact } from './types.ts'
 
-/** One finding for each reason, however many hosts give it. */
+/** Returns one finding for each distinct reason why hosts refuse a release. */
 function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Finding[] {
   return [...new Set(refusals.map(({ reason }) => reason))].map(reason => {
     const hosts = refusals.filter(each => each.reason === reason).map(({ name }) => name)
@@ -28,14 +28,14 @@ function placementFindings(
     ...finding(
       'problem',
       missingReplicas,
-      'Bring its hosts back, add a host that matches, or deploy another placement.',
+      "Bring the app's hosts back, add a host that matches its placement, or change the placement.",
     ),
     ...finding(
       'warning',
       overcommitted,
-      'Deploy an app of those hosts with a lower run.resources.memory, or move one.',
+      'Lower run.resources.memory for an app on those hosts and redeploy it, or move an app to another host.',
     ),
-    ...finding('warning', leftRunning, `To stop it there, ${USE_PLACEMENT}.`),
+    ...finding('warning', leftRunning, `To stop the app on those hosts, ${USE_PLACEMENT}.`),
   ]
 }
 
@@ -48,7 +48,7 @@ const RELEASES: Check = {
       {
         severity: 'warning',
         what: `the apps of the fleet could not be checked: ${facts.releasesError}`,
-        mend: 'Fix what else is reported here, then try again with more time.',
+        mend: 'Fix the other reported problems, then try again with a longer timeout.',
         on: facts.info.name,
         run: 'fleetctl doctor --timeout 1m',
       },
@@ -56,7 +56,9 @@ const RELEASES: Check = {
   },
   good({ releases, checkup }) {
     if (checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
-    return releases.length === 0 ? 'none is deployed' : `${plural(releases.length, 'app')}, which no host refuses`
+    return releases.length === 0
+      ? 'none is deployed'
+      : `${plural(releases.length, 'app')} deployed, and no host refuses a release`
   },
 }
 
@@ -78,12 +80,12 @@ const SETTINGS: Check = {
       what:
         `the run settings of layer ${layer} have changed in the configuration of ${names(hosts)}, ` +
         'and its program still runs with the old ones',
-      mend: 'The next rollout applies them, or a rolling restart does it now.',
+      mend: 'The next rollout applies the new settings. To apply them now, do a rolling restart.',
       on: info.name,
       run: `fleetctl restart ${layer} --group ${group}`,
     }))
   },
-  good: () => 'no host reports run settings that wait for a restart',
+  good: () => 'no host needs a restart to apply changed run settings',
 }
 
 export const RELEASES_AND_SETTINGS: readonly Check[] = [RELEASES, SETTINGS]

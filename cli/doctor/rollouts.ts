@@ -9,11 +9,11 @@ import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 import { fleetctlMismatch, tooOldForLedger, upgradesNeeded } from './upgrades.ts'
 import { QUORUM } from './voters.ts'
 
-/** A rollout's app, if its group has others that a command could mean. */
+/** Returns the rollout's app name if it is needed to tell the rollout from other apps' rollouts in the group. */
 const appAmong = (all: readonly RolloutStatusView[], { group, app }: RolloutStatusView): string | undefined =>
   all.some(other => other.group === group && other.app !== app) ? app : undefined
 
-/** A rollout that is paused or blocked. Hosts that block it come first, since no order moves it past them. */
+/** Reports a paused or blocked rollout. Suggests fixing any blocking hosts first, since resuming cannot bypass them. */
 function stopped(status: RolloutStatusView, { rollouts, info }: Facts): Finding[] {
   const { group, generation, phase, blocked, remedy } = status
   if (phase !== 'paused' && blocked === undefined) return []
@@ -22,7 +22,7 @@ function stopped(status: RolloutStatusView, { rollouts, info }: Facts): Finding[
   const orders = phase === 'paused' ? alternativesOf({ ...status, app }) : []
   const why = reasonsOf(status)
   const lead = blocked
-    ? 'No other host is updated until these hosts serve again, or no longer count.'
+    ? 'No other host is updated until these hosts serve again, or no longer count as unavailable.'
     : 'Fix the cause first.'
   const next = blocked ? blocked.hosts[0] : status.alternatives ? remedy : orders[0]
   return [
@@ -36,7 +36,7 @@ function stopped(status: RolloutStatusView, { rollouts, info }: Facts): Finding[
   ]
 }
 
-/** Permits of hosts that are down, and that block no rollout yet. */
+/** Reports failed hosts that still hold a permit, unless they are already reported as blocking a rollout. */
 function deadPermits(facts: Facts): Finding[] {
   const { rollouts, members, info } = facts
   const live = new Set(members.filter(({ status }) => status !== 'failed').map(({ id }) => id))
@@ -48,7 +48,7 @@ function deadPermits(facts: Facts): Finding[] {
       return {
         severity: 'problem',
         what: `in group ${group}, ${hostText(diagnosis)}`,
-        mend: 'It counts against the budget until its permit is free.',
+        mend: 'The host counts against the max-unavailable budget until its permit is released.',
         on: info.name,
         run: diagnosis.command ?? `fleetctl ledger show ${group}`,
       }

@@ -8,11 +8,11 @@ import { type Check, type Facts, type Finding, names } from './types.ts'
 
 const ENDED = ['done', 'rolled-back', 'aborted']
 
-/** Never throws: the other checks matter most in a fleet that is too broken to answer this. */
+/** Fetches how hosts differ from their target images. Never throws, so the other checks still run in a broken fleet. */
 export const gatherTargets = (client: Context['client']): Promise<NonNullable<Facts['targets']>> =>
   client.call('GET /v1/divergence').catch((error: unknown) => ({ error: toFleetError(error).message }))
 
-/** Live hosts that are off a layer's target for one reason. */
+/** A set of live hosts that do not run a layer's target image, all for the same reason. */
 interface OffTarget extends Standing {
   readonly hosts: string[]
   readonly target: string
@@ -40,7 +40,7 @@ function offTarget(facts: Facts): OffTarget[] {
   const found = new Map<string, OffTarget>()
   for (const layer of targets.layers) {
     const { group, wanted, stragglers } = layer
-    // The `releases` check reports the hosts that refuse an app, and `settings` those that only need a restart.
+    // Skip hosts that other checks report: `releases` covers refused apps, and `settings` covers pending restarts.
     const refusals = releases.find(each => each.app === layer.layer && each.group === group)?.refusals ?? []
     for (const { node, name, digest, reason, state = 'held', remedy } of stragglers) {
       if (!live.has(node) || wanted === null || digest === wanted.digest) continue
@@ -53,7 +53,7 @@ function offTarget(facts: Facts): OffTarget[] {
   return [...found.values()]
 }
 
-/** Live hosts that already run an unfinished rollout's image, which `divergence` accepts. */
+/** Lists live hosts that already run an unfinished rollout's image. The divergence API does not report them. */
 function ahead({ targets, members, rollouts }: Facts): OffTarget[] {
   if (targets === undefined || 'error' in targets) return []
   return targets.layers.flatMap((found): OffTarget[] => {
@@ -99,7 +99,7 @@ function unchecked({ targets, info }: Facts): Finding[] {
     {
       severity: 'warning',
       what: `the members could not be compared with their targets: ${targets.error}`,
-      mend: 'Fix what else is reported here, then try again with more time.',
+      mend: 'Fix the other reported problems, then try again with a longer timeout.',
       on: info.name,
       run: 'fleetctl doctor --timeout 1m',
     },

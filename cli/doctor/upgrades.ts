@@ -3,7 +3,7 @@ import { isReachable } from '../../protocol/member-status.ts'
 import { isOlder } from '../version.ts'
 import { type Facts, type Finding, names } from './types.ts'
 
-/** Members that have refused a plan, a policy or another document of a newer release. */
+/** Reports members that are too old to accept a plan, policy or other document from a newer fleetd version. */
 export function upgradesNeeded({ members }: Facts): Finding[] {
   const byReason = new Map<string, string[]>()
   for (const { name, needsUpgrade } of members.filter(isReachable))
@@ -12,13 +12,13 @@ export function upgradesNeeded({ members }: Facts): Finding[] {
   return [...byReason].map(([reason, hosts]) => ({
     severity: 'problem',
     what: `fleetd on ${names(hosts)} is too old: it ${reason}`,
-    mend: 'Upgrade fleetd there. It then fetches what it refused from its peers.',
+    mend: 'Upgrade fleetd on those hosts. They then fetch the refused documents from their peers again.',
     on: hosts[0]!,
     run: 'fleetctl version',
   }))
 }
 
-/** Members of 0.1 or 0.2 that joined or returned after their group's ledger changed its format. */
+/** Reports members on fleetd 0.1 or 0.2 that joined or returned after their group's ledger moved to a newer format. */
 export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
   return ledgers.flatMap(({ group, ledger }): Finding[] => {
     const hosts = members
@@ -29,7 +29,7 @@ export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
       {
         severity: 'problem',
         what: `fleetd on ${names(hosts)} is too old for the ledger of group ${group}: its programs keep running, but it follows no rollout`,
-        mend: 'Install the current package there to upgrade fleetd, and restart it. "fleetctl upgrade" cannot reach it.',
+        mend: 'Install the current package on those hosts, and restart fleetd. "fleetctl upgrade" cannot upgrade them.',
         on: hosts[0]!,
         run: 'systemctl restart fleetd',
       },
@@ -37,7 +37,10 @@ export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
   })
 }
 
-/** A fleetctl of another version than its daemon. After `fleetctl upgrade`, a package no longer replaces the daemon. */
+/**
+ * Reports a version mismatch between fleetctl and the daemon. The remedy differs after `fleetctl upgrade`, because
+ * installing a package then no longer replaces the daemon.
+ */
 export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] {
   if (fleetctl === info.version) return []
   const what = `this fleetctl is ${fleetctl}, but the daemon is ${info.version}`
@@ -48,7 +51,7 @@ export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] 
   if (!layers.some(({ layer, version }) => layer === AGENT_LAYER && version?.startsWith('fleetd:')))
     return warning({
       what,
-      mend: 'Install both from the same package, and restart the daemon.',
+      mend: 'Install fleetctl and fleetd from the same package, and restart the daemon.',
       run: 'systemctl restart fleetd',
     })
   if (isOlder(fleetctl, info.version))
@@ -58,7 +61,7 @@ export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] 
       run: 'fleetctl version',
     })
   return warning({
-    what: `${what}, and runs from its agent layer, which installing a package does not change`,
+    what: `${what}; the daemon was installed by "fleetctl upgrade", so installing a package does not replace it`,
     mend: 'Roll the newer package out.',
     run: 'fleetctl upgrade',
   })

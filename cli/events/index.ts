@@ -134,7 +134,7 @@ interface QueryOptions {
   readonly timeout?: number
 }
 
-/** To the daemon, 0 means its default. */
+/** Returns the query timeout to send. The daemon treats 0 as its default, so an explicit 0 causes a warning. */
 function timeoutOf(context: Context, timeout: number | undefined): number {
   if (timeout === 0) printWarnings(context, ['--timeout 0 is ignored; the query has the default time limit'])
   return timeout ?? 0

@@ -32,7 +32,7 @@ export function programHelp({ sections, flags, exitCodes }: Overview, width: num
   ])
 }
 
-/** A group's example is that of its first command. */
+/** Renders the help of a command group, using the example of its first command. */
 export function groupHelp({ name, summary, commands }: Group, width: number): string {
   return screen(width, [
     `Usage: fleetctl ${name} <command> [options]`,
@@ -43,7 +43,7 @@ export function groupHelp({ name, summary, commands }: Group, width: number): st
   ])
 }
 
-/** `path` is the command's full name, such as `image build`. */
+/** Renders the help of one command. `path` is the command's full name, such as `image build`. */
 export function commandHelp(path: string, spec: Spec, width: number): string {
   const { usage, summary, choices, flags = [] } = spec
   const operands = choices === undefined ? usage.split(' ').slice(1) : [`<${choices.join('|')}>`]
@@ -66,7 +66,7 @@ function flagLists(flags: readonly Flag[], width: number): string[] {
   )
 }
 
-/** Explanations, which are indented further, are wrapped. Command lines stay whole, so that they can be copied. */
+/** Formats a command's example. Wraps the indented explanations, but not command lines, so that they can be copied. */
 function exampleOf({ example }: Spec, width: number): string {
   const lines = `  ${example}`
     .split('\n')

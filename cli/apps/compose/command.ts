@@ -1,4 +1,4 @@
-// `command`, `entrypoint` and `healthcheck`.
+// Converts a Compose service's `command`, `entrypoint` and `healthcheck` keys.
 import { formatDuration, parseDuration } from '../../../protocol/input/duration.ts'
 import { WORD_BREAK } from './credentials.ts'
 import type { Field } from './field.ts'
@@ -6,11 +6,11 @@ import type { Project } from './project.ts'
 import type { Command, Service } from './service.ts'
 import { splitWords } from './shell.ts'
 
-/** Compose waits 30 s, which would hold up each host of a rollout for as long. */
+/** The default health check interval. Compose's default of 30 s would delay a rollout by that long on each host. */
 const DEFAULT_INTERVAL_MS = 5_000
 const COMPOSE_TIMEOUT_MS = 30_000
 const DEFAULT_DEADLINE_MS = 120_000
-/** For the start itself and for `minHealthy`. */
+/** Extra time in the rollout deadline for starting the container and for `minHealthy`. */
 const DEADLINE_MARGIN_MS = 60_000
 
 function wordsOf(field: Field | undefined): string[] {
@@ -19,7 +19,9 @@ function wordsOf(field: Field | undefined): string[] {
   const { words, rest } = splitWords(field.text())
   if (/^["'\\]/.test(rest)) throw field.mistake('a quote is never closed')
   if (rest !== '')
-    field.review(`Compose uses no shell and ignores everything from the "${rest[0]}" on, so that is left out here too`)
+    field.review(
+      `Compose uses no shell and ignores everything from the "${rest[0]}" on, so the converted command omits that part too`,
+    )
   return words
 }
 
@@ -38,7 +40,7 @@ export function readCommand(project: Project, name: string, service: Field): Com
   const field = entrypoint ?? command
   const words = [...wordsOf(entrypoint), ...wordsOf(command)]
   if (field === undefined || words.length === 0) return field?.drop("it is empty, so the image's own command runs")
-  entrypoint?.review('it is now part of run.command, which needs /bin/sh in the image')
+  entrypoint?.review('the entrypoint is now part of run.command, which needs /bin/sh in the image')
   return commandOf(project, name, entrypoint ? 'entrypoint' : 'arguments', field, words.join(WORD_BREAK))
 }
 
@@ -63,7 +65,7 @@ export function readHealthcheck(project: Project, name: string, service: Field):
   const interval = durationOf(health.get('interval')) ?? DEFAULT_INTERVAL_MS
   const timeout = durationOf(health.get('timeout')) ?? COMPOSE_TIMEOUT_MS
   const failures = Number(health.get('retries')?.text() ?? 0) || undefined
-  // A check may fail until the rollout's deadline, which therefore takes the place of the start period.
+  // Add `start_period` to the rollout deadline: fleetd has no such setting, but lets checks fail until the deadline.
   const needed = (durationOf(health.get('start_period')) ?? 0) + interval + DEADLINE_MARGIN_MS
   return {
     check:

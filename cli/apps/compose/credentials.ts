@@ -1,15 +1,15 @@
 // Recognizes credentials, and replaces each with a marker, so that no later step can write or print its value.
 import { parseBoolean } from '../../../protocol/input/text.ts'
 
-/** No setting can hold a NUL, and no input file may. */
+/** Matches a credential's placeholder: its index between two NULs. Input with a NUL is rejected, so none can clash. */
 export const MARKER: RegExp = /\0(\d+)\0/g
-/** Joins the words of a command, so that patterns see them as one text. It counts as white space. */
+/** The separator that joins a command's arguments into one string for pattern matching. `\s` matches it. */
 export const WORD_BREAK = '\u2028'
 
 const SECRET_WORD = /(PASSWORD|PASSWD|PASSPHRASE|SECRETS?|TOKEN|CREDENTIALS?|(API|ACCESS|SECRET|APP|MASTER)KEY)$/
 const SHORT_SECRET_WORD = /^(PASS|PWD|PW|KEYS?|SALT|PEPPER|REQUIREPASS|MASTERAUTH)$/
 const SECRET_LAST_WORD = /^(AUTH|COOKIE)$/
-/** The last word of a setting that is only about a credential, as in TOKEN_TTL. */
+/** Matches the last word of a variable name that describes a credential but holds none, such as TTL in TOKEN_TTL. */
 const DESCRIBING_WORD = new RegExp(
   '^(FILE|PATH|DIR|URL|URI|ENDPOINT|HOST|PORT|NAME|USER|USERNAME|TTL|LIFETIME|EXPIR.*|IN|MINUTES|SECONDS|HOURS|DAYS|' +
     'TIMEOUT|MIN|MAX|LENGTH|SIZE|LIMIT|TYPE|METHOD|ALGORITHM|ENCRYPTION|PREFIX|HEADER|ENABLED|PLUGIN|STDIN)$',
@@ -22,7 +22,7 @@ const SECRET_VALUES = [
 ]
 
 const VALUE = `(?<value>(?<=${WORD_BREAK})[^${WORD_BREAK}]+|(?<=")[^"]+|(?<=')[^']+|[^\\s;&"']+)`
-/** Credentials inside a longer text. A match with a `name` counts only if that is a credential's name. */
+/** Patterns for credentials inside longer text. A captured `name` must also look like the name of a credential. */
 const EMBEDDED = [
   /(?<=:\/\/[^\s/:@]{0,256}:)(?<value>[^\s/,]{1,1024}|(?!\d+[/,])[^\s@]{1,1024})(?=@)/g,
   /(?<=:\/\/)(?<value>[\w-]{20,})(?=@)/g,
@@ -48,7 +48,7 @@ function isCredentialName(name: string): boolean {
   return SECRET_LAST_WORD.test(last) || words.some(word => SECRET_WORD.test(word) || SHORT_SECRET_WORD.test(word))
 }
 
-/** Whether the whole of a variable is a credential. `value` is undefined if it is not set. */
+/** Whether a variable's entire value is a credential. `value` is undefined if the variable is not set. */
 export function isCredential(name: string, value: string | undefined): boolean {
   if (value === undefined) return isCredentialName(name)
   if (SECRET_VALUES.some(pattern => pattern.test(value))) return true
@@ -60,20 +60,20 @@ export const isMarker = (text: string): boolean => /^\0\d+\0$/.test(text)
 export const escapeRegExp = (text: string): string => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&')
 
 export interface Credential {
-  /** The name for its secret. */
+  /** The suggested name of the secret that will store this credential. */
   readonly name: string
-  /** Tells credentials apart. For one that is not set, this is `${NAME}`. */
+  /** The credential's value, used to detect duplicates. It is `${NAME}` if the value is unknown. */
   readonly value: string
   /** Where the user finds the value. */
   readonly origin: string
-  /** The file that holds nothing but the value. */
+  /** The path of a file whose entire content is the credential, if there is one. */
   readonly file?: string
 }
 
 export class Credentials {
   readonly #all: Credential[] = []
 
-  /** Returns the marker. */
+  /** Registers a credential, and returns the marker that replaces its value. */
   add(credential: Credential): string {
     if (isMarker(credential.value)) return credential.value
     const value = this.replace(credential.value, inner => inner.value)
@@ -81,7 +81,7 @@ export class Credentials {
     return `\0${this.#all.push({ ...credential, name, value }) - 1}\0`
   }
 
-  /** For a variable that the project leaves to the user. */
+  /** Registers a credential whose variable is unset, so the user must choose its value. Returns its marker. */
   addUnset(name: string): string {
     return this.add({ name, value: `\${${name}}`, origin: `${name} is not set; choose a value` })
   }
@@ -94,7 +94,7 @@ export class Credentials {
     return text.replaceAll(MARKER, marker => by(this.of(marker)))
   }
 
-  /** Marks the passwords in URLs, connection strings and flags. A shell's `$NAME` is none. */
+  /** Replaces passwords in URLs, connection strings and flags with markers. Skips shell references such as `$NAME`. */
   markInside(text: string, owner: string, place: string): string {
     const mark = (value: string, ...match: unknown[]): string => {
       const { name } = match.at(-1) as { name?: string }
@@ -105,7 +105,10 @@ export class Credentials {
     return EMBEDDED.reduce((marked, pattern) => marked.replaceAll(pattern, mark), text)
   }
 
-  /** Marks further copies of known credentials. One that could be an ordinary word counts only after a flag like -p. */
+  /**
+   * Replaces other occurrences of known credential values with markers. A value that could be an ordinary word is only
+   * replaced after a password flag such as -p.
+   */
   markCopies(text: string, ordinary: ReadonlySet<string>): string {
     return this.#all.reduce((marked, { value }, at) => {
       if (!marked.includes(value) || /^(\$\{\w+\}|\d{1,5})$/.test(value)) return marked

@@ -9,7 +9,7 @@ import { expandInShell, joinWords } from './shell.ts'
 
 type NameOf = (marker: string) => string
 
-/** The Compose keys of the settings that are copied as they are. */
+/** Maps each `run` setting that is copied unchanged to its Compose key. */
 const COMPOSE_KEYS: Readonly<Record<string, string>> = {
   user: 'user',
   stopSignal: 'stop_signal',
@@ -21,7 +21,7 @@ export interface DeployContent {
   readonly secrets: readonly string[]
 }
 
-/** A dollar sign that is not meant for fleetd. */
+/** Matches a dollar sign that does not start a `${FLEET_…}` variable. */
 const DOLLAR = /\$(?!\{FLEET_[A-Z0-9_]+\})/g
 
 export function deployContent(service: Service, secrets: Secrets, group: string | undefined): DeployContent {
@@ -36,7 +36,7 @@ export function deployContent(service: Service, secrets: Secrets, group: string 
   }
   const command = service.command && commandOf(service.command, nameOf)
   const texts = [...env.map(([, { text }]) => text), ...(Array.isArray(command) ? command : [])]
-  // Without the key, `deploy` would warn of what looks like a reference.
+  // Set `interpolate: false` for literal dollar signs, or `deploy` would warn that they look like variables.
   const interpolate = texts.some(hasMarker) || (texts.some(text => text.match(DOLLAR)) ? false : undefined)
   const template = (text: string): string =>
     interpolate ? text.replaceAll(DOLLAR, '$$$$').replaceAll(MARKER, marker => `\${${nameOf(marker)}}`) : text
@@ -58,12 +58,16 @@ export function deployContent(service: Service, secrets: Secrets, group: string 
 }
 
 const isValidName = (name: string, field: Field): boolean =>
-  /^[A-Za-z_][\w.-]*$/.test(name) || (field.drop('a container cannot have a variable of this name') ?? false)
+  /^[A-Za-z_][\w.-]*$/.test(name) ||
+  (field.drop('this is not a valid name for an environment variable of a container') ?? false)
 
 const shellLine = ({ kind, text }: Command, nameOf: NameOf): string =>
   expandInShell(kind === 'script' ? text : joinWords(text.split(WORD_BREAK)), nameOf)
 
-/** A list replaces the image's CMD. A string replaces its ENTRYPOINT too, and `exec` lets signals reach the program. */
+/**
+ * Builds `run.command`. A list replaces the image's CMD. A string replaces its ENTRYPOINT too, and starts with `exec`
+ * so that signals reach the program.
+ */
 function commandOf(command: Command, nameOf: NameOf): string | string[] | undefined {
   const { kind, text, field } = command
   if (kind === 'entrypoint') return `exec ${shellLine(command, nameOf)}`
@@ -74,8 +78,10 @@ function commandOf(command: Command, nameOf: NameOf): string | string[] | undefi
     return [program, flag, expandInShell(script, nameOf), ...rest]
   const line = shellLine(command, nameOf)
   if (program.startsWith('-'))
-    return field.drop(`only a shell can put a secret among the arguments; write run.command: exec PROGRAM ${line}`)
-  field.review("a shell now puts the secret among its arguments; check that the image's entrypoint can run sh -c")
+    return field.drop(
+      `the arguments contain a secret, which only a shell can expand; write run.command: exec PROGRAM ${line}`,
+    )
+  field.review("the command now uses a shell to expand a secret; check that the image's entrypoint can run sh -c")
   return ['sh', '-c', `exec ${line}`]
 }
 
@@ -99,7 +105,7 @@ function servicesOf({ label, servicePort, ports, listens }: Service): object {
   return port === undefined ? {} : { [label]: { port } }
 }
 
-/** Leaves out, with a note, each setting that `deploy` would refuse. */
+/** Removes the `run` settings that `deploy` would reject, and records a note for each. */
 function accepted({ field }: Service, run: Record<string, unknown>): Record<string, unknown> {
   const schemas: Record<string, (typeof settings.runSchema.shape)[keyof settings.RunSettings]> =
     settings.runSchema.shape

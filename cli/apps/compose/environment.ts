@@ -1,4 +1,4 @@
-// `env_file`, `environment` and `secrets`.
+// Converts a Compose service's `env_file`, `environment` and `secrets` keys.
 import { posix } from 'node:path'
 import { decodeText } from '../../../protocol/input/text.ts'
 import { isCredential } from './credentials.ts'
@@ -16,7 +16,7 @@ export async function readEnvironment(project: Project, service: Field): Promise
     else if (isCredential(name, undefined)) env.set(name, { text: project.credentials.addUnset(name), field })
     else {
       env.delete(name)
-      field.drop('it has no value here; add it to run.env or run.secrets if the app needs it')
+      field.drop('the variable has no value; add it to run.env or run.secrets if the app needs it')
     }
   }
   for (const secret of service.get('secrets')?.items() ?? []) readSecret(project, secret, env)
@@ -52,7 +52,7 @@ async function readEnvFiles(project: Project, service: Field): Promise<[string, 
   return [...values].map(([name, text]) => [name, list!.sibling(`env_file.${name}`, text)])
 }
 
-/** Compose mounts a secret as a file. By convention, an image that reads it from NAME_FILE also takes NAME. */
+/** Converts a Compose secret file into a variable. By convention, an image that reads NAME_FILE also accepts NAME. */
 function readSecret(project: Project, item: Field, env: Map<string, Setting>): void {
   const source = (item.isText ? item : item.get('source'))?.text() ?? ''
   const target = posix.resolve('/run/secrets', (item.isText ? undefined : item.get('target'))?.text() ?? source)
@@ -63,13 +63,13 @@ function readSecret(project: Project, item: Field, env: Map<string, Setting>): v
     env.delete(name)
     env.set(plain, { text: marker, field })
     field.review(
-      `a secret is a variable here, so the container gets ${plain} in its place; check that the image reads it`,
+      `fleetd passes secrets as variables, so the container gets ${plain} instead of ${name}; check that the image reads ${plain}`,
     )
   }
   if (readers.length > 0) return
   const name = project.credentials.of(marker).name
   if (!env.has(name)) env.set(name, { text: marker, field: item })
-  item.review(`a secret is a variable here, so there is no ${target}; have the app read ${name}`)
+  item.review(`fleetd passes secrets as variables, so there is no ${target}; have the app read ${name}`)
 }
 
 function markSecret({ root, credentials, variables }: Project, source: string, item: Field): string {

@@ -2,18 +2,18 @@ import { FleetError } from '../../../protocol/errors.ts'
 import { parseBoolean } from '../../../protocol/input/text.ts'
 import type { Node } from './tree.ts'
 
-/** Something that the user has to know about one key. */
+/** A message to the user about how one Compose key was converted. */
 export interface Note {
-  /** `dropped`: the key is not in the deploy file. `review`: it is, and needs a look or an edit. */
+  /** `dropped`: the key was not converted. `review`: it was converted, but the user should check the result. */
   readonly code: 'dropped' | 'review'
-  /** Such as `services.web.restart`. */
+  /** The key's dotted path, such as `services.web.restart`. */
   readonly key: string
   readonly service: string | undefined
   readonly place: string
   readonly text: string
 }
 
-/** A key of a Compose file. It remembers which of its own keys were read, so that none can be dropped silently. */
+/** A key of a Compose file. It tracks which child keys were read, so that the unconverted ones can be reported. */
 export class Field {
   #children: Map<string, Field> | undefined
   readonly #read = new Set<Field>()
@@ -32,7 +32,7 @@ export class Field {
     return this.node.value === null
   }
 
-  /** Undefined for a key that is missing or has no value. */
+  /** Returns a child key and marks it as read. Returns undefined if the key is missing or has no value. */
   get(key: string): Field | undefined {
     const child = this.#open('mapping').get(key)
     if (child !== undefined) this.#read.add(child)
@@ -62,7 +62,7 @@ export class Field {
     return value
   }
 
-  /** A key for a value that was written elsewhere, such as in an env file. */
+  /** Creates a sibling Field for a value that is defined outside the Compose file, such as in an env file. */
   sibling(key: string, node: Partial<Node>): Field {
     return new Field({ ...this.node, ...node }, [...this.path.slice(0, -1), key], this.notes)
   }
@@ -79,11 +79,11 @@ export class Field {
     return new FleetError('bad-input', [this.node.place, this.path.join('.'), text].filter(Boolean).join(': '))
   }
 
-  /** The keys that nothing has asked for, in every mapping that was looked into. */
+  /** Yields the keys that the converter never read, from every mapping that it opened. */
   *unread(): Iterable<{ field: Field; path: readonly string[] }> {
     for (const [key, child] of this.#children ?? []) {
       if (this.#read.has(child)) yield* child.unread()
-      // Extensions mostly hold anchors, and mean nothing to Compose either.
+      // Do not report `x-` extension keys. They mostly hold YAML anchors, and Compose ignores them too.
       else if (!key.startsWith('x-') && !child.isEmpty) yield { field: child, path: child.path }
     }
   }

@@ -1,4 +1,4 @@
-// `image` and `build`.
+// Converts a Compose service's `image` and `build` keys.
 import { relative, resolve } from 'node:path'
 import type { LocalImage } from '../../images/build/container/engine.ts'
 import { findDockerfile } from '../build.ts'
@@ -23,26 +23,30 @@ function platformsOf(fields: readonly (Field | undefined)[]): string[] {
   })
 }
 
-/** Text for the deploy file, which gets the name of a credential in place of its value. */
+/** Returns a field's text with each credential replaced by its name, so that it is safe to write to a deploy file. */
 function publicText(project: Project, field: Field): string {
   const text = project.credentials.markInside(field.text(), 'URL', field.node.place)
-  if (hasMarker(text)) field.review('it holds a credential, which is left out; write it without one')
+  if (hasMarker(text))
+    field.review('the value contains a credential, which was removed; rewrite the value so that it needs no credential')
   return project.credentials.replace(text, ({ name }) => name)
 }
 
 export async function readImage(project: Project, service: Field, findImage: FindImage): Promise<Image> {
   const field = service.get('image')
   const own = service.get('build')
-  if (own !== undefined) field?.drop('deploy builds the image, and gives it to the hosts without a name or a registry')
+  if (own !== undefined)
+    field?.drop(
+      'the image name is not needed, because "fleetctl deploy" builds the image and sends it directly to the hosts',
+    )
   const build = own ?? (field && buildOf(project, field.text()))
   if (build !== undefined) return readBuild(project, build, service)
-  if (field === undefined) throw service.mistake('it has neither image nor build')
+  if (field === undefined) throw service.mistake('the service has neither image nor build')
   const name = publicText(project, field)
-  if (name === '') throw field.mistake('it is empty; set its variable in .env, or name an image')
+  if (name === '') throw field.mistake('the image name is empty; set its variable in .env, or name an image')
   const local = await findImage(name)
   const policy = service.get('pull_policy')
   if (policy !== undefined && !['always', 'never'].includes(policy.text()))
-    policy.drop('deploy asks the registry every time; name a digest to keep one image')
+    policy.drop('"fleetctl deploy" looks up the tag in the registry every time; use a digest to pin the image')
   const isLocal = policy?.text() === 'never' || name.startsWith('localhost/') || local?.isFromRegistry === false
   return {
     origin: { source: isLocal ? localSource(field, name) : registrySource(name, service.get('platform')) },
@@ -52,14 +56,16 @@ export async function readImage(project: Project, service: Field, findImage: Fin
 }
 
 function localSource(field: Field, name: string): string {
-  field.review(`it is read from this machine's podman or Docker; if a registry has it, write docker://${name}`)
+  field.review(
+    `the image is read from this machine's podman or Docker; to pull it from a registry, write docker://${name}`,
+  )
   return /:[^/]+$/.test(name) ? name : `${name}:latest`
 }
 
 const registrySource = (name: string, platform: Field | undefined): string =>
   [`docker://${name}`, ...platformsOf([platform])].join('?platform=')
 
-/** Services often share an image that only one of them builds. */
+/** Finds the `build` section of the service that builds `image`. Other services often reuse such an image. */
 function buildOf({ root }: Project, image: string): Field | undefined {
   const services = root.get('services')!.entries()
   return services.find(([, other]) => other.get('build') && other.get('image')?.text() === image)?.[1].get('build')
@@ -81,7 +87,8 @@ async function readBuild(project: Project, build: Field, service: Field): Promis
   }
   if (isRemoteContext(given)) return { origin, facts: NO_FACTS, software: undefined }
   const file = await findDockerfile(path, dockerfile || undefined)
-  if (file === undefined) build.review(`there is no ${dockerfile ?? 'Dockerfile'} in ${path}; correct build`)
+  if (file === undefined)
+    build.review(`there is no ${dockerfile ?? 'Dockerfile'} in ${path}; correct build.context or build.dockerfile`)
   const warning = await contextWarning(path)
   if (warning !== undefined) build.review(warning)
   const facts = file === undefined ? NO_FACTS : await readDockerfile(file, { target, args })
@@ -91,10 +98,15 @@ async function readBuild(project: Project, build: Field, service: Field): Promis
 function readArguments({ variables, credentials }: Project, args: Field | undefined): Record<string, string> {
   const entries = (args?.entries() ?? []).flatMap(([name, field]) => {
     const given = field.isEmpty ? variables.get(name) : field.node
-    if (given === undefined) return field.drop('it has no value here, so the Dockerfile decides') ?? []
+    if (given === undefined)
+      return field.drop("the build argument has no value, so the Dockerfile's default applies") ?? []
     const value = credentials.markInside(field.sibling(name, given).text(), name, given.place)
     if (!hasMarker(value) && !isCredential(name, value)) return [[name, value]]
-    return field.drop('it looks like a credential; build the image yourself, and name it in source') ?? []
+    return (
+      field.drop(
+        'the build argument looks like a credential; build the image yourself, and set "source" to its name',
+      ) ?? []
+    )
   })
   return Object.fromEntries(entries)
 }

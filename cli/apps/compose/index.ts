@@ -1,4 +1,5 @@
-// Converts a Compose project into deploy files. It writes nothing, and its result holds the value of no credential.
+// Converts a Compose project into deploy files. It writes nothing to disk, and its result contains no credential
+// values.
 import { join } from 'node:path'
 import { plain } from '../../output/text.ts'
 import { deployContent } from './deploy-file.ts'
@@ -19,13 +20,13 @@ export interface ConvertedService {
   /** The path for its deploy file. */
   readonly file: string
   readonly content: Record<string, unknown>
-  /** Why it should not be deployed with the others. */
+  /** The reason why this service should not be deployed with the others, if any. */
   readonly leftOut: string | undefined
 }
 
 export interface Conversion {
   readonly from: readonly string[]
-  /** In the order to deploy them in. */
+  /** The services, in deployment order. */
   readonly services: readonly ConvertedService[]
   readonly secrets: readonly { readonly name: string; readonly origin: string; readonly file: string | undefined }[]
   readonly notes: readonly Note[]
@@ -61,7 +62,7 @@ export async function convertCompose(files: readonly string[], options: Conversi
   }
 }
 
-/** Each service after those that it depends on and, where that is possible, after those that it connects to. */
+/** Sorts services so that each follows its `depends_on` and, where possible, the services that it connects to. */
 function inOrder(services: readonly Service[]): Service[] {
   const waiting = new Set(services)
   const ordered: Service[] = []
@@ -70,7 +71,7 @@ function inOrder(services: readonly Service[]): Service[] {
     const ready = others.filter(({ dependsOn }) => !others.some(({ name }) => dependsOn.has(name)))
     const next = ready.find(each => !others.some(other => other !== each && each.uses.has(other))) ?? ready[0]
     if (next === undefined)
-      throw others[0]!.field.mistake(`depends_on goes in a circle among ${others.map(({ name }) => name).join(', ')}`)
+      throw others[0]!.field.mistake(`depends_on has a cycle among ${others.map(({ name }) => name).join(', ')}`)
     waiting.delete(next)
     ordered.push(next)
   }

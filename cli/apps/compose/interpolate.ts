@@ -1,4 +1,4 @@
-// `$VAR` and `${VAR:-default}`, as Compose and Dockerfiles have them.
+// Expands `$VAR` and `${VAR:-default}` in Compose files and Dockerfiles.
 import { FleetError } from '../../../protocol/errors.ts'
 
 const MAX_DEPTH = 16
@@ -10,11 +10,13 @@ export interface Scope {
   /** `FILE:LINE` of the text. */
   readonly place: string
   lookUp(name: string): string | undefined
-  /** What stands for a variable in the result. `value` is undefined if the variable is not set and has no default. */
+  /**
+   * Returns the text to substitute for a variable. `value` is undefined if the variable is unset and has no default.
+   */
   use(name: string, value: string | undefined): string
 }
 
-/** Throws `bad-input` without quoting the text, which may be a password. */
+/** Expands the variables in `text`. Its `bad-input` errors never quote the text, which may contain a password. */
 export function interpolate(text: string, scope: Scope, depth = 0): string {
   let result = ''
   let done = 0

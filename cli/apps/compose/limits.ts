@@ -1,9 +1,9 @@
-// Memory, CPUs and replicas.
+// Converts a Compose service's memory limit, CPU limit and replica count.
 import { LIMITS } from '../../../protocol/index.ts'
 import type { Field } from './field.ts'
 import type { Service } from './service.ts'
 
-/** To Compose `512mb` is a power of 1024, and to fleetd only `512M` is. */
+/** Converts a memory size such as `512mb` to `512M`. Compose reads both as binary units, but fleetd only `512M`. */
 function memoryOf(field: Field): string | undefined {
   const [, count, unit = ''] = /^(\d+(?:\.\d+)?) ?([kmgt]?)i?b?$/i.exec(field.text()) ?? []
   if (count === undefined) return field.text() === '-1' ? undefined : field.drop('expected a size, such as 512M')
@@ -22,12 +22,13 @@ export function readResources(service: Field): Record<string, unknown> {
   return { memory: memory && memoryOf(memory), cpus: cpus && cpusOf(cpus) }
 }
 
-/** Compose runs one container, and fleetd by default one on every host. */
+/** Converts the replica count. It is always explicit, since Compose defaults to one and fleetd to one per host. */
 export function readPlacement(service: Field, keepsData: boolean): Pick<Service, 'placement' | 'leftOut'> {
   const deploy = service.get('deploy')
   const mode = deploy?.get('mode')
   if (mode?.text() === 'global') return { placement: undefined }
-  if (mode !== undefined && mode.text() !== 'replicated') mode.drop('an app keeps running; see preDeploy and jobs')
+  if (mode !== undefined && mode.text() !== 'replicated')
+    mode.drop('fleetd keeps apps running; for a command that runs to completion, see preDeploy and jobs')
   const field = deploy?.get('replicas') ?? service.get('scale')
   const count = field?.text() ?? '1'
   if (!/^\d{1,3}$/.test(count) || Number(count) > LIMITS.replicas)

@@ -1,5 +1,5 @@
-// In Compose a service finds another by its name, on a private network. Here it needs the other's name in the fleet's
-// DNS, and a published port.
+// Rewrites references between services. Compose resolves service names on a private network, whereas fleetd needs a
+// name in the fleet's DNS and a published port.
 import { escapeRegExp, WORD_BREAK } from './credentials.ts'
 import { hostPortOf, isLoopback, isOnAllAddresses } from './ports.ts'
 import type { Service, Setting } from './service.ts'
@@ -12,23 +12,26 @@ const HOST_VARIABLE = /(HOST|HOSTNAME|SERVER|ADDR|ADDRESS|ADDRESSE|ENDPOINT|UPST
 const OTHER_VARIABLE = /(USER|NAME|DB|DATABASE|DRIVER|CONNECTION|CLIENT|DIALECT|ENGINE|TYPE|ADAPTER|VENDOR)$/i
 const BEFORE_URL_HOST = /([a-z][a-z0-9+.-]*):\/\/(?:[^\s/]*@)?(?:[^\s/@]*,)?$/i
 const BEFORE_HOST = /(?:(?:host|hostname|server|addr|address|data source)=(?:tcp:)?|\s(?:-h|--[\w-]*host)\s)$/i
-/** The name is a URL's scheme or user, or part of an address for mail. */
+/** Matches the text after a name that is not a host name, but a URL's scheme or user, or part of an email address. */
 const AFTER_OTHER = /^(?:[\w+:]*:\/\/|[^\s/,]*@)/
 
 export const dnsName = ({ label }: Service): string => `${label}.service.\${FLEET_GROUP}.fleet`
 
-/** A service's name within a setting. */
+/** An occurrence of service `to`'s name in a setting of service `from`. */
 interface Mention {
   readonly from: Service
   readonly to: Service
-  /** Undefined in a command. */
+  /** The environment variable that contains the name, or undefined if a command contains it. */
   readonly variable: string | undefined
   readonly before: string
   readonly port: number | undefined
   readonly after: string
 }
 
-/** `address`: a port can be written after the name. `host`: the port is given elsewhere, or is the client's default. */
+/**
+ * How a service name is used. `address`: a port may follow the name. `host`: the port is configured separately, or is
+ * the client's default.
+ */
 type Reading = { readonly kind: 'address' | 'host'; readonly port: number | undefined } | 'unsure' | 'unrelated'
 
 function readMention({ from, to, variable, before, port, after }: Mention): Reading {
@@ -55,7 +58,7 @@ function readMention({ from, to, variable, before, port, after }: Mention): Read
 const portVariable = (hostVariable: string): string =>
   hostVariable.replace(HOST_VARIABLE, word => (word === word.toLowerCase() ? 'port' : 'PORT'))
 
-/** Every name under which Compose's network knows a service. */
+/** Maps every host name and alias that `from` can resolve under Compose to its service. */
 function hostNames(services: readonly Service[], from: Service): Map<string, Service> {
   const names = new Map<string, Service>()
   for (const service of services) {
@@ -74,7 +77,7 @@ function hostNames(services: readonly Service[], from: Service): Map<string, Ser
   return names
 }
 
-/** Rewrites the names that are certain, publishes the ports that they need, and notes the rest. */
+/** Rewrites clear references to other services and publishes the ports that they use. Flags unclear ones for review. */
 export function connect(services: readonly Service[]): void {
   for (const from of services) {
     const names = hostNames(services, from)
@@ -86,14 +89,16 @@ export function connect(services: readonly Service[]): void {
         return address
       })
       if (/host\.(docker|containers)\.internal/.test(setting.text))
-        setting.field.review(`it names the machine that runs Compose; for the app's host, write ${OWN_ADDRESS}`)
+        setting.field.review(
+          `the value refers to the machine that runs Compose; for the address of the app's host, write ${OWN_ADDRESS}`,
+        )
     }
     for (const [name, field] of from.dependsOn) {
       const to = names.get(name)
       if (to === undefined || from.uses.has(to) || to.leftOut !== undefined) continue
       if (to.listens.length === 1) publish(services, from, to, { kind: 'host', port: undefined })
       field.review(
-        `no setting here names ${name}; if the app connects to it, use ${dnsName(to)} in its code or configuration` +
+        `no setting of this service mentions ${name}; if the app connects to ${name}, use ${dnsName(to)} in its code or configuration` +
           (to.listens.length === 1 ? '' : `, and give ${name} a published port and run.services`),
       )
     }
@@ -113,16 +118,16 @@ function rewrite(
   })
 }
 
-/** What to write in place of the name and its port. Undefined leaves them as they are. */
+/** Returns the replacement for a mentioned service name and port, or undefined to leave them unchanged. */
 function resolve(services: readonly Service[], mention: Mention, setting: Setting): string | undefined {
   const { from, to } = mention
   const reading = readMention(mention)
   if (reading === 'unrelated') return undefined
   const withPort = (host: string, port: number | undefined): string => (port === undefined ? host : `${host}:${port}`)
-  // A service is in DNS only once its checks pass.
+  // A service's own health check must use loopback, because the service only appears in DNS after its checks pass.
   if (reading !== 'unsure' && from === to && setting === from.check) return withPort('127.0.0.1', mention.port)
   if (reading === 'unsure' || from === to)
-    return setting.field.review(`if "${to.name}" here is the address of that service, write ${dnsName(to)}`)
+    return setting.field.review(`if "${to.name}" is used as a host name in this value, write ${dnsName(to)} instead`)
   const port = publish(services, from, to, reading)
   return withPort(dnsName(to), reading.kind === 'address' && port !== reading.port ? port : mention.port)
 }
@@ -131,7 +136,9 @@ function resolve(services: readonly Service[], mention: Mention, setting: Settin
 function publish(services: readonly Service[], from: Service, to: Service, reading: Exclude<Reading, string>) {
   const inside = reading.port ?? (to.listens.length === 1 ? to.listens[0] : undefined)
   if (inside === undefined || inside < 1 || inside > 65_535)
-    return to.field.review(`${from.name} connects to it on an unknown port; add that to run.ports and run.services`)
+    return to.field.review(
+      `${from.name} connects to this service on an unknown port; add the port to run.ports and run.services`,
+    )
   const candidates = to.ports.filter(each => isOnAllAddresses(each) || each.address === OWN_ADDRESS)
   const open = candidates.flatMap(each => hostPortOf(each, inside) ?? [])
   const port =
@@ -140,8 +147,8 @@ function publish(services: readonly Service[], from: Service, to: Service, readi
     addPort(services, to, inside, reading.kind === 'address')
   to.servicePort ??= port
   to.field.review(
-    `other services reach it on port ${port} of its host, and so can the whole network; ` +
-      'require a password there, or close the port to others in a firewall in front of the host',
+    `this service is published on port ${port} of its host for other services, so the whole network can reach it; ` +
+      'protect the service with a password, or restrict the port with a firewall in front of the host',
   )
   return port
 }
@@ -158,9 +165,11 @@ function addPort(services: readonly Service[], to: Service, inside: number, mayD
   if (mayDiffer && userOf(port)) for (port = FIRST_SPARE_PORT + (inside % FIRST_SPARE_PORT); userOf(port); ) port += 1
   const rival = userOf(port)
   if (rival !== undefined)
-    to.field.review(`${rival.name} has port ${port} too; change one of them, or give them different placement.hosts`)
+    to.field.review(
+      `${rival.name} also uses host port ${port}; change one service's port, or give the services different placement.hosts`,
+    )
   const added = { address: OWN_ADDRESS, published: `${port}`, target: `${inside}` }
-  // A host without a network advertises its loopback address, and the two would collide.
+  // Replace any loopback mapping of this port. On an offline host FLEET_ADDRESS is loopback, and both would collide.
   const local = to.ports.findIndex(each => isLoopback(each) && each.published === added.published && !each.protocol)
   if (local >= 0) to.field.review(`port ${port} was published on loopback only, and is now on the host's address`)
   to.ports.splice(local >= 0 ? local : to.ports.length, 1, added)

@@ -1,4 +1,4 @@
-// `ports` and `expose`.
+// Converts a Compose service's `ports` and `expose` keys.
 import { settings } from '../../../protocol/index.ts'
 import { hasMarker } from './credentials.ts'
 import type { Field } from './field.ts'
@@ -14,7 +14,7 @@ export function formatPort({ address, published, target, protocol }: Port): stri
 export const isLoopback = ({ address = '' }: Port): boolean => /^(127\.|\[::1\]$)/.test(address)
 export const isOnAllAddresses = ({ address }: Port): boolean => [undefined, '0.0.0.0', '[::]'].includes(address)
 
-/** The host's TCP port that leads to a port of the container, if it is a fixed one. */
+/** Returns the host TCP port that maps to container port `inside`, or undefined if there is no fixed mapping. */
 export function hostPortOf({ published, target, protocol }: Port, inside: number): number | undefined {
   const [first = 0, last = first] = target.split('-').map(Number)
   if (published === undefined || protocol !== undefined || inside < first || inside > last) return undefined
@@ -25,7 +25,7 @@ function portOf(item: Field): Port {
   const [address, published, target = '', protocol] = item.isText
     ? (SHORT.exec(item.text())?.slice(1) ?? [])
     : ['host_ip', 'published', 'target', 'protocol'].map(key => item.get(key)?.text())
-  // These only describe the port.
+  // Mark these keys as read. They only describe the port, so dropping them needs no note.
   if (!item.isText) for (const key of ['name', 'app_protocol', 'mode']) item.get(key)
   return {
     address: address?.replace(/^[^[].*:.*|^:.*/, '[$&]') || undefined,
@@ -49,7 +49,7 @@ export function readPorts(service: Field): Port[] {
   return [...ports.values()]
 }
 
-/** The TCP ports that the container listens on, by the best source that there is. */
+/** Infers the container's TCP ports from well-known images, the Compose file, or the image's EXPOSE. */
 export function listeningPorts(service: Field, { software, facts }: Image, ports: readonly Port[]): number[] {
   const exposed = (service.get('expose')?.items() ?? []).map(item => item.text())
   const published = ports.map(({ target, protocol = 'tcp' }) => `${target}/${protocol}`)

@@ -12,7 +12,7 @@ import { Variables } from './variables.ts'
 const MAX_FILE_BYTES = 1024 * 1024
 const MAX_EXTENDS = 16
 
-/** In Compose's order of preference. */
+/** The default Compose file names, in Compose's order of preference. */
 const FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
 const OVERRIDES = ['compose', 'docker-compose'].flatMap(name => [`${name}.override.yml`, `${name}.override.yaml`])
 
@@ -26,10 +26,10 @@ export interface Project {
   readonly credentials: Credentials
 }
 
-/** A path from a directory. Unlike `resolve`, it stays relative, which keeps messages short. */
+/** Resolves `path` against `directory`. Unlike `resolve`, it keeps relative paths relative, for shorter messages. */
 export const pathFrom = (directory: string, path: string): string => (isAbsolute(path) ? path : join(directory, path))
 
-/** Undefined if there is no such file. */
+/** Reads a file of at most 1 MiB. Returns undefined if it does not exist. */
 export async function readIfThere(file: string): Promise<Buffer | undefined> {
   if (file.includes('\0') || !(await stat(file).catch(() => undefined))?.isFile()) return undefined
   const bytes = await readUpTo(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
@@ -52,7 +52,7 @@ export async function findComposeFiles(
   shell: NodeJS.ProcessEnv,
 ): Promise<string[]> {
   const main = FILES.find(name => names.includes(name))
-  // Without a Compose file, .env may be in the syntax of another program.
+  // Ignore errors in .env if there is no Compose file, because .env may then use another program's syntax.
   const variables = await variablesOf(directory, shell, new Credentials()).catch((error: unknown) => {
     if (main !== undefined) throw error
   })
@@ -78,7 +78,7 @@ class Loader {
 
   constructor(private readonly variables: Variables) {}
 
-  /** One file, with each `extends` replaced by what it stands for. */
+  /** Loads one Compose file, and merges each service with the service that it `extends`. */
   async load(file: string, directory: string): Promise<Node> {
     const tree = await this.#parse(file, directory)
     const services = childOf(tree, 'services')
@@ -103,7 +103,7 @@ class Loader {
     const node = childOf(service, 'extends')
     if (node === undefined || !(service.value instanceof Map)) return service
     const link = new Field(node, ['extends'], [])
-    if (depth > MAX_EXTENDS) throw link.mistake('the services extend each other in a circle')
+    if (depth > MAX_EXTENDS) throw link.mistake('the services extend each other in a cycle')
     const [name, file] = [link.get('service')?.text(), link.get('file')?.text()]
     if (name === undefined) throw link.mistake('expected the name of a service')
     const other = file === undefined ? tree : await this.#extendedFile(pathFrom(node.directory, file), node.place)

@@ -14,11 +14,12 @@ const MAX_SERVICES = 256
 
 export async function readServices(project: Project, findImage: FindImage): Promise<Service[]> {
   const { root } = project
-  // Compose ignores it too.
+  // Mark the obsolete `version` key as read, so that it gets no note. Compose ignores it too.
   root.get('version')
   const entries = root.get('services')?.entries() ?? []
-  if (entries.length === 0) throw root.mistake('it has no services; expected them under the key "services"')
-  if (entries.length > MAX_SERVICES) throw root.mistake(`it has more than ${MAX_SERVICES} services`)
+  if (entries.length === 0)
+    throw root.mistake('the Compose file has no services; expected them under the key "services"')
+  if (entries.length > MAX_SERVICES) throw root.mistake(`the Compose file has more than ${MAX_SERVICES} services`)
   const services: Service[] = []
   const volumeUsers = new Map<string, string>()
   for (const [name, field] of entries) {
@@ -30,7 +31,8 @@ export async function readServices(project: Project, findImage: FindImage): Prom
   for (const service of services) {
     reviewDependencies(service, services)
     for (const setting of [...service.env.values(), service.command, service.check])
-      if (setting?.text.includes('/run/secrets/')) setting.field.review('/run/secrets is empty here; use a variable')
+      if (setting?.text.includes('/run/secrets/'))
+        setting.field.review('/run/secrets is empty under fleetd; read the secret from an environment variable')
   }
   return services
 }
@@ -92,7 +94,10 @@ function dependenciesOf(service: Field): Map<string, Field> {
   return new Map([...links, ...(service.get('depends_on')?.entries() ?? [])])
 }
 
-/** `deploy` ends when its app is healthy, so the order of the commands meets the other conditions. */
+/**
+ * Reports `depends_on` entries that name a missing service or wait for one to exit. Deploy order satisfies the other
+ * conditions, because `deploy` waits until its app is healthy.
+ */
 function reviewDependencies({ dependsOn }: Service, services: readonly Service[]): void {
   for (const [other, field] of dependsOn) {
     const needed = services.find(each => each.name === other)
@@ -108,7 +113,7 @@ function reviewDependencies({ dependsOn }: Service, services: readonly Service[]
 function reviewData(name: string, field: Field, image: Image, storage: Storage, users: Map<string, string>): void {
   for (const [source, volume] of storage.kept) {
     if (users.has(source))
-      volume.review(`apps cannot share volumes, so this is not the ${source} of ${users.get(source)}`)
+      volume.review(`apps cannot share volumes, so this service and ${users.get(source)} each get a separate ${source}`)
     else users.set(source, name)
   }
   if (storage.kept.size > 0)

@@ -1,4 +1,4 @@
-// Gives each credential a secret. Secrets belong to the group, so one name cannot have two values.
+// Assigns a secret name to each credential. A group's apps share their secrets, so each value needs a unique name.
 import { secretName } from '../../../protocol/index.ts'
 import { type Credential, type Credentials, isMarker } from './credentials.ts'
 import type { Service } from './service.ts'
@@ -14,19 +14,19 @@ export class Secrets {
     private readonly services: readonly Service[],
   ) {
     this.#markCopies()
-    // A variable that is nothing but a credential has the first claim to its own name.
+    // Assign these names first: a variable whose entire value is a credential becomes a secret of the same name.
     for (const { env } of services)
       for (const [name, { text }] of env)
         if (isMarker(text) && secretName.safeParse(name).success && !this.byName.has(name))
           this.byName.set(name, credentials.of(text))
   }
 
-  /** Whether the secret of this name is the whole of a variable, so that `run.secrets` alone provides it. */
+  /** Whether the secret `name` equals the variable's entire value, so that listing it in `run.secrets` is enough. */
   provides(name: string, text: string): boolean {
     return isMarker(text) && this.byName.get(name)?.value === this.credentials.of(text).value
   }
 
-  /** The secret that holds a credential, under a name that means nothing else to the service. */
+  /** Finds or assigns the secret name for a credential, avoiding clashes with the service's other variables. */
   nameOf(service: Service, marker: string): string {
     const credential = this.credentials.of(marker)
     const fits = (name: string): boolean => {

@@ -2,20 +2,20 @@ import type { ImageFacts } from '../dockerfile.ts'
 import type { Field } from './field.ts'
 import type { Software } from './software.ts'
 
-/** Text that can hold credentials, as markers, and the names of other services. */
+/** A setting's value, which may contain credential markers and the names of other services. */
 export interface Setting {
   text: string
   readonly field: Field
 }
 
-/** Its text is a script for the shell, or words joined by `WORD_BREAK`. */
+/** A command. Its `text` is either a shell script or arguments joined by `WORD_BREAK`. */
 export interface Command extends Setting {
   readonly kind: 'script' | 'arguments' | 'entrypoint'
 }
 
 export interface Port {
   readonly address?: string | undefined
-  /** A number or a range. Undefined if the engine chooses. */
+  /** The host port or port range. Undefined if the container engine picks the port. */
   readonly published?: string | undefined
   readonly target: string
   readonly protocol?: string | undefined
@@ -28,10 +28,10 @@ export interface Image {
   readonly software: Software | undefined
 }
 
-/** A service on its way to a deploy file. */
+/** The intermediate form of a Compose service during conversion to a deploy file. */
 export interface Service {
   readonly name: string
-  /** Its name as an app and in DNS. */
+  /** The service's app name, which is also its DNS label. */
   readonly label: string
   readonly field: Field
   readonly image: Image
@@ -39,20 +39,20 @@ export interface Service {
   readonly command: Command | undefined
   readonly check: Command | undefined
   readonly checkTiming: Record<string, unknown>
-  /** Whether the image's own HEALTHCHECK is turned off, with or without another in its place. */
+  /** Whether the Compose file disables or replaces the image's own HEALTHCHECK. */
   readonly replacesImageCheck: boolean
   readonly ports: Port[]
   /** The container ports that it is known to listen on, the likeliest first. */
   readonly listens: readonly number[]
-  /** The host port under which other services find it. */
+  /** The host port that other services connect to. */
   servicePort?: number | undefined
   readonly dependsOn: ReadonlyMap<string, Field>
-  /** The services whose addresses it has. */
+  /** The other services whose addresses appear in this service's settings. */
   readonly uses: Set<Service>
-  /** The settings that concern no other service. */
+  /** The `run` settings that are converted independently of other services. */
   readonly run: Record<string, unknown>
   readonly placement: Record<string, unknown> | undefined
   readonly deadline: string | undefined
-  /** Why it is not among the services to deploy. */
+  /** The reason why this service should not be deployed, if any. */
   leftOut?: string | undefined
 }

@@ -1,13 +1,16 @@
-// Between Compose's lists of words and the command lines that fleetd gives to /bin/sh.
+// Converts between Compose's argument lists and the command lines that fleetd passes to /bin/sh.
 
 const PIECE = /([ \t\n]+)|'([^']*)'|"((?:[^"\\]|\\.)*)"|((?:[^ \t\n'"\\;&|<>]|\\.)+)/sy
-/** A credential's marker, or the group in a service's name. */
+/** Matches the placeholders that conversion inserts: a credential marker, or `${FLEET_GROUP}` in a DNS name. */
 const VARIABLE = /(\0\d+\0|\$\{FLEET_GROUP\})/
 
 const unescaped = (text: string): string =>
   text.replaceAll(/\\(.)/gs, (_, letter: string) => ({ n: '\n', t: '\t' })[letter] ?? letter)
 
-/** Splits as Compose does, which expands nothing. `rest` starts at an open quote, a comment or a shell's operator. */
+/**
+ * Splits a command line into words without expansion, as Compose does. `rest` is the unparsed remainder, from the first
+ * unclosed quote, comment or shell operator.
+ */
 export function splitWords(line: string): { words: string[]; rest: string } {
   const words: string[] = []
   let isInWord = false
@@ -23,14 +26,14 @@ export function splitWords(line: string): { words: string[]; rest: string } {
 
 const quoted = (text: string): string => (/^[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
 
-/** A command line that gives the program exactly these words. */
+/** Quotes and joins arguments into a shell command line, leaving placeholders unquoted. */
 export const joinWords = (words: readonly string[]): string =>
   words
     .map(word => word.split(VARIABLE).map((part, at) => (at % 2 === 1 ? part : quoted(part))))
     .map(parts => parts.join('') || "''")
     .join(' ')
 
-/** Makes the shell expand the variables that fleetd brought into a script, also where they are within quotes. */
+/** Rewrites the placeholders in a script as variable references that the shell expands, even within single quotes. */
 export function expandInShell(script: string, nameOf: (marker: string) => string): string {
   let quote = ''
   return script

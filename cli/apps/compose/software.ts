@@ -1,7 +1,7 @@
-/** What is known of a common image without downloading it. */
+/** Built-in facts about a well-known image, available without downloading the image. */
 export interface Software {
   readonly port: number
-  /** Whether it is useless without its data. */
+  /** Set if the software needs a persistent volume for its data. */
   readonly isDatabase?: true
 }
 
@@ -30,6 +30,6 @@ const SCHEMES: Readonly<Record<string, number>> = {
   ...{ mongodb: 27017, redis: 6379, amqp: 5672, nats: 4222, smtp: 25 },
 }
 
-/** The port of a URL that names none. A scheme may also name a driver, as in `postgresql+asyncpg`. */
+/** Returns the default port of a URL scheme. The scheme may include a driver, as in `postgresql+asyncpg`. */
 export const portOfScheme = (scheme: string): number | undefined =>
   Object.entries(SCHEMES).find(([name]) => scheme.toLowerCase().split('+').includes(name))?.[1]

@@ -1,4 +1,4 @@
-// `volumes` and `tmpfs`.
+// Converts a Compose service's `volumes` and `tmpfs` keys.
 import { readdir, stat } from 'node:fs/promises'
 import { posix, relative, resolve } from 'node:path'
 import { settings } from '../../../protocol/index.ts'
@@ -6,7 +6,7 @@ import { hasMarker } from './credentials.ts'
 import type { Field } from './field.ts'
 import type { Project } from './project.ts'
 
-/** Where programs keep what they write, unlike their code and configuration. */
+/** Matches container paths that usually hold writable data, as opposed to code or configuration. */
 const DATA_TARGET = /^\/(var\/(lib|log|opt)|bitnami)\/|\/(data|db|logs?|uploads?|media|storage|backups?)(\/|$)/
 
 interface Mount {
@@ -26,7 +26,7 @@ export interface Storage {
 
 function mountOf(field: Field): Mount {
   if (field.isText) {
-    // The colon of a Windows drive separates nothing.
+    // Replace a Windows drive prefix such as `C:`, so that its colon is not taken for a separator.
     const volume = settings.splitVolume(field.text().replace(/^[A-Za-z]:(?=\\|\/.*:\/)/, '~'))
     return { ...volume, field, type: /^[./~]|\\/.test(volume.source ?? '') ? 'bind' : 'volume' }
   }
@@ -45,12 +45,14 @@ export async function readStorage(project: Project, service: Field): Promise<Sto
     ...(service.get('tmpfs')?.items() ?? []).map(tmpfsOf),
   ]
   const storage = { volumes: [] as string[], writable: [] as string[], kept: new Map<string, Field>() }
-  // A later file replaces the mount that has the same target.
+  // Keep only the last mount for each target, because later Compose files override earlier ones.
   for (const [target, mount] of new Map(given.map(each => [posix.join(each.target, '.').replace(/\/$/, ''), each]))) {
     const { field, type, options } = mount
     if (type === 'tmpfs') {
       storage.writable.push(target.slice(1))
-      field.review(`it is now in run.writable, which is on disk${options.length > 0 ? ' and has no options' : ''}`)
+      field.review(
+        `the tmpfs mount is now in run.writable, which is on disk${options.length > 0 ? ' and has no options' : ''}`,
+      )
       continue
     }
     const source = await sourceOf(project, mount)
@@ -71,14 +73,17 @@ async function sourceOf(project: Project, mount: Mount): Promise<string | undefi
   if (type !== 'volume') return field.drop(`fleetd has no mounts of type ${type}`)
   if (source === '') field.review('an anonymous volume is lost at every restart; give it a name to keep its data')
   const driver = project.root.get('volumes')?.get(source)?.get('driver')
-  if (driver !== undefined && driver.text() !== 'local') driver.drop("a volume is a directory in its app's FLEET_DATA")
+  if (driver !== undefined && driver.text() !== 'local')
+    driver.drop("volume drivers are not supported; a volume is a directory in its app's FLEET_DATA")
   return source
 }
 
 async function bindSource(project: Project, mount: Mount): Promise<string | undefined> {
   const { field, source = '', target } = mount
   if (/^~|\\/.test(source) || hasMarker(source))
-    return field.drop('it is a path of this machine; use a named volume, or COPY the files into the image')
+    return field.drop(
+      'the source path is specific to this machine; use a named volume, or COPY the files into the image',
+    )
   if (/^\/etc\/(localtime|timezone)$/.test(source)) return field.drop('set TZ in run.env instead')
   const path = resolve(field.node.directory, source)
   const inside = relative(resolve(project.directory), path)
@@ -91,11 +96,11 @@ async function bindSource(project: Project, mount: Mount): Promise<string | unde
       `hosts do not have ${source}; COPY it to ${target} in the image, or add a named volume if the app writes there`,
     )
   const kept = `./${inside.replace(/^(\.\.\/)+/, '')}`
-  field.review(`${kept} is now a directory in the app's FLEET_DATA on its host, without the files that are here`)
+  field.review(`${kept} is now a directory in the app's FLEET_DATA on its host; the local files are not copied there`)
   return kept
 }
 
-/** Whether a path of the project is there for the container to write to, and not to bring files into it. */
+/** Guesses whether a bind mount stores data that the container writes, instead of supplying files to it. */
 async function holdsData(path: string, { target, options }: Mount): Promise<boolean> {
   const info = await stat(path).catch(() => undefined)
   if (options.includes('ro') || (info === undefined ? /\.\w+$/.test(target) : !info.isDirectory())) return false

@@ -7,10 +7,10 @@ import { keyText } from '../../../protocol/input/yaml-review.ts'
 import type { Text, Variables } from './variables.ts'
 
 export interface Node extends Partial<Pick<Text, 'unset' | 'fromShell'>> {
-  /** Numbers and booleans are text, as they were typed. */
+  /** Numbers and booleans are kept as strings, exactly as written. */
   readonly value: string | null | Node[] | Map<string, Node>
   readonly place: string
-  /** What a relative path in it starts from. */
+  /** The directory against which relative paths in this node are resolved. */
   readonly directory: string
   /** `!reset` removes the earlier value, and `!override` replaces it. */
   readonly tag?: string | undefined
@@ -49,7 +49,7 @@ export function parseTree(file: string, bytes: Uint8Array, variables: Variables,
   return convert(document.contents)
 }
 
-/** A merge key. Of several mappings, the first that has a key wins. */
+/** Applies a YAML merge key (`<<`). If several merged mappings define a key, the first definition wins. */
 function inherit(into: Map<string, Node>, from: Node, place: string): void {
   for (const { value } of Array.isArray(from.value) ? from.value : [from]) {
     if (!(value instanceof Map)) throw new FleetError('bad-input', `${place}: <<: expected the alias of a mapping`)
@@ -65,7 +65,7 @@ export const mapChildren = (node: Node, change: (child: Node, key: string) => No
     ? { ...node, value: new Map([...node.value].map(([key, child]) => [key, change(child, key)])) }
     : node
 
-/** A list of `NAME` or `NAME=VALUE` as a mapping. */
+/** Converts a list of `NAME` or `NAME=VALUE` items into a mapping. */
 function asMapping(node: Node): Node {
   if (!Array.isArray(node.value)) return node
   const entries = node.value.map((item): [string, Node] => {
@@ -81,7 +81,7 @@ const asList = (node: Node): Node => (typeof node.value === 'string' ? { ...node
 const under = (key: string, node: Node): Node =>
   typeof node.value === 'string' ? { ...node, value: new Map([[key, { ...node, tag: undefined }]]) } : node
 
-/** Gives the keys that have two syntaxes the one in which they are merged. */
+/** Converts keys that allow two syntaxes to one canonical form, so that files can be merged. */
 export const normalizeService = (service: Node): Node =>
   mapChildren(service, (node, key) => {
     if (['environment', 'depends_on', 'networks', 'labels'].includes(key)) return asMapping(node)
@@ -93,7 +93,7 @@ export const normalizeService = (service: Node): Node =>
 
 const REPLACED = /^(command|entrypoint|healthcheck\.test|environment\..*)$/
 
-/** Mappings are merged by key, and lists are joined. `path` is the key of the two nodes within a service. */
+/** Merges `over` into `base`: mappings by key, lists by concatenation. `path` is their location within a service. */
 export function merge(base: Node | undefined, over: Node, path: readonly string[] = []): Node {
   if (base === undefined || over.tag === '!reset' || over.tag === '!override') return over
   if (base.tag === '!reset' || REPLACED.test(path.join('.'))) return over

@@ -1,38 +1,50 @@
-// What to say about the keys that nothing has read.
+// Explains to the user why each unconverted Compose key was dropped.
 import type { Field } from './field.ts'
 
 const NO_NETWORKS = 'fleetd has no private networks; every service can reach each published port'
 
-/** By the key's path, without `services.NAME.` for that of a service. */
+/** The explanations, matched by key path. Paths of a service's keys omit the `services.NAME.` prefix. */
 const REASONS: readonly (readonly [path: RegExp, reason: string])[] = [
-  [/^include$/, 'other projects are not read; run "fleetctl deploy --init FILE" for each'],
+  [/^include$/, 'included projects are not converted; run "fleetctl deploy --init FILE" for each'],
   [/^name$/, 'apps are named after their services, without the name of the project'],
   [/^network_mode$/, 'a container always has a network of its own; publish its ports in run.ports'],
   [/^(networks|external_links)\b/, NO_NETWORKS],
-  [/^(extra_hosts|dns|dns_search|dns_opt)$/, "a container resolves names as its host's engine does"],
-  [/^volumes\.[^.]+$/, 'no service uses it'],
-  [/^volumes\.\d+\./, 'a mount has no such option'],
-  [/^volumes\./, "a volume is a directory in its app's FLEET_DATA"],
+  [/^(extra_hosts|dns|dns_search|dns_opt)$/, "containers always use the DNS settings of their host's container engine"],
+  [/^volumes\.[^.]+$/, 'no service uses this volume'],
+  [/^volumes\.\d+\./, 'fleetd does not support this mount option'],
+  [/^volumes\./, "volume options are not supported; a volume is a directory in its app's FLEET_DATA"],
   [/^platform$/, 'a local image has only the platform that it was built for'],
-  [/^pull_policy$/, 'deploy builds the image every time'],
+  [/^pull_policy$/, '"fleetctl deploy" builds this image every time, and never pulls it'],
   [/^volumes_from$/, 'apps cannot share volumes'],
   [/^configs$/, 'COPY the files into the image'],
-  [/^secrets\./, 'a secret is a variable, and is set with "fleetctl secret set"'],
+  [/^secrets\./, 'fleetd passes secrets as environment variables; set them with "fleetctl secret set"'],
   [/^working_dir$/, 'set WORKDIR in the image, or start run.command with "cd"'],
-  [/^logging$/, 'the output is in "fleetctl logs"'],
-  [/^(labels|annotations|deploy\.labels)$/, 'containers get no labels, so a proxy that reads them will not find it'],
+  [/^logging$/, `fleetd collects the container's output; read it with "fleetctl logs"`],
+  [
+    /^(labels|annotations|deploy\.labels)$/,
+    'fleetd does not apply these labels, so a proxy that relies on them will not find the container',
+  ],
   [/^(tty|stdin_open)$/, 'an app has no terminal and no input'],
-  [/^init$/, 'the command is process 1, and has to handle its stop signal; put tini into the image if it does not'],
+  [/^init$/, 'the command runs as PID 1 and must handle its stop signal; if it does not, add tini to the image'],
   [/^develop$/, 'it is for development only'],
   [/^(post_start|pre_stop)$/, 'see run.hooks'],
-  [/^healthcheck\.start_interval$/, 'a check has one interval'],
-  [/^healthcheck\./, 'it has no effect without a test'],
-  [/^(mem_reservation|deploy\.resources\.reservations)$/, 'placement counts the limit, run.resources.memory'],
+  [/^healthcheck\.start_interval$/, 'fleetd has no separate check interval during startup'],
+  [/^healthcheck\./, 'this setting has no effect without healthcheck.test'],
+  [
+    /^(mem_reservation|deploy\.resources\.reservations)$/,
+    'fleetd has no reservations; it places replicas by their memory limit, run.resources.memory',
+  ],
   [/^deploy\.placement$/, 'see placement.hosts and placement.tags'],
-  [/^deploy\.(update|rollback)_config$/, 'see rollout; a release that fails is always rolled back'],
+  [
+    /^deploy\.(update|rollback)_config$/,
+    'use the "rollout" section instead; a release that fails is always rolled back',
+  ],
   [/^deploy\.restart_policy$/, 'fleetd restarts a container whenever it exits'],
-  [/^build\.dockerfile_inline$/, 'save it as a file, and name that in build.dockerfile'],
-  [/^build\./, 'build has no such setting; if it matters, build the image yourself and name it in source'],
+  [/^build\.dockerfile_inline$/, 'save the inline Dockerfile to a file, and set build.dockerfile to its path'],
+  [
+    /^build\./,
+    'this build setting is not supported; if you need it, build the image yourself and set "source" to its name',
+  ],
 ]
 
 export function dropUnread(root: Field): void {
@@ -42,7 +54,7 @@ export function dropUnread(root: Field): void {
   }
 }
 
-/** Keys that are read only for the names that they give a service. */
+/** Reports the network and host name keys as dropped. The converter only reads them to recognize service aliases. */
 export function dropNetworkKeys(service: Field): void {
   service.get('networks')?.drop(NO_NETWORKS)
   for (const key of ['container_name', 'hostname']) service.get(key)?.drop('fleetd names the container itself')

@@ -1,13 +1,13 @@
-// The variables that a Compose file can use: those of the shell, then those of env files.
+// The variables that a Compose file can use. Shell variables take precedence over those from env files.
 import { FleetError } from '../../../protocol/errors.ts'
 import { type Credentials, isCredential } from './credentials.ts'
 import { interpolate } from './interpolate.ts'
 
 export interface Text {
   readonly value: string
-  /** `FILE:LINE`. */
+  /** Where the value is defined, as `FILE:LINE`. */
   readonly place: string
-  /** The variables in it that are not set, and those that came from the shell. */
+  /** The variables that the value refers to that are unset (`unset`) or were taken from the shell (`fromShell`). */
   readonly unset: readonly string[]
   readonly fromShell: readonly string[]
 }
@@ -24,7 +24,7 @@ export class Variables {
     private readonly defined: ReadonlyMap<string, Text> = new Map(),
   ) {}
 
-  /** These variables, and `more` where they have none of the name. */
+  /** Returns a copy with the variables in `more` added. Existing variables take precedence. */
   with(more: ReadonlyMap<string, Text>): Variables {
     return new Variables(this.shell, this.credentials, new Map([...more, ...this.defined]))
   }
@@ -34,7 +34,7 @@ export class Variables {
     return value === undefined ? this.defined.get(name) : { value, place: 'the shell', unset: [], fromShell: [name] }
   }
 
-  /** Puts in the variables' values, or markers for those that are credentials. */
+  /** Expands the variables in a template. Credentials are replaced by markers instead of their values. */
   expand(template: string, place: string): Text {
     if (template.includes('\0')) throw new FleetError('bad-input', `${place}: the value has a NUL character; remove it`)
     const unset: string[] = []
@@ -61,7 +61,7 @@ export class Variables {
     }
   }
 
-  /** Parses an env file. A value may use these variables, and those above it. */
+  /** Parses an env file. A value may refer to this object's variables and to earlier lines of the file. */
   parse(file: string, text: string, isRaw = false): Map<string, Text> {
     const found = new Map<string, Text>()
     const known = new Map(this.defined)

@@ -35,7 +35,7 @@ interface Options {
   readonly dryRun?: true
 }
 
-/** Returns the command's exit code. */
+/** Runs a one-off command on one of the app's hosts, and returns the command's exit code. */
 export async function runCommand(
   context: Context,
   app: string | undefined,
@@ -86,7 +86,7 @@ async function newOrder(
   return sign(RUN_ORDER, authority.fleet, now, body, [key])
 }
 
-/** Prefers a host that runs the target, and among those a healthy one. */
+/** Picks the host for the command: `named` if given, or else preferably a healthy host on the target release. */
 async function chooseHost(context: Context, app: AppView, named: string | undefined): Promise<AppHost> {
   const running = app.hosts.filter(({ digest }) => digest !== null)
   const names = running.map(({ name }) => name).join(', ') || 'no host'
@@ -110,7 +110,10 @@ async function releaseOf(context: Context, { app, image }: RunOrder): Promise<Ma
   if (manifest?.release !== undefined) return manifest
   throw manifest === undefined
     ? new FleetError('not-found', `no reachable member has release ${image.slice(0, 12)} of ${app}`)
-    : new FleetError('refused', `layer ${app} runs an image that is no release; commands need "fleetctl deploy"`)
+    : new FleetError(
+        'refused',
+        `layer ${app} runs a plain image instead of a release; commands can only run in apps deployed with "fleetctl deploy"`,
+      )
 }
 
 async function describe(context: Context, order: RunOrder, { name, version }: Manifest): Promise<string> {

@@ -28,7 +28,7 @@ const SILENCE_MS = 20 * RUN_HEARTBEAT_MS
 
 type Send = (request: RunRequest) => boolean
 
-/** Runs an order on its host, with this process's standard streams. Closing the connection stops the command. */
+/** Runs a signed command on its host, attached to this process's stdio. Closing the connection stops the command. */
 export async function runSession(
   { client, terminal, signal }: Context,
   key: KeyPair,
@@ -52,7 +52,10 @@ export async function runSession(
     for await (const reply of repliesFrom(socket)) {
       if (!isSent) {
         if (reply.type !== 'hello' || provenKey(reply.proof, socket) !== publicKeyOf(order.body.node))
-          throw new FleetError('unauthorized', 'the other end of the connection is not the host; nothing was run')
+          throw new FleetError(
+            'unauthorized',
+            'the other end of the connection could not prove that it is the chosen host; nothing was run',
+          )
         const size = hasTerminal ? { ...sizeOf(terminal), name: terminalName(terminal) } : null
         send({ type: 'start', order: order.bytes, proof: proveKey(key, socket), terminal: size })
         isSent = true
@@ -76,7 +79,7 @@ export async function runSession(
   )
 }
 
-/** Ends when the connection breaks, or the host has been silent while this was waiting for it. */
+/** Yields the host's replies until the connection breaks or a read waits longer than SILENCE_MS. */
 async function* repliesFrom(socket: TLSSocket): AsyncGenerator<RunReply> {
   const watch = (): NodeJS.Timeout => setTimeout(() => socket.destroy(), SILENCE_MS)
   let timer = watch()
@@ -100,7 +103,7 @@ const sizeOf = ({ stdout }: Terminal): { rows: number; columns: number } => ({
 
 const terminalName = ({ env }: Terminal): string => /^[\w.+-]{1,64}$/.exec(env.TERM ?? '')?.[0] ?? 'xterm'
 
-/** Sends standard input and the terminal's size. Returns the function that ends that, and restores the terminal. */
+/** Forwards standard input and terminal resizes. Returns a function that stops forwarding and restores the terminal. */
 function attachInput(terminal: Terminal, hasTerminal: boolean, socket: TLSSocket, send: Send): () => void {
   const { stdin, stdout } = terminal
   const onData = (piece: Buffer): void => {
@@ -111,7 +114,8 @@ function attachInput(terminal: Terminal, hasTerminal: boolean, socket: TLSSocket
   const onResize = (): void => void send({ type: 'resize', ...sizeOf(terminal) })
   if (hasTerminal) {
     stdin.setRawMode(true)
-    // Node's raw mode still turns LF into CR LF, which breaks full-screen programs. Leaving the mode undoes this too.
+    // Stop translating LF to CR LF, which Node does even in raw mode and which breaks full-screen programs. Leaving raw
+    // mode restores the setting.
     spawnSync('stty', ['-opost'], { stdio: ['inherit', 'ignore', 'ignore'] })
     stdout.on('resize', onResize)
   }
@@ -121,7 +125,7 @@ function attachInput(terminal: Terminal, hasTerminal: boolean, socket: TLSSocket
     socket.off('drain', onDrain)
     stdout.off('resize', onResize)
     if (hasTerminal) stdin.setRawMode(false)
-    // An open pipe would keep this process alive.
+    // Destroy stdin, because an open pipe would keep this process alive.
     stdin.off('data', onData).off('end', onEnd).destroy()
   }
 }

@@ -11,14 +11,17 @@ import { packageUse } from './unpacked-package.ts'
 
 const EXCLUDED_BY_0_2 = ['.git', '/.env', '/.env.*']
 
-/** The release that 0.2 made of this deploy file, if it is among `namesakes`. Its content is not uploaded again. */
+/**
+ * Finds the release that fleetctl 0.2 built from this deploy file, so that it can be reused without an upload.
+ * `namesakes` are the existing images with the same name and version.
+ */
 export async function deployedEarlier(
   context: Context,
   file: DeployFile,
   manifest: Manifest,
   namesakes: readonly Namesake[],
 ): Promise<{ manifest: Manifest; measured: Measured } | undefined> {
-  // The source is read a second time only if one of them may be another packing of it.
+  // Avoid rereading the source unless an existing image has different content, which 0.2's packing could explain.
   if (namesakes.every(({ hasOtherFiles }) => !hasOtherFiles)) return undefined
   if (!(await isTree(file))) return undefined
   const earlier = await findEarlierImage({

@@ -1,7 +1,7 @@
 import { FleetError } from '../../../protocol/errors.ts'
 import type { Context } from '../../context.ts'
 
-/** The daemon that fleetctl talks to, if it runs 0.1 or 0.2. */
+/** Returns the connected daemon's name and version if it runs 0.1 or 0.2, and otherwise undefined. */
 export async function oldDaemon({ client }: Context): Promise<{ name: string; version: string } | undefined> {
   const [info, { members }] = await Promise.all([client.call('GET /v1/info'), client.call('GET /v1/members')])
   return members.find(({ id }) => id === info.id)?.features?.includes('app-ledger') === true ? undefined : info

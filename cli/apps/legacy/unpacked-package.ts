@@ -1,4 +1,4 @@
-// Version 0.2 unpacked a source such as app.jar, and some deploy files were written to suit that. They keep working.
+// Keeps supporting deploy files that rely on version 0.2's unpacking of package sources such as app.jar.
 import { realpath, stat } from 'node:fs/promises'
 import { basename, posix } from 'node:path'
 import type { RunSettings } from '../../../protocol/index.ts'
@@ -6,14 +6,14 @@ import { readFileEntry } from '../../../protocol/tree/index.ts'
 import { isPackageFile, packageMembers } from '../../images/build/package-file.ts'
 
 export interface PackageUse {
-  /** False where the command needs the package's content. */
+  /** False if the package must be unpacked, because the command refers to files inside it. */
   readonly keepsPackages: boolean
   readonly warnings: readonly string[]
 }
 
 const AS_FILE: PackageUse = { keepsPackages: true, warnings: [] }
 
-/** How a release with these settings uses the source at `path`. It matters only if that is a package. */
+/** Decides from the run settings whether a package such as app.jar is deployed as one file or unpacked. */
 export async function packageUse(path: string, run: RunSettings): Promise<PackageUse> {
   const name = basename(path)
   const info = await stat(path, { bigint: true })
@@ -28,7 +28,7 @@ export async function packageUse(path: string, run: RunSettings): Promise<Packag
   return { keepsPackages: used === undefined, warnings: [warning] }
 }
 
-/** The words of all strings in a value. Paths in the slot become relative to it. */
+/** Splits all strings in a value into words. Paths under $FLEET_SLOT or $PWD are made relative. */
 function wordsOf(value: unknown): string[] {
   if (typeof value === 'object' && value !== null) return Object.values(value).flatMap(wordsOf)
   if (typeof value !== 'string') return []
@@ -36,13 +36,13 @@ function wordsOf(value: unknown): string[] {
   return words.filter(Boolean).map(word => posix.normalize(word))
 }
 
-/** `app.jar`, `*.jar` or `app-*.jar`, also with a path inside it, as Python allows. */
+/** Whether `word` refers to the package file, as in `app.jar`, `app-*.jar` or Python's `app.pyz/inner/path`. */
 function isPatternFor(word: string, name: string): boolean {
   const [start = '', ...rest] = word.split('/')[0]!.split('*')
   return rest.length === 0 ? start === name : name.startsWith(start) && name.endsWith(rest.at(-1)!)
 }
 
-/** A word that names a file, directory, Java class or Python module of the package, or else all of it. */
+/** Finds a word that names a file, directory, Java class or Python module in the package. Falls back to a `.`. */
 function memberUsed(words: readonly string[], members: readonly string[]): string | undefined {
   const isMember = (word: string): boolean => {
     const path = word.replace(/\/\*?$/, '')

@@ -35,7 +35,7 @@ export async function set(context: Context, name: string, options: Options): Pro
   const allowed = (options.allowHost ?? []).map(host => findHost(host, group, members))
   const dropped = (options.dropHost ?? []).map(host => findHost(host, group, members))
   if (allowed.some(node => dropped.includes(node)))
-    printWarnings(context, ['--allow-host is ignored for a host that --drop-host names too'])
+    printWarnings(context, ['--allow-host is ignored for a host that is also given with --drop-host'])
   const operator = await loadKey(context)
   assertOperator(authority, operator.publicKey, context.keyFile)
   const value = await readValue(context, name, options)
@@ -46,10 +46,10 @@ export async function set(context: Context, name: string, options: Options): Pro
   if (hosts.length > LIMITS.secretHosts)
     throw new FleetError(
       'too-large',
-      `a secret names at most ${LIMITS.secretHosts} extra hosts; let the others join with "fleetctl invite --group ${group}"`,
+      `a secret can allow at most ${LIMITS.secretHosts} extra hosts; let the others join with "fleetctl invite --group ${group}"`,
     )
   const payload = Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
-  // The newest version wins, so date this one after the previous one even if that signer's clock was ahead.
+  // The latest timestamp wins, so date this version after the previous one, even if its signer's clock was ahead.
   const clock = millis(Math.max(Date.now(), draft.after + 1))
   const secret = { group, name, payload: sha256(payload), hosts, keep: [...draft.keep] }
   const statement = sign(SECRET, authority.fleet, clock, secret, [operator])
@@ -67,19 +67,20 @@ export async function set(context: Context, name: string, options: Options): Pro
 const describe = (deliveries: readonly SecretDelivery[], group: string): string[] =>
   deliveryLines(deliveries, {
     stored: names => `stored on ${names}`,
-    unreachable: names => `not yet on ${names}: unreachable; an admitted host fetches it when it is back`,
+    unreachable: names =>
+      `not yet on ${names}: unreachable; each authorized host fetches the secret when it reconnects`,
     'too-old': names => `not on ${names}: fleetd is too old for secrets; upgrade it`,
     'not-admitted': (names, hosts) =>
-      `not on ${names}: not invited to group ${group}; to admit, set it again with ${hosts.map(host => `--allow-host ${host}`).join(' ')}`,
+      `not on ${names}: not invited to group ${group}; to grant access, set the secret again with ${hosts.map(host => `--allow-host ${host}`).join(' ')}`,
   })
 
-/** The founder's own invite names no group. */
+/** Finds the nodes that founded the fleet. They need explicit access to secrets, as their invite names no group. */
 function foundersAmong(members: readonly MemberView[], { chain }: Authority): NodeId[] {
   const founders = Object.values(chain[0]!.body.groups).flatMap(({ genesisVoters }) => genesisVoters)
   return members.map(({ id }) => id).filter(id => founders.includes(id))
 }
 
-/** By its whole name or id. A prefix is not enough, because a member chooses its own name. */
+/** Finds a member by its exact name or id. Prefix matching would be unsafe, because members choose their own names. */
 function findHost(host: string, group: string, members: readonly MemberView[]): NodeId {
   const byId = members.filter(({ id }) => id === host)
   const [found, ...others] = byId.length > 0 ? byId : members.filter(({ name }) => name === host)
@@ -107,13 +108,15 @@ export async function remove(context: Context, name: string, options: GroupOptio
   const removal = sign(SECRET, authority.fleet, clock, { group, name, payload: null, hosts: [], keep: [] }, [operator])
   const body = { statement: toDocument(removal.bytes) }
   const { hosts } = await client.call('POST /v1/secrets/:group', { params: { group }, body })
-  const lines = deliveryLines(hosts, { unreachable: names => `deleted later on ${names}: unreachable now` })
+  const lines = deliveryLines(hosts, {
+    unreachable: names => `not yet deleted on ${names}: unreachable; each host deletes the secret when it reconnects`,
+  })
   context.show({ group, name, hosts }, () => [`removed secret ${name} from group ${group}`, ...lines].join('\n'))
   return
 }
 
 type Outcome = SecretDelivery['outcome']
-/** For each outcome that is worth a line, the line about the hosts that had it. */
+/** Maps a delivery outcome to a function that formats its output line. Omitted outcomes print nothing. */
 type Wording = { readonly [O in Outcome]?: (names: string, hosts: readonly string[]) => string }
 
 function deliveryLines(deliveries: readonly SecretDelivery[], wording: Wording): string[] {

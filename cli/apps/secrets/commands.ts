@@ -21,12 +21,12 @@ export const SECRET: Group = {
         { flags: '--raw', help: 'keep a byte order mark and a trailing newline, and allow an empty value' },
         {
           flags: '--allow-host <node>',
-          help: 'also give it to this host, whose invite names no group (repeatable)',
+          help: 'also give the secret to this host, which was invited without --group (repeatable)',
           parse: collect,
         },
         {
           flags: '--drop-host <node>',
-          help: 'undo --allow-host for this and later versions (repeatable)',
+          help: "revoke a host's --allow-host access for this and later versions of the secret (repeatable)",
           parse: collect,
         },
       ],
@@ -44,7 +44,7 @@ export const SECRET: Group = {
     },
     {
       usage: 'rm <name>',
-      summary: 'Delete every version of a secret that no current release uses',
+      summary: 'Delete a secret and all its versions, unless a current release uses it',
       flags: [GROUP, ENV],
       example: 'fleetctl secret rm OLD_TOKEN --group web',
       load: async () => withEnv((await import('./index.ts')).remove, { takesApp: false }),

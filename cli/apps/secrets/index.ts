@@ -1,4 +1,4 @@
-// The commands of `fleetctl secret`, loaded when one is run. Nothing here prints a value, or text that may be one.
+// The `fleetctl secret` commands, loaded on demand. They never print a secret's value, or input that might contain it.
 
 export { remove, set } from './change.ts'
 export { list } from './list.ts'

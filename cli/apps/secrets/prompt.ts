@@ -1,7 +1,7 @@
 import { FleetError } from '../../../protocol/index.ts'
 import type { Terminal } from '../../context.ts'
 
-/** Input that follows a line ending this soon was pasted with it. Left unread, it would go to the shell. */
+/** How long to wait for more pasted lines after a line ending. Unread lines would go to the user's shell. */
 const PASTE_GAP_MS = 150
 
 const CTRL_C = '\u0003'
@@ -34,7 +34,7 @@ export function promptHidden(question: string, { stdin, stderr }: Terminal, sign
       typed = [...keys].reduce(edited, typed)
       if (keys.endsWith(CTRL_D) || /[\r\n]$/.test(keys)) quiet = setTimeout(submit, PASTE_GAP_MS)
     }
-    // Echo goes off before the question shows, so a quick answer is hidden too.
+    // Disable echo before printing the prompt, so that even immediate input is hidden.
     stdin.setRawMode(true).setEncoding('utf8')
     stderr.write(question)
     signal.addEventListener('abort', cancel)

@@ -6,18 +6,18 @@ export interface GroupOption {
   readonly group?: string
 }
 
-/** The error does not repeat the argument: it may be `NAME=value`, or the value alone. */
+/** Validates a secret's name. The error omits the argument, in case the user passed the secret's value by mistake. */
 export function assertSecretName(name: string): void {
   if (secretName.safeParse(name).success) return
   throw new FleetError(
     'bad-input',
     name.includes('=')
       ? 'give the name alone, and the value on standard input or with --from-file; an argument shows in the process list and the shell history'
-      : 'a secret is named like an environment variable, such as DATABASE_URL: at most 128 letters, digits and underscores, with no digit first',
+      : 'a secret is named like an environment variable, such as DATABASE_URL: at most 128 letters, digits and underscores, not starting with a digit',
   )
 }
 
-/** The group that was named, that of ./deploy.yaml, or the only one; and its members. */
+/** Returns the group and its members. Uses --group, then the group in ./deploy.yaml, then the fleet's only group. */
 export async function findGroup(
   { client }: Context,
   options: GroupOption,

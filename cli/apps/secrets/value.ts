@@ -8,7 +8,7 @@ export interface ValueOptions {
   readonly raw?: true
 }
 
-/** The largest value in UTF-16, with a byte order mark and a line ending. */
+/** The input size limit. It fits the largest allowed secret in UTF-16, with a byte order mark and a line ending. */
 const MAX_INPUT_BYTES = 2 * LIMITS.secretValue + 6
 
 const FILE_PROBLEMS: Readonly<Record<string, string>> = {
@@ -21,9 +21,12 @@ const FILE_PROBLEMS: Readonly<Record<string, string>> = {
 const tooLarge = (): FleetError =>
   new FleetError('bad-input', `the value is larger than ${LIMITS.secretValue / 1024} KiB, the limit for a secret`)
 const notText = (): FleetError =>
-  new FleetError('bad-input', 'the value is not UTF-8 text without NUL; encode binary data first, as with base64')
+  new FleetError(
+    'bad-input',
+    'the value is not UTF-8 text, or contains a NUL character; encode binary data first, for example with base64',
+  )
 
-/** From the file, from a hidden prompt at a terminal, or from standard input. */
+/** Reads a secret's value from --from-file, from a hidden terminal prompt, or from standard input. */
 export async function readValue(context: Context, name: string, { fromFile, raw }: ValueOptions): Promise<string> {
   const { terminal, signal } = context
   const bytes =
@@ -37,8 +40,8 @@ export async function readValue(context: Context, name: string, { fromFile, raw 
 }
 
 /**
- * Unless `isRaw`, takes off what editors and `echo` add: a byte order mark, and the line ending of a single line. Text
- * of several lines keeps its last one, which an OpenSSH key needs.
+ * Decodes and validates a secret's value. Unless `isRaw`, strips a byte order mark and a single line's trailing
+ * newline, which editors and `echo` add. Multi-line text keeps its final newline, because OpenSSH keys need it.
  */
 export function parseValue(bytes: Uint8Array, isRaw: boolean): string {
   const text = decodeText(bytes, isRaw)
@@ -51,7 +54,7 @@ export function parseValue(bytes: Uint8Array, isRaw: boolean): string {
 }
 
 function decodeText(bytes: Uint8Array, isRaw: boolean): string {
-  // Windows PowerShell writes UTF-16 when output is redirected.
+  // Detect UTF-16 by its byte order mark, because Windows PowerShell writes redirected output in that encoding.
   const mark = isRaw ? '' : Buffer.from(bytes.subarray(0, 2)).toString('hex')
   const encoding = mark === 'fffe' ? 'utf-16le' : mark === 'feff' ? 'utf-16be' : 'utf-8'
   try {
@@ -61,7 +64,7 @@ function decodeText(bytes: Uint8Array, isRaw: boolean): string {
   }
 }
 
-/** The error does not name the file: `--from-file "$(cat key)"` would print the value. */
+/** Reads the --from-file file. Errors omit the path, which is the secret itself after `--from-file "$(cat key)"`. */
 async function readFile(path: string, signal: AbortSignal): Promise<Buffer | undefined> {
   try {
     return await readUpTo(path, MAX_INPUT_BYTES, signal)

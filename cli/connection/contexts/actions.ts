@@ -52,7 +52,7 @@ export function warnIfOverridden({ terminal, json }: Context): void {
     terminal.stderr.write(`warning: ${variable} is set and overrides the current context; unset it\n`)
 }
 
-/** Saves the flags only. The variables may belong to another fleet. */
+/** Saves a context from command-line flags. Ignores environment variables, which may refer to another fleet. */
 export async function add(context: Context, name: string): Promise<undefined> {
   const { api, key, apiTokenFile, apiFingerprint } = context.options
   assertContextName(name)
@@ -89,6 +89,9 @@ export async function rm(context: Context, name: string): Promise<undefined> {
     const { [name]: _, ...contexts } = all.contexts
     return { contexts, current: wasCurrent ? undefined : all.current }
   })
-  context.show({ removed: name }, () => `removed context ${name}${wasCurrent ? `; the current one is ${LOCAL}` : ''}`)
+  context.show(
+    { removed: name },
+    () => `removed context ${name}${wasCurrent ? `; the current context is now ${LOCAL}` : ''}`,
+  )
   return
 }

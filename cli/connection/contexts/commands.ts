@@ -4,7 +4,7 @@ const actions = () => import('./actions.ts')
 
 export const CONTEXT: Group = {
   name: 'context',
-  summary: 'Remember fleets, and switch between them',
+  summary: 'Save connection settings for fleets, and switch between them',
   commands: [
     {
       usage: 'list',
@@ -27,7 +27,7 @@ export const CONTEXT: Group = {
     },
     {
       usage: 'rm <name>',
-      summary: 'Remove a context. Its fleet and its key file stay',
+      summary: 'Remove a saved context, without affecting its fleet or key file',
       example: 'fleetctl context rm staging',
       load: async () => (await actions()).rm,
     },

@@ -11,24 +11,30 @@ export interface SelectOptions {
   readonly context?: string
 }
 
-/** The daemon that a command talks to, and why that one. */
+/** The daemon that a command connects to, and the setting that selected it. */
 export interface Selection {
   readonly endpoint: ApiEndpoint
-  /** `address` is --api or its variable, `named` is --context or its variable, and `local` is the default socket. */
+  /**
+   * How the daemon was selected. `address`: --api or FLEETCTL_API. `named`: --context or FLEETCTL_CONTEXT. `current`:
+   * the current context. `local`: the default socket.
+   */
   readonly source: 'address' | 'named' | 'current' | 'local'
-  /** With `address`, a named context supplies only its key. */
+  /** The selected context. If `source` is `address`, only the context's key is used. */
   readonly context: (NamedContext & { readonly name: string }) | undefined
 }
 
-/** In order of precedence: --api, --context, FLEETCTL_API, FLEETCTL_CONTEXT, FLEETD_DATA_DIR, the current context. */
+/**
+ * Selects the daemon to connect to. In order of precedence: --api, --context, FLEETCTL_API, FLEETCTL_CONTEXT,
+ * FLEETD_DATA_DIR, the current context.
+ */
 export function select(options: SelectOptions, variables: NodeJS.ProcessEnv): Selection {
   const env = options.context === undefined || options.api !== undefined ? variables : withoutApi(variables)
   const address = options.api ?? env.FLEETCTL_API
   const named = options.context ?? (env.FLEETCTL_CONTEXT || undefined)
-  // The package's unit sets FLEETD_DATA_DIR, and must reach its own daemon whatever root's context is.
+  // FLEETD_DATA_DIR overrides the current context, so that the systemd unit, which sets it, reaches its own daemon.
   const usesCurrent = address === undefined && env.FLEETD_DATA_DIR === undefined
   const context = contextOf(named, usesCurrent, env)
-  // A context's token must not go to another address.
+  // An explicit address disables the context's connection settings, so its token is never sent to another daemon.
   const saved = address === undefined ? context : undefined
   const endpoint = {
     address: address ?? saved?.api ?? localAddress(env),
@@ -40,7 +46,7 @@ export function select(options: SelectOptions, variables: NodeJS.ProcessEnv): Se
   return { endpoint, context, source: named === undefined ? 'current' : 'named' }
 }
 
-/** The token and fingerprint beside FLEETCTL_API belong to that address, and must not go to another. */
+/** Removes FLEETCTL_API with its token and fingerprint variables, so that they are not used for another address. */
 function withoutApi(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const { FLEETCTL_API, FLEETCTL_API_TOKEN_FILE: _token, FLEETCTL_API_FINGERPRINT: _fingerprint, ...rest } = env
   return FLEETCTL_API === undefined ? env : rest

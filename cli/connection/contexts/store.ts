@@ -3,7 +3,7 @@ import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { FleetError } from '../../../protocol/errors.ts'
 
-/** How to reach one fleet. It holds paths, never a key or a token. */
+/** The saved connection settings for one fleet. Keys and tokens are stored only as file paths. */
 export interface NamedContext {
   readonly api: string
   readonly key?: string | undefined
@@ -23,14 +23,14 @@ export const LOCAL = 'local'
 
 const fileOf = (env: NodeJS.ProcessEnv): string => join(env.HOME || homedir(), '.config/fleetctl/contexts.json')
 
-/** Throws `bad-input` if the file is damaged or unreadable. */
+/** Reads the saved contexts. Throws `bad-input` if the file is damaged or unreadable. */
 export function readContexts(env: NodeJS.ProcessEnv): Contexts {
   const file = fileOf(env)
   try {
     return checked(JSON.parse(readFileSync(file, 'utf8').trim() || '{"contexts":{}}'))
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException
-    // A service often runs with the HOME of another user, whose contexts are not its own.
+    // Treat an inaccessible directory like a missing file, because services often run with another user's HOME.
     if (code === 'ENOENT' || code === 'ENOTDIR' || (code === 'EACCES' && !isVisible(file))) return { contexts: {} }
     throw new FleetError('bad-input', `cannot read the contexts in ${file}: ${message}; repair or remove the file`, {
       cause,
@@ -61,7 +61,7 @@ function checked(value: Partial<Contexts> | null): Contexts {
   return value as Contexts
 }
 
-/** Replaces the file atomically, behind its symbolic link if it is one. */
+/** Updates the contexts file atomically. If the file is a symbolic link, its target is replaced. */
 export function changeContexts(env: NodeJS.ProcessEnv, change: (before: Contexts) => Partial<Contexts>): void {
   const before = readContexts(env)
   const text = `${JSON.stringify({ ...before, ...change(before) }, null, 2)}\n`
@@ -79,7 +79,7 @@ export function changeContexts(env: NodeJS.ProcessEnv, change: (before: Contexts
 export const findContext = ({ contexts }: Contexts, name: string): NamedContext | undefined =>
   Object.hasOwn(contexts, name) ? contexts[name] : undefined
 
-/** Throws `not-found`, listing the saved contexts. */
+/** Returns the named context, or throws `not-found` with a list of the saved contexts. */
 export function requireContext(all: Contexts, name: string): NamedContext {
   const found = findContext(all, name)
   if (found !== undefined) return found

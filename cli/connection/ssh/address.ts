@@ -11,7 +11,7 @@ export interface SshTarget {
 
 const SCHEME = 'ssh://'
 const PARTS = /^(?:([^/]*)@)?(\[[^\]]*\]|[^:/]*)(?::([^/]*))?(\/.*)?$/s
-// ssh reads a leading "-" as an option, and a ProxyCommand passes both names to a shell.
+// Restrict user and host names: ssh reads a leading "-" as an option, and a ProxyCommand passes both to a shell.
 const USER = /^\w[\w.@+-]*$/
 const HOST = /^(?:\w[\w.-]*|\[[\da-f:.]+(?:%\w[\w.-]*)?\])$/i
 

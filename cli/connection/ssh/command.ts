@@ -2,7 +2,7 @@
 // "!" in them, and fish reads backslashes. Those characters therefore travel as octal escapes, which sh then decodes.
 
 const UNPORTABLE = /[\n\r!'\\]/g
-/** BSD's csh refuses long words. Text is cut at a space where there is one, which keeps process lists readable. */
+/** Splits a command into short pieces, as BSD's csh rejects long words. Splitting at spaces keeps `ps` readable. */
 const WORD = /.{1,200}(?:\s|$)|.{1,200}/gsu
 
 const quote = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`

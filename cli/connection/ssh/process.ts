@@ -10,7 +10,7 @@ export interface SshOptions {
   readonly env?: NodeJS.ProcessEnv | undefined
   /** More arguments for ssh itself. */
   readonly flags?: readonly string[] | undefined
-  /** Ends ssh. */
+  /** Aborting this signal kills the ssh process. */
   readonly signal: AbortSignal
 }
 
@@ -18,7 +18,7 @@ export interface SshOptions {
 export interface RemoteScript {
   readonly stdin: Writable
   readonly stdout: Readable
-  /** Resolves when ssh has exited: with why it or the script failed, or with undefined. */
+  /** Resolves when ssh exits: with an error if ssh or the script failed, and otherwise with undefined. */
   readonly ended: Promise<FleetError | undefined>
   /** Waits for the script's `READY` line, and returns the words on it. Earlier output, such as a greeting, is dropped. */
   ready(): Promise<string[]>
@@ -30,14 +30,14 @@ export const READY = 'fleetctl-ready'
 const READY_LINE = new RegExp(`${READY}(.*)\n`)
 const MAX_KEPT_CHARS = 16_384
 const MAX_ERROR_LINES = 20
-/** ssh's own exit code. Any other is the remote command's. */
+/** The exit code for a failure of ssh itself. All other codes come from the remote command. */
 const SSH_FAILED = 255
-/** A ProxyCommand or a persistent master may keep ssh's standard error open after ssh has exited. */
+/** How long to wait for stderr to close after ssh exits. A ProxyCommand or ControlPersist master may keep it open. */
 const LAST_OUTPUT_MS = 200
 const KILL_AFTER_MS = 2_000
 
 const SETTINGS = [
-  // These are meant for the user's interactive logins, and would break a command.
+  // Disable forwardings and RemoteCommand from the user's ssh config. They suit logins, but would break the script.
   'ClearAllForwardings=yes',
   'RemoteCommand=none',
   // Without these, a host that is down or vanishes would hang the command.
@@ -65,7 +65,7 @@ export function startScript(
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
     stderr = (stderr + text).slice(-MAX_KEPT_CHARS)
   })
-  // A write fails only if ssh has exited, and `ended` says why.
+  // Ignore write errors. They only occur once ssh has exited, and `ended` reports the cause.
   child.stdin.on('error', () => undefined)
   const closed = new Promise(done => child.once('close', done))
   const ended = new Promise<FleetError | undefined>(done => {

@@ -1,7 +1,7 @@
-// What runs on the daemon's host. It is sent with every connection, so it works with any version of fleetd there.
+// The relay between ssh and the daemon's socket. Its code is sent on each connection, so any fleetd version works.
 import { READY } from './process.ts'
 
-/** HTTP/2's default of 64 KiB would limit a transfer to that much per round trip. */
+/** The HTTP/2 flow control window. The default would limit a transfer to 64 KiB per round trip. */
 export const WINDOW_BYTES = 8 * 1024 * 1024
 
 /** Serves HTTP/2 on standard input and output, and connects each stream to the daemon's socket. */
@@ -33,7 +33,7 @@ as_root() {
   sudo -n "$@"
 }`
 
-/** $1 is the relay program, and $2 the socket or empty. Uses sudo only if the socket is out of the user's reach. */
+/** A script that starts the relay program $1 for the optional socket $2. Uses sudo only if the socket requires it. */
 export const START_RELAY = `${AS_ROOT}
 socket=$2
 if [ -z "$socket" ]; then

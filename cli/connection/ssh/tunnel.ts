@@ -5,11 +5,11 @@ import { nameOf, type SshTarget } from './address.ts'
 import { type RemoteScript, type SshOptions, startScript } from './process.ts'
 import { RELAY_PROGRAM, START_RELAY, WINDOW_BYTES } from './relay.ts'
 
-/** Any number of connections to a daemon's socket, over one ssh process. */
+/** Multiplexes connections to a remote daemon's socket over one ssh process. */
 export interface Tunnel {
-  /** Logs in, unless it has already. This has no time limit, because ssh may be asking the user something. */
+  /** Logs in, unless already connected. There is no timeout, because ssh may be prompting the user. */
   open(): Promise<void>
-  /** Fails with the `code` that connecting to the socket gave on the host, such as ENOENT. */
+  /** Connects to the daemon's socket. On failure, the error carries the remote `code`, such as ENOENT. */
   connect(signal: AbortSignal): Promise<Duplex>
   close(): Promise<void>
 }
@@ -24,7 +24,7 @@ export function createTunnel(target: SshTarget, options: SshOptions): Tunnel {
     if (isClosed) throw new FleetError('unavailable', `the SSH connection to ${nameOf(target)} is closed`)
     const started = startScript(target, START_RELAY, [RELAY_PROGRAM, target.socket ?? ''], options)
     script = started
-    // A connection that was lost is made again by the next request. A login that never worked is not repeated.
+    // When ssh exits, let the next request reconnect, unless no login has ever succeeded.
     void started.ended.then(() => {
       if (hasWorked) session = undefined
     })
@@ -45,7 +45,7 @@ export function createTunnel(target: SshTarget, options: SshOptions): Tunnel {
 }
 
 function sessionOver(script: RemoteScript): ClientHttp2Session {
-  // The session ends when ssh has exited, not with its pipes, so that requests fail with ssh's own error.
+  // Keep the session open until ssh exits, even if its pipes close first, so that requests fail with ssh's error.
   const readable = script.stdout.pipe(new PassThrough(), { end: false })
   const writable = new PassThrough()
   writable.pipe(script.stdin)
@@ -56,7 +56,7 @@ function sessionOver(script: RemoteScript): ClientHttp2Session {
     settings: { initialWindowSize: WINDOW_BYTES },
   })
   session.once('connect', () => session.destroyed || session.setLocalWindowSize(WINDOW_BYTES))
-  // Each open stream reports the error.
+  // Ignore errors here, because each open stream reports them to its caller.
   for (const emitter of [pipe, session]) emitter.on('error', () => undefined)
   session.once('close', () => script.stdin.end())
   void script.ended.then(error => session.destroy(error))
@@ -77,15 +77,15 @@ function openStream(session: ClientHttp2Session, signal: AbortSignal): Promise<D
     stream.once('response', ({ ':status': status, code }) => {
       signal.removeEventListener('abort', abort)
       if (status === 200) return done(socketOver(stream))
-      fail(Object.assign(new Error(`connecting to its socket failed with ${code}`), { code }))
+      fail(Object.assign(new Error(`connecting to the daemon's socket failed with ${code}`), { code }))
       stream.destroy()
     })
   })
 }
 
 /**
- * Passes on one non-empty buffer at a time. Node's HTTP client ends a request with an empty write, and an HTTP/2 stream
- * that gets it in a batch sends corrupt bytes (seen with Node 20.20).
+ * Wraps an HTTP/2 stream to skip empty writes and disable write batching. Node's HTTP client ends a request with an
+ * empty write, which corrupts the stream's data when it is batched (seen with Node 20.20).
  */
 function socketOver(stream: Duplex): Duplex {
   const socket = new Duplex({
