@@ -1,2 +1,2 @@
-// Stands in for node:child_process where commander imports it, which would slow every command's start; see build.mjs.
+// An empty stub that replaces commander's import of node:child_process, to speed up startup. See build.mjs.
 export {}

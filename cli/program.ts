@@ -36,7 +36,7 @@ const GROUPS: readonly Group[] = [
 
 const COMMANDS: readonly Spec[] = [...APPS, ...TRUST, ...MEMBERS, ...EVENTS, ...DRIFT, DOCTOR, UPGRADE, COMPLETION]
 
-/** Every command as data. */
+/** The definitions of all commands and command groups. */
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const
 
 const BY_NAME: ReadonlyMap<string, Spec | Group> = new Map([...COMMANDS, ...GROUPS].map(each => [nameOf(each), each]))
@@ -80,10 +80,13 @@ export function createProgram(version: string, argv: readonly string[], perform:
       "the daemon's address: unix:PATH, HOST:PORT, https://HOST:PORT or ssh://USER@HOST (env FLEETCTL_API)",
     )
     .option('--context <name>', 'use this saved context instead of the current one (env FLEETCTL_CONTEXT)')
-    .option('--api-token-file <file>', 'the token for https://, in a file of mode 0600 (env FLEETCTL_API_TOKEN_FILE)')
+    .option(
+      '--api-token-file <file>',
+      'a file of mode 0600 with the API token for an https:// address (env FLEETCTL_API_TOKEN_FILE)',
+    )
     .option(
       '--api-fingerprint <sha256>',
-      'the certificate to expect over https://, as "fleetctl info" prints it on that host (env FLEETCTL_API_FINGERPRINT; default: any that this host trusts)',
+      `the expected fingerprint of the daemon's TLS certificate, as "fleetctl info" prints it on its host (env FLEETCTL_API_FINGERPRINT; default: use the trusted CAs)`,
     )
     .addOption(
       new Option('--format <format>', 'text (default) or json').default('text').argParser(oneOf('text', 'json')),
@@ -101,7 +104,7 @@ export function createProgram(version: string, argv: readonly string[], perform:
     const flags = program.options.map(({ flags, description }) => ({ flags, help: description }))
     return programHelp({ sections: SECTIONS, flags, exitCodes: EXIT_CODES }, width)
   })
-  // Only as the first argument, because `image build` has its own --version.
+  // Accept the global --version only as the first argument, because `image build` has its own --version.
   if (argv[0] === '--version') program.version(version, '--version', 'print the version of fleetctl')
   for (const spec of COMMANDS) add(program, spec, perform)
   for (const group of GROUPS) {
@@ -112,7 +115,7 @@ export function createProgram(version: string, argv: readonly string[], perform:
   return program
 }
 
-/** Returns a list to which parsing adds each use of a flag with a value. Commander keeps only the result. */
+/** Records every flag value in the returned list during parsing. Commander itself keeps only the final value. */
 export function recordFlags(command: Command, uses: FlagUse[] = []): readonly FlagUse[] {
   for (const option of command.options.filter(({ required }) => required))
     command.on(`option:${option.name()}`, (text: string) =>

@@ -23,11 +23,13 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
   if (argv[0] === 'help') return run([...argv.slice(1), '--help'], terminal, interrupted)
   let code = 0
   let what = ''
-  /** With --format json, an error is all of standard error, so these wait for the outcome. */
+  /**
+   * Warnings deferred until the command ends. With --format json, stderr must hold only the error object on failure.
+   */
   let heldWarnings: string[] = []
   const program: Command = createProgram(VERSION, argv, async (name, options, load, args) => {
     what = name
-    // These commands must work when the selected context is missing.
+    // Run the `context` commands with the local context, so that they work even if the selected context is missing.
     const chosen = name.startsWith('context ') ? { ...options, context: LOCAL } : options
     const context = createContext(chosen, terminal, interrupted, async own =>
       (await import('./trust/index.ts')).proverOf(own),
@@ -71,7 +73,7 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
   }
 }
 
-/** Commands that stop or speak for one host. Typed on a host, they would reach another through the current context. */
+/** Commands that act on the daemon's own host. They refuse an implicit remote context, to avoid the wrong host. */
 const FOR_ONE_HOST = ['shutdown', 'leave', 'join', 'report']
 
 const changesOneHost = (command: string, flags: object): boolean =>
@@ -82,7 +84,7 @@ function checkSelection(command: string, flags: object, { selection, options, te
   if (source === 'current' && changesOneHost(command, flags) && !endpoint.address.startsWith('unix:'))
     throw new FleetError(
       'bad-input',
-      `this acts on one host, and the current context leads to ${endpoint.address}; pass --context ${context!.name} for that host, or --context ${LOCAL} for this one`,
+      `this command acts on one host, and the current context points to ${endpoint.address}; pass --context ${context!.name} for that host, or --context ${LOCAL} for this machine`,
     )
   if (source === 'address' && options.api === undefined && context !== undefined && !json)
     terminal.stderr.write(plain(`warning: FLEETCTL_API overrides the address of context ${context.name}`) + '\n')
@@ -112,7 +114,7 @@ function report(
 
 /** Joins commander's error and its suggestion into one line. */
 function usageError(error: CommanderError, what: string): FleetError {
-  // Commander quotes an unknown option, which here may be the secret.
+  // Replace commander's message, because it quotes the unexpected argument, which may be the secret's value.
   if (what === 'secret set' && ['commander.unknownOption', 'commander.excessArguments'].includes(error.code))
     return new FleetError(
       'bad-input',
@@ -143,7 +145,7 @@ const takesValue = (word: string | undefined): boolean =>
   word !== undefined &&
   ['--api', '--context', '--api-token-file', '--api-fingerprint', '--format', '--timeout', '--key'].includes(word)
 
-/** Reads `argv` directly, so that it also works when parsing failed. */
+/** Whether --format json was given. Reads `argv` directly, so that it also works when parsing failed. */
 function wantsJson(argv: readonly string[]): boolean {
   const own = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv
   return own.some((word, at) => word === '--format=json' || (word === '--format' && argv[at + 1] === 'json'))

@@ -7,7 +7,7 @@ export type CommandAction<A extends readonly never[] = readonly never[]> = (
   ...args: A
 ) => Promise<number | undefined>
 
-/** For a command whose first argument is an app, which may be typed as in deploy.yaml: `acme/shop`. */
+/** Wraps an action to convert its first argument, an app name such as `acme/shop`, to the stored form of the name. */
 export const forApp =
   (action: CommandAction): CommandAction =>
   (context, app, ...rest) =>
@@ -25,7 +25,7 @@ export interface Flag {
 
 export const flagsUnder = (heading: string, flags: readonly Flag[]): Flag[] => flags.map(flag => ({ ...flag, heading }))
 
-/** One command as data. `load` lets a large action be imported on demand, so that fleetctl starts fast. */
+/** The definition of a command. `load` imports a large action on demand, so that fleetctl starts fast. */
 export interface Spec {
   /** Name and arguments: `members`, `join <address|token>`. */
   readonly usage: string

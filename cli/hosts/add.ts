@@ -18,7 +18,10 @@ import { assertFits, assertTakesOneTimeInvites, isAlive, join, type Labels } fro
 import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor, shadowedPackages } from './packages.ts'
 import { enableResolver } from './resolver.ts'
 
-/** Logins or uploads at a time. By default sshd, on a bastion too, drops connections while ten are logging in. */
+/**
+ * The maximum number of concurrent logins or uploads. By default, sshd (such as on a shared bastion) starts dropping
+ * connections at ten pending logins.
+ */
 const CONCURRENCY = 8
 
 interface Options {
@@ -31,7 +34,7 @@ interface Options {
   readonly resolver?: boolean
 }
 
-/** One run of the command. */
+/** The state of one `host add` invocation. */
 interface Job {
   readonly context: Context
   readonly options: Options
@@ -42,11 +45,14 @@ interface Job {
 
 interface Candidate {
   readonly host: Host
-  /** Undefined if no daemon runs there yet. */
+  /** The info from the host's daemon. Undefined if the host runs no daemon yet. */
   readonly info: Info | undefined
 }
 
-/** Logs in everywhere and settles on the fleet before it installs anything. One host's failure stops no other. */
+/**
+ * Runs `host add`. Logs in to all hosts and selects the fleet before installing anything. A failure on one host does
+ * not stop the others.
+ */
 export async function add(context: Context, addresses: readonly string[], options: Options): Promise<number> {
   const targets = targetsOf(addresses, options)
   const labels = labelsOf(options)
@@ -82,7 +88,7 @@ function labelsOf({ group, zone, tag, name }: Options): Labels {
   return labels
 }
 
-/** Works on all items at once. Returns the results of those that succeeded, and records the others' errors. */
+/** Runs `work` on all items concurrently. Returns the successful results, and adds errors to `job.failures`. */
 async function forEach<T, R>(
   job: Job,
   items: readonly T[],
@@ -114,7 +120,7 @@ async function survey({ packages, options }: Job, host: Host): Promise<Candidate
     if (deb === undefined) throw noPackage(host.architecture, options.package)
     return { host, info: undefined }
   }
-  // Only a running daemon can say which fleet it belongs to. Another package may repair one that has never joined.
+  // Start the daemon to learn its fleet. Ignore a failure if the host never joined and a new package may fix it.
   const info = await host.start().catch((error: unknown) => {
     if (host.hasJoined || deb === undefined || deb.version === host.installed) throw error
     return undefined
@@ -135,7 +141,7 @@ async function addAll(job: Job, candidates: readonly Candidate[]): Promise<numbe
   const operator = await (known === undefined ? founderKey(context) : operatorKey(context, known))
   const limit = pLimit(CONCURRENCY)
   const prepared = candidates.map(each => ({ host: each.host, ready: limit(prepare, job, each, known?.id) }))
-  // Handled below, after the first host has made the fleet.
+  // Prevent unhandled rejections while the first host creates the fleet. The errors are reported below.
   const settled = Promise.allSettled(prepared.map(({ ready }) => ready))
   const fleet = known ?? (await create(job, prepared[0]!, operator).finally(() => settled))
   const saved = selected === undefined ? saveContext(context, fleet, options.newFleet) : undefined
@@ -153,7 +159,7 @@ async function addAll(job: Job, candidates: readonly Candidate[]): Promise<numbe
   return 0
 }
 
-/** A host that could not be asked may be a member of the fleet that the user means. */
+/** Throws if creating a fleet may be a mistake. For example, an unreachable host may belong to the intended fleet. */
 function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
   const saved = Object.keys(readContexts(job.context.terminal.env).contexts)
   if (saved.length > 0 && job.options.newFleet === undefined)
@@ -163,7 +169,10 @@ function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
     )
   for (const { host, info } of candidates)
     if (info?.fleet != null) {
-      const error = new FleetError('refused', `it belongs to fleet ${short(info.fleet)}, so it cannot join a new one`)
+      const error = new FleetError(
+        'refused',
+        `the host belongs to fleet ${short(info.fleet)}, so it cannot join a new one`,
+      )
       job.failures.push({ host: host.name, error })
     }
   if (job.failures.length > 0) throw failureOf(job, 'no fleet was created; fix or omit that host, and run this again')
@@ -182,11 +191,11 @@ async function operatorKey(context: Context, { id, client }: Fleet): Promise<Key
   if (key !== undefined && policy.operators.includes(key.publicKey)) return key
   throw new FleetError(
     'refused',
-    `the daemon at ${client.address} belongs to fleet ${short(id)}, and ${context.keyFile} ${key === undefined ? 'does not exist' : 'is no operator key of it'}; name that fleet's key with --key`,
+    `the daemon at ${client.address} belongs to fleet ${short(id)}, and ${context.keyFile} ${key === undefined ? 'does not exist' : 'is not an operator key of that fleet'}; name that fleet's key with --key`,
   )
 }
 
-/** Installs and starts the daemon. A member keeps its version: replacing that is a rollout. */
+/** Installs and starts the daemon. An existing member keeps its version, because upgrading it requires a rollout. */
 async function prepare(job: Job, { host, info: before }: Candidate, fleet: string | undefined): Promise<Info> {
   const { name } = job.options
   let info = before
@@ -199,14 +208,14 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
   } else if (differs && deb.version !== undefined && info?.fleet === fleet)
     printStep(job, `${host.name}: keeps fleetd ${host.installed}; "fleetctl upgrade" upgrades members`)
   info ??= await host.start()
-  // A package that was removed but not purged leaves its membership behind.
+  // A new installation can already be in a fleet, if an earlier package was removed without purging its data.
   if (info.fleet !== null && fleet === undefined)
     throw new FleetError(
       'refused',
-      `its data directory belongs to fleet ${short(info.fleet)}; run this again to use that`,
+      `its data directory belongs to fleet ${short(info.fleet)}; run this again to use that fleet`,
     )
   if (fleet !== undefined) assertFits(info, fleet, job.labels, name)
-  // Before it joins, so that its first containers get the resolver. A member's is left as it is.
+  // Enable the DNS resolver before the host joins, so that its first containers use it. Skip existing members.
   if (info.fleet === null && job.options.resolver !== false) await enableResolver(job.context, host)
   return name === undefined || info.name === name ? info : host.rename(name)
 }
@@ -233,7 +242,7 @@ function printStep({ context }: Pick<Job, 'context'>, text: string): void {
   if (!context.json) context.say(plain(text))
 }
 
-/** One line for each host that failed. The first decides the exit code. */
+/** Combines the failures into one error, with a line per host. The first failure determines the exit code. */
 function failureOf({ failures }: Job, ...advice: readonly string[]): FleetError {
   const [first, ...more] = failures.map(({ host, error: { message } }) =>
     message.includes(host) ? message : `${host}: ${message}`,

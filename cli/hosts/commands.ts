@@ -12,13 +12,16 @@ export const HOST: Group = {
         { flags: '--group <group>', help: 'their group (default: default)' },
         { flags: '--zone <zone>', help: 'their zone (default: default)' },
         { flags: '--name <name>', help: 'the node name, for a single host (default: its host name)' },
-        { flags: '--tag <key=value>', help: 'give them this tag (repeatable)', parse: pair },
+        { flags: '--tag <key=value>', help: 'set this tag on the added hosts (repeatable)', parse: pair },
         {
           flags: '--package <file>',
           help: 'the Debian package, once per architecture (default: fleetd_*_ARCH.deb in ., ./packages or the checkout)',
           parse: collect,
         },
-        { flags: '--no-resolver', help: 'leave their resolver alone; names under .fleet then do not resolve there' },
+        {
+          flags: '--no-resolver',
+          help: "do not configure the hosts' DNS resolver; they then cannot resolve names under .fleet",
+        },
         { flags: '--new-fleet <context>', help: 'create another fleet, and save it as this context' },
       ],
       example: `fleetctl host add root@alpha root@beta admin@192.0.2.12:2222 --group web
@@ -34,15 +37,25 @@ export const UPGRADE: Spec = {
   flags: [
     { flags: '--group <group>', help: 'only this group (default: every group, one after another)' },
     { flags: '--dry-run', help: 'show which hosts would be upgraded, and change nothing' },
-    { flags: '--partial', help: 'leave out the hosts that have no agent layer or another architecture' },
-    { flags: '--force', help: 'roll out an older version, one that failed before, or a rebuild of the packaged one' },
+    {
+      flags: '--partial',
+      help: 'skip hosts that cannot self-upgrade (no agent layer) or whose architecture differs from the package',
+    },
+    {
+      flags: '--force',
+      help: 'allow a downgrade, a version that failed before, or a rebuild of the installed package version',
+    },
     {
       flags: '--max-unavailable <n>',
-      help: 'daemons that may restart at once, or a share (default: 1)',
+      help: 'number or percentage of daemons that may restart at once (default: 1)',
       parse: countOrShare,
     },
     { flags: '--min-healthy <time>', help: 'how long each daemon must stay healthy (default: 10s)', parse: duration },
-    { flags: '--deadline <time>', help: 'how long each daemon may take to get there (default: 2m)', parse: duration },
+    {
+      flags: '--deadline <time>',
+      help: 'how long each daemon may take to pass --min-healthy (default: 2m)',
+      parse: duration,
+    },
     { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
     { flags: '--sign <file>', help: "save one group's signed plan for other operators to approve" },
   ],

@@ -7,13 +7,13 @@ import type { Context } from '../context.ts'
 import { short } from '../output/text.ts'
 import { KEY_IN_VARIABLE } from '../trust/keys/source.ts'
 
-/** A fleet, and a daemon of it. */
+/** A fleet's id, and an API client for one of its daemons. */
 export interface Fleet {
   readonly id: string
   readonly client: ApiClient
 }
 
-/** A listed host, with what its daemon said if it has one. */
+/** A host named on the command line, with its daemon's info if it runs one. */
 interface Surveyed {
   readonly host: { readonly client: ApiClient }
   readonly info: Info | undefined
@@ -22,8 +22,8 @@ interface Surveyed {
 const NEW_FLEET = 'to create another fleet, pass --new-fleet NAME'
 
 /**
- * The listed member that sees the most live members, if that is at least `minAlive`. A host that took an invite and
- * never reached its fleet sees only itself, and must not speak for the fleet.
+ * Picks the host that sees the most live members, and at least `minAlive`, to represent the fleet. This avoids a host
+ * that accepted an invite but never connected, and so sees only itself.
  */
 export async function memberAmong(
   hosts: readonly Surveyed[],
@@ -60,16 +60,16 @@ export async function resumedFleet(
   )
 }
 
-/** The fleet that the command line selects. Undefined only if it selects none, never because one is unreachable. */
+/** Returns the fleet that the command line selects, or undefined if it selects none. Throws if it is unreachable. */
 export async function selectedFleet(context: Context, hosts: readonly Surveyed[]): Promise<Fleet | undefined> {
   const { selection } = context
   const expected = selection.source === 'address' ? undefined : selection.context?.fleet
-  // This saves a second login to a host that is listed.
+  // If the selected daemon is on one of the hosts being added, reuse that connection instead of logging in again.
   const { client } = hosts.find(({ host }) => host.client.address === context.client.address)?.host ?? context
   try {
     return await fleetAt(client, selection, expected)
   } catch (error) {
-    // The context's own host is down, or was rebuilt.
+    // The context's host is down or was rebuilt, so look for a member of its fleet among the hosts being added.
     const listed = expected === undefined ? undefined : await memberAmong(hosts, expected, 2)
     if (listed === undefined) throw error
     return listed
@@ -85,7 +85,7 @@ async function fleetAt(
     selection.source === 'named' || selection.source === 'current' ? `context ${selection.context!.name}` : ''
   const { fleet } = await client.call('GET /v1/info').catch((thrown: unknown) => {
     const { code, message, detail } = toFleetError(thrown)
-    // A user who may not use the local socket does not operate a fleet through it.
+    // Treat the default local socket as "no fleet selected" if its daemon is stopped or the user cannot access it.
     if (selection.source === 'local' && (detail.stopped === true || detail.forbidden === true)) return { fleet: null }
     throw new FleetError(
       code,

@@ -16,16 +16,16 @@ import type { DebianPackage } from './packages.ts'
 import { ENABLE_RESOLVER } from './resolver.ts'
 import { INSTALL, RENAME, RUN_AS_ROOT, START, SURVEY } from './scripts.ts'
 
-/** A host that fleetctl is logged in to. Everything shares one SSH connection. */
+/** A host that fleetctl is logged in to. All its operations share one SSH connection. */
 export interface Host {
   readonly name: string
   readonly architecture: string
-  /** The version of the package that was installed at login. */
+  /** The version of the fleetd package that the host had when fleetctl logged in, if any. */
   readonly installed: string | undefined
-  /** Whether its data directory holds a membership. */
+  /** Whether the host's data directory shows that it has joined a fleet. */
   readonly hasJoined: boolean
   readonly client: ApiClient
-  /** `say` reports progress while another program holds dpkg's lock. */
+  /** Uploads and installs the package. `say` reports progress while another program holds dpkg's lock. */
   install(deb: DebianPackage, say: (text: string) => void): Promise<void>
   /** Starts the daemon unless it runs, and waits until it answers. */
   start(): Promise<Info>
@@ -35,13 +35,13 @@ export interface Host {
   close(): Promise<void>
 }
 
-/** Long, because a host is busy just after an installation, and a join waits for every bootstrap address. */
+/** The API timeout. It is long because a host is busy after installing, and a join tries every bootstrap address. */
 const REQUEST_TIMEOUT_MS = 60_000
 const START_TIMEOUT_MS = 30_000
 const POLL_MS = 200
 
 export async function logIn(target: SshTarget, { terminal: { env }, signal }: Context): Promise<Host> {
-  // A socket's path must be short, and ssh expands some characters in it.
+  // Fall back to /tmp for ssh's control socket, whose path must be short and have no characters that ssh expands.
   const dir = await mkdtemp(join(/^[\w/.-]{1,60}$/.test(tmpdir()) ? tmpdir() : '/tmp', 'fleetctl-'))
   const shared = (master: 'yes' | 'no'): string[] =>
     [`ControlMaster=${master}`, `ControlPath=${dir}/ssh`, 'ControlPersist=no'].flatMap(setting => ['-o', setting])
@@ -60,7 +60,7 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       const remote = startScript(target, RUN_AS_ROOT, [script, ...args], { ...ssh, signal })
       if (onLine === undefined) remote.stdout.resume()
       else createInterface(remote.stdout).on('line', onLine)
-      // The script notices input that is cut short, and its own error says more.
+      // Ignore upload errors: the remote script detects truncated input and reports a more useful error.
       const [error] = await Promise.all([remote.ended, pipeline(input, remote.stdin).catch(() => undefined)])
       if (error !== undefined) throw error
     }

@@ -8,14 +8,14 @@ import { ignoringInviteLimits } from '../trust/invites/list.ts'
 import type { Fleet } from './fleet.ts'
 import type { Host } from './host.ts'
 
-/** What an invite binds. The daemon takes these labels from it, so they need no configuration. */
+/** The labels that an invite assigns. The daemon reads them from the invite, so the host needs no configuration. */
 export interface Labels {
   readonly group?: string
   readonly zone?: string
   readonly tags?: Readonly<Record<string, string>>
 }
 
-/** The invite is used at once. This allows for a host whose clock is ahead. */
+/** The invite's lifetime. It is used immediately, but must stay valid on a host whose clock is ahead. */
 const INVITE_TTL_MS = 60 * 60_000
 const JOIN_TIMEOUT_MS = 60_000
 const POLL_MS = 200
@@ -44,7 +44,7 @@ export async function assertTakesOneTimeInvites({ client }: Fleet): Promise<void
   if (old !== undefined)
     throw new FleetError(
       'refused',
-      `no host was added: fleetd 0.1 does not enforce one-time invites, and runs on ${old}; upgrade there, run "fleetctl force-leave" for a host that is gone, or add hosts with "fleetctl invite"`,
+      `no host was added: fleetd 0.1 does not enforce one-time invites, and runs on ${old}; upgrade those hosts, run "fleetctl force-leave" for a host that is gone, or add hosts with "fleetctl invite"`,
     )
 }
 
@@ -53,7 +53,7 @@ export async function isAlive({ client }: Fleet, node: string): Promise<boolean>
   return members.some(({ id, status }) => id === node && status === 'alive')
 }
 
-/** Hands the daemon a one-time invite through its API, so that it is in no file and on no command line. */
+/** Joins a host to the fleet. Its one-time invite is sent over the API, to keep it out of files and command lines. */
 export async function join(
   context: Context,
   { host, node }: { host: Host; node: string },
@@ -67,7 +67,7 @@ export async function join(
     if (Date.now() > until)
       throw new FleetError(
         'timeout',
-        `it took the invite, but is no live member after ${JOIN_TIMEOUT_MS / 1000} s; see: fleetctl --api ${host.client.address} doctor`,
+        `the host accepted the invite, but is not a live member after ${JOIN_TIMEOUT_MS / 1000} s; see: fleetctl --api ${host.client.address} doctor`,
       )
     await sleep(POLL_MS, undefined, { signal: context.signal })
   }

@@ -5,7 +5,10 @@ import { FleetError } from '../../protocol/errors.ts'
 export interface DebianPackage {
   readonly path: string
   readonly bytes: number
-  /** These two come from the file's name. If it was renamed they are unknown, and the host checks the package. */
+  /**
+   * `version` and `architecture` come from the file name. For a renamed file they are undefined, and the target host
+   * validates the package instead.
+   */
   readonly version: string | undefined
   readonly architecture: string | undefined
   readonly modifiedAt: number
@@ -14,12 +17,12 @@ export interface DebianPackage {
 const FILE_NAME = /^fleetd_([^_]+)_([a-z\d]+)\.deb$/
 const MAGIC = '!<arch>\ndebian-binary'
 
-/** The files of --package. Throws `bad-input` for one that is no Debian package. */
+/** Inspects the files given with --package. Throws `bad-input` if any is not a Debian package. */
 export const givenPackages = (files: readonly string[]): Promise<DebianPackage[]> => Promise.all(files.map(describe))
 
-/** The packages in the usual places: the nearest place first, and the newest file first within each. */
+/** Finds packages in the working directory and then in the checkout. Within a directory, the newest comes first. */
 export async function findPackages(): Promise<DebianPackage[]> {
-  // fleetctl's bundle is in the checkout's dist/.
+  // fleetctl runs from dist/, so the checkout is the parent directory.
   const checkout = resolve(import.meta.dirname, '..')
   const places = ['.', 'packages', join(checkout, 'packages'), checkout]
   return (await Promise.all(places.map(packagesIn))).flat()
@@ -51,18 +54,20 @@ async function describe(path: string): Promise<DebianPackage> {
 export const packageFor = (all: readonly DebianPackage[], architecture: string): DebianPackage | undefined =>
   all.find(each => each.architecture === architecture) ?? all.find(each => each.architecture === undefined)
 
-/** A warning for each package that `packageFor` never chooses. */
+/** Returns a warning for each package that is ignored because an earlier package has the same architecture. */
 export const shadowedPackages = (all: readonly DebianPackage[]): string[] =>
   all.flatMap(({ path, architecture }) => {
     const first = all.find(each => each.architecture === architecture)!
-    return first.path === path ? [] : [`--package ${path} is ignored, because ${first.path} comes before it`]
+    return first.path === path
+      ? []
+      : [`--package ${path} is ignored, because ${first.path} comes before it and is used for the same hosts`]
   })
 
 export function noPackage(architecture: string, given: readonly string[] | undefined): FleetError {
   const cause =
     given === undefined
       ? `found no fleetd_*_${architecture}.deb in the current directory, ./packages or the checkout`
-      : `the host is ${architecture}, and ${given.join(', ')} is not`
+      : `the host is ${architecture}, and no given package (${given.join(', ')}) is for that architecture`
   return new FleetError(
     'not-found',
     `${cause}; build one in a checkout with "npm run package:deb -- --node FILE", where FILE is bin/node of a Node release for ${architecture}, and name it with --package`,

@@ -5,7 +5,7 @@ import { printWarnings } from '../output/warnings.ts'
 
 const SET_RESOLVER = '/usr/share/fleetd/set-resolver'
 
-/** Older packages have no resolver. */
+/** A script that enables the .fleet DNS resolver. It does nothing with older packages, which have no resolver. */
 export const ENABLE_RESOLVER = `[ ! -x ${SET_RESOLVER} ] || ${SET_RESOLVER} on`
 
 /** Makes fleet names resolve on a host. A failure is only a warning, since the host can be a member without them. */

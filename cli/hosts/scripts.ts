@@ -23,8 +23,8 @@ echo ${READY} "$(dpkg --print-architecture)" "$membership" "$version"
 exec cat >/dev/null`
 
 /**
- * Runs $1 as root, with the remaining arguments. Its output goes to standard error, which is shown if it fails. What it
- * writes to descriptor 3 reaches fleetctl at once.
+ * Runs the script $1 as root, with the remaining arguments. Its output goes to standard error, which is shown on
+ * failure. Progress written to descriptor 3 reaches fleetctl immediately.
  */
 export const RUN_AS_ROOT = `${AS_ROOT}
 script=$1
@@ -32,8 +32,8 @@ shift
 as_root sh -ec "exec 3>&1 >&2; PATH=\\$PATH:/usr/sbin:/sbin; $script" fleetctl "$@"`
 
 /**
- * Installs the package on standard input, which has $1 bytes, unless it has the installed version $2. Waits up to $3
- * seconds for dpkg's lock.
+ * Installs a package of $1 bytes from standard input, unless its version equals $2, the installed version. Waits up to
+ * $3 seconds for dpkg's lock.
  */
 export const INSTALL = `${DPKG_WHEN_FREE}
 file=$(mktemp "\${TMPDIR:-/var/tmp}/fleetd-XXXXXX")
@@ -52,7 +52,7 @@ const startOrExplain = (verb: string): string =>
 
 export const START = startOrExplain('start')
 
-/** Sets the node name to $1. A drop-in leaves /etc/fleetd/fleetd.yaml unchanged, so dpkg can still upgrade that. */
+/** Sets the node name to $1 in a systemd drop-in. Editing fleetd.yaml would stop dpkg from upgrading that file. */
 export const RENAME = `
 dir=/etc/systemd/system/fleetd.service.d
 mkdir -p "$dir"

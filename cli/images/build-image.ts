@@ -76,7 +76,7 @@ async function descriptionOf(context: Context, options: Options): Promise<Descri
 }
 
 async function build(context: Context, path: string, kind: Options['kind'], description: Description): Promise<Built> {
-  // The other commands that sign do not need the archive libraries.
+  // Load the archive libraries lazily, because the other signing commands do not need them.
   const { buildOnOldDaemon, builtEarlier, isUploadUnsupported, measure, openSource, upload } = await import(
     './build/index.ts'
   )

@@ -24,11 +24,14 @@ export const IMAGE: Group = {
         { flags: '--version <version>', help: 'version of the image', required: true },
         {
           flags: '--kind <kind>',
-          help: 'tree (default for a directory) or file; tree also unpacks a tar or zip, or takes one executable',
+          help: 'tree (default for a directory) or file; with tree, the path may also be a tar or zip to unpack, or one executable',
           parse: oneOf('tree', 'file'),
         },
         { flags: '--label <key=value>', help: 'store this label in the image (repeatable)', parse: pair },
-        { flags: '--provenance <file>', help: 'JSON: configRevision, appRevision, dependencies, builder, source' },
+        {
+          flags: '--provenance <file>',
+          help: 'a JSON file that describes the build: configRevision, appRevision, dependencies, builder, source',
+        },
         {
           flags: '--requires <layer=image>',
           help: 'an image that another layer of the host must run first (repeatable)',
@@ -91,7 +94,7 @@ export const IMAGE: Group = {
         { flags: '--with-plan', help: 'include the newest signed plans that roll out the image' },
         {
           flags: '--bundle-format <1|2>',
-          help: '1 is uncompressed, 2 is compressed (default: 2, or 1 if the fleet has had a host that reads only 1)',
+          help: '1 is uncompressed, 2 is compressed (default: 2, or 1 if the fleet has had a host too old for format 2)',
           parse: oneOf('1', '2'),
         },
       ],
@@ -118,7 +121,7 @@ export const IMAGE: Group = {
         { flags: '--detach', help: 'do not wait for the copies' },
       ],
       example: `fleetctl image replicate shop:v1 --copies 3
-    replicas are spread across zones; one on a failed member is replaced within a minute`,
+    replicas are spread across zones; a replica on a failed member is replaced within a minute`,
       load: async () => (await import('./index.ts')).imageReplicate,
     },
     {

@@ -105,7 +105,7 @@ function upgradeLines({ lacking, transfer }: ImageDiff): string[] {
   return [
     lacks,
     `${downloads} from another zone or under a download limit.`,
-    `Within a zone and without limits, where speed comes first, it downloads ${least === most ? `about ${most}` : `${least} to ${most}`}.`,
+    `Within a zone and without a download limit, fleetd favours speed over size, and the host downloads ${least === most ? `about ${most}` : `${least} to ${most}`}.`,
   ]
 }
 
@@ -135,7 +135,7 @@ function fetchProgressText({ done, total, rate, etaSeconds, peers }: FetchProgre
   return `${bar(done / Math.max(1, total))} ${size(done)} of ${size(total)}, ${size(rate)}/s from ${plural(peers, 'peer')}${eta}`
 }
 
-/** The error message lists this many damaged chunks. The JSON output has all of them. */
+/** The maximum number of damaged chunks listed in the error message. The JSON output has all of them. */
 const MAX_LISTED_CHUNKS = 3
 
 export async function imageVerify(context: Context, ref: string, options: { repair?: true }): Promise<number> {

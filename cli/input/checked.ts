@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { FleetError } from '../../protocol/errors.ts'
 
-/** Validates a body before it is signed, as every daemon will. Throws `bad-input` naming the field. */
+/** Validates a statement's body before signing, with the daemons' schema. Throws `bad-input` naming the field. */
 export function checked<T>(schema: z.ZodType<T>, body: unknown): T {
   const result = schema.safeParse(body)
   if (result.success) return result.data

@@ -1,4 +1,4 @@
-// Warnings about values on the command line that are not used as they were written. Refusing them would break scripts.
+// Warns about command-line values that are rounded, overridden or ignored. Rejecting them would break scripts.
 import { durationRounding } from '../../protocol/input/duration.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
@@ -13,7 +13,7 @@ export interface FlagUse {
   readonly parse: Flag['parse']
 }
 
-/** Of the values, it quotes only durations and the keys of pairs: others may be secrets. */
+/** Warns about rounded, repeated and non-UTF-8 values. Only quotes durations and keys, as values may be secrets. */
 export function flagWarnings(uses: readonly FlagUse[], argv: readonly string[]): string[] {
   const found = new Set<string>()
   const earlier = new Map<string, string>()
@@ -26,13 +26,13 @@ export function flagWarnings(uses: readonly FlagUse[], argv: readonly string[]):
       found.add(`${subject} is given more than once; only the last value is used`)
     earlier.set(subject, text)
   }
-  // Node has replaced such bytes before fleetctl sees them.
+  // Detect invalid UTF-8 by U+FFFD, which Node has already substituted for the invalid bytes.
   for (const [at, word] of argv.entries())
     if (word.includes('\ufffd')) found.add(`argument ${at + 1} is not valid UTF-8; U+FFFD replaces its invalid bytes`)
   return [...found].map(plain)
 }
 
-/** A warning for each of the `names` that `flags` has. `when` ends the sentence, as in "with --init". */
+/** Returns an "is ignored" warning for each of `names` set in `flags`. `when` completes it, as in "with --init". */
 export function ignoredFlags<T extends object>(flags: T, names: readonly (keyof T & string)[], when: string): string[] {
   return names
     .filter(name => flags[name] !== undefined)
@@ -46,7 +46,7 @@ export const warnOfIgnored = <T extends object>(
   when: string,
 ): void => printWarnings(context, ignoredFlags(flags, names, when))
 
-/** The flags that another makes ineffective, in whichever command they meet. */
+/** Returns warnings for flags that have no effect in combination with other flags. Applies to every command. */
 export function combinationWarnings(
   { options, selection }: Context,
   flags: { readonly dryRun?: true; readonly sign?: string },

@@ -2,8 +2,8 @@ import { createReadStream } from 'node:fs'
 import { addAbortSignal, type Readable } from 'node:stream'
 
 /**
- * Reads a file or a stream. Resolves to undefined as soon as it exceeds `maxBytes`, whatever size it claims: a device
- * or a pipe has none, and may never end.
+ * Reads a file or a stream, or returns undefined as soon as it exceeds `maxBytes`. Counts the bytes instead of checking
+ * the file size, because a device or a pipe has no size and may never end.
  */
 export async function readUpTo(
   source: string | Readable,

@@ -7,7 +7,9 @@ import { LIMITS } from '../../protocol/limits.ts'
 export function duration(text: string): number {
   const value = parseDuration(text)
   if (value !== undefined && Number.isNaN(new Date(Date.now() + value).getTime()))
-    throw new InvalidArgumentError('expected a shorter length of time; a date is at most in the year 275760')
+    throw new InvalidArgumentError(
+      'expected a shorter length of time; this duration ends after the year 275760, the latest supported date',
+    )
   if (value !== undefined) return value
   throw new InvalidArgumentError(durationAmbiguity(text) ?? 'expected a length of time such as 500ms, 30s, 1h30m or 7d')
 }
@@ -18,7 +20,7 @@ export function version(text: string): string {
   throw new InvalidArgumentError('expected ASCII letters, digits and . - _ +, such as v1.2.3')
 }
 
-/** Checked here, since a command may upload an image before it signs the reason. */
+/** Validates --reason while parsing, so that an overlong reason fails before the command uploads an image. */
 export function reason(text: string): string {
   if (text.length <= LIMITS.reason) return text
   throw new InvalidArgumentError(`expected at most ${LIMITS.reason} characters`)
@@ -42,7 +44,7 @@ export function cursor(text: string): string {
   return text
 }
 
-/** Parses a count, or a percentage of the roster. */
+/** Parses a number of hosts, or a percentage of the hosts in a plan. */
 export function countOrShare(text: string): number | string {
   if (/^(100|[1-9]?[0-9])%$/.test(text)) return text
   return positive(text)
@@ -57,7 +59,7 @@ export function waves(text: string): (number | string)[] {
 export function pair(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
   const at = text.indexOf('=')
   if (at < 1) throw new InvalidArgumentError('expected KEY=VALUE')
-  // Schemas drop this key.
+  // Reject `__proto__`, because schema validation would silently drop that key.
   if (text.startsWith('__proto__=')) throw new InvalidArgumentError('expected a key other than __proto__')
   return { ...before, [text.slice(0, at)]: text.slice(at + 1) }
 }
@@ -104,7 +106,7 @@ export function someOf(...choices: readonly string[]): ChoiceParser<[before?: re
 
 const TIMESTAMP = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:?\d\d)?)?$/i
 
-/** A duration before now, a timestamp (local time unless it has a zone) or Unix seconds, as milliseconds since 1970. */
+/** Parses a duration before now, a timestamp (local unless it has a zone) or Unix seconds into Unix milliseconds. */
 export function sinceTime(given: string): number {
   const text = given.trim()
   const agoMs = parseDuration(text.replaceAll(/^-| ago$/g, ''))
@@ -117,7 +119,7 @@ export function sinceTime(given: string): number {
 function timestamp(text: string): number {
   if (/^@?\d{10}(\.\d+)?$/.test(text)) return Math.round(Number(text.replace('@', '')) * 1000)
   const [, date, time = '00:00', zone = ''] = TIMESTAMP.exec(text) ?? []
-  // Date.parse takes February 30 for a day in March.
+  // Reject impossible dates, because Date.parse would roll February 30 over into March.
   if (date === undefined || new Date(date).getUTCDate() !== Number(date.slice(8))) return Number.NaN
   return Date.parse(`${date}T${time}${zone.replace(/^(utc|z)$/i, 'Z')}`)
 }

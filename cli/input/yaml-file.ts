@@ -11,9 +11,9 @@ import { printWarnings } from '../output/warnings.ts'
 import { readUpTo } from './read-input.ts'
 
 const MAX_PROBLEMS = 20
-/** Finding a line or a similar key is slow, so the first problems are chosen from this many. */
+/** The maximum number of problems to examine, because looking up line numbers and similar keys is slow. */
 const MAX_PLACED = 200
-/** What these files describe is limited to 64 KiB. The rest is room for comments. */
+/** The maximum size of a YAML file. The settings themselves are limited to 64 KiB; the rest allows for comments. */
 const MAX_FILE_BYTES = 1024 * 1024
 
 type Locate = (path: readonly PropertyKey[]) => readonly PropertyKey[]
@@ -27,21 +27,21 @@ export interface Finding {
 
 /** A YAML file that has been parsed but not validated. */
 export interface YamlFile {
-  /** With a `Literal` for each scalar that is not text. Pass it to `coerce`. */
+  /** The parsed document, with each non-string scalar wrapped in a `Literal`. Use `coerce` to get plain values. */
   readonly content: unknown
   /** `FILE:LINE` of a key. */
   placeOf(path: readonly PropertyKey[]): string
-  /** Throws `bad-input` with the file, line and remedy of every problem. `value` defaults to the document's. */
+  /** Validates `value` (default: the document). Throws `bad-input` with the file, line and remedy of every problem. */
   check<S extends z.ZodType>(schema: S, value?: unknown): z.output<S>
-  /** Like `check`, and returns the problems. `locate` says where in the file a key of `value` was written. */
+  /** Like `check`, but returns the problems instead of throwing. `locate` maps a key of `value` to its YAML path. */
   attempt<S extends z.ZodType>(schema: S, value: unknown, locate?: Locate): { data?: z.output<S>; problems: Finding[] }
   /** The `bad-input` error that lists problems in the order of their lines. */
   refusal(problems: readonly Finding[]): FleetError
-  /** Where `result`, which `check` returned, lacks something that the file says; and `more`. */
+  /** Formats warnings for values that `check` rounded or dropped in `result`, plus the findings in `more`. */
   warningsFor(result: unknown, more?: readonly Finding[]): string[]
 }
 
-/** `named` prefixes the file's name in a read error. Throws `bad-input`. */
+/** Reads and parses a YAML file, or throws `bad-input`. `named`, such as "--file ", prefixes read errors. */
 export async function openYaml(file: string, named = ''): Promise<YamlFile> {
   const bytes = await readUpTo(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError(
@@ -111,7 +111,7 @@ function lossesIn(given: unknown, result: unknown, path: PropertyKey[]): Finding
       const text = `${key} is given more than once; only the last value is used`
       return item === `${key}=${result[key]}` ? [] : [{ path: [...path, at], text }]
     })
-  // One item needs no brackets.
+  // A single mapping is accepted in place of a one-item list, so compare it with that item.
   if (isRecord(given) && Array.isArray(result)) return lossesIn(given, result[0], path)
   if (!(isRecord(given) || Array.isArray(given)) || typeof result !== 'object' || result === null) return []
   return Object.entries(given).flatMap(([key, item]) =>
@@ -119,7 +119,7 @@ function lossesIn(given: unknown, result: unknown, path: PropertyKey[]): Finding
   )
 }
 
-/** For an unknown key, the message is the list of known ones, which only the error map can see. */
+/** Customizes zod's messages. For an unknown key it returns the valid keys, which only an error map can access. */
 const describe: z.core.$ZodErrorMap = issue => {
   if (issue.code === 'unrecognized_keys') return Object.keys((issue.inst as z.ZodObject).shape).join(', ')
   if (issue.code !== 'invalid_type') return undefined

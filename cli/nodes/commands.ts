@@ -9,7 +9,7 @@ const REASON: Flag = {
   parse: reason,
   required: true,
 }
-const DETACH: Flag = { flags: '--detach', help: 'do not wait for it to finish' }
+const DETACH: Flag = { flags: '--detach', help: 'do not wait for the operation to finish' }
 
 export const NODE: Group = {
   name: 'node',
@@ -179,9 +179,9 @@ export const MEMBERS: readonly Spec[] = [
   {
     usage: 'force-leave <node>',
     summary: 'Mark a failed node as left',
-    flags: [{ flags: '--prune', help: 'also remove it from the member list' }],
+    flags: [{ flags: '--prune', help: 'also remove the node from the member list' }],
     example: `fleetctl force-leave gamma --prune
-    needs no key and has no effect on a live node; for that, run "leave" on the node or use "revoke"`,
+    needs no key and has no effect on a live node; to remove a live node, run "leave" on it or use "revoke"`,
     load: async () => forceLeave,
   },
 ]

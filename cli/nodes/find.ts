@@ -12,7 +12,10 @@ export async function findNode({ client }: Context, text: string): Promise<Membe
   return theOnly(membersCalled(members, text), text)
 }
 
-/** Like `findNode`, for permanent actions: these often mean the old identity of a rebuilt host, so it never guesses. */
+/**
+ * Like `findNode`, but throws if several members share the name instead of picking the live one. Irreversible commands
+ * use it, because they often target the old identity of a rebuilt host.
+ */
 export async function findNodeStrictly({ client }: Context, text: string): Promise<MemberView> {
   const { members } = await client.call('GET /v1/members')
   const namesakes = members.filter(({ name }) => name === text)

@@ -31,7 +31,7 @@ export async function services(
   { group }: { group?: string },
 ): Promise<undefined> {
   const query = name === undefined ? {} : { service: name }
-  // Filtered here, because older daemons refuse the parameter.
+  // Filter by group on the client, because older daemons reject a `group` query parameter.
   const all = await context.client.call('GET /v1/services', { query })
   const services = all.services.filter(instance => instance.group === (group ?? instance.group))
   context.show({ services }, () =>

@@ -1,4 +1,4 @@
-// The fleet's members: their status, health, drift and maintenance. This index has the commands that sign, and is
-// loaded on demand. The others load with every command, so they may use no schema or codec.
+// Commands for the status, health, drift and maintenance of members. This index exports those that sign, and is loaded
+// on demand. The read-only modules load at every start, so they must not import schemas or codecs.
 export { consent, drain, readmit, replace, undrain, writeOff } from './maintenance.ts'
 export { hotfix, taint } from './orders.ts'

@@ -22,15 +22,15 @@ interface Options {
   readonly detach?: true
 }
 
-/** A node order, how to detect its completion, and what to print. */
+/** Describes a maintenance command: the signed order to send, how to detect its completion, and what to print. */
 interface Verb {
   readonly act: MarkOrder['act']
-  /** Throws if the order has failed. */
+  /** Whether the node has completed the order. Throws if the order has failed. */
   isOver(context: Context, kept: DriftReportView, member: MemberView): boolean | Promise<boolean>
-  /** Messages printed after the node's name, with --detach and on completion. */
+  /** Messages that follow the node's name: `begun` is printed with --detach, and `over` on completion. */
   readonly begun: string
   over(name: string): string
-  /** Printed on completion. */
+  /** Returns warnings to print on completion. */
   warnings?(context: Context, member: MemberView): Promise<string[]>
 }
 
@@ -74,7 +74,7 @@ function progressReporter(context: Context, { id, name, group }: MemberView): (k
   return async kept => {
     const reason = await context.client
       .call('GET /v1/rollouts/:group/explain/:node', { params: { group, node: id } })
-      // Only the first part is about a drain's progress. The rest advises an undrain.
+      // During a drain, show only the explanation's first part, its progress. The rest suggests undraining.
       .then(({ reason, parts }) => (kept.drain && parts?.[0]?.text) || reason)
       .catch(() => last)
     if (reason === last) return
@@ -85,7 +85,7 @@ function progressReporter(context: Context, { id, name, group }: MemberView): (k
 }
 
 async function unservedApps({ client }: Context, { id, group }: MemberView): Promise<string[]> {
-  // The drain has succeeded, even if the daemon is too old to list apps.
+  // Ignore errors, such as from a daemon too old to list apps, because the drain itself has succeeded.
   const { apps } = await client.call('GET /v1/apps', { query: { group } }).catch(() => ({ apps: [] }))
   return apps
     .filter(({ hosts }) => hosts.some(({ node, digest }) => node === id && digest !== null))

@@ -20,7 +20,7 @@ const HEALTH_TINTS: Readonly<Record<MemberView['health'], Tint>> = { passing: 'g
 const status = ({ status, drained }: MemberView): TableCell =>
   drained === null ? { text: status, tint: STATUS_TINTS[status] } : { text: `${status}, drained`, tint: 'yellow' }
 
-/** The last report of such a member is stale. */
+/** Whether the member is unreachable, in which case its last health report is stale. */
 const isDown = ({ status }: MemberView): boolean => status !== 'alive' && status !== 'suspect'
 
 function healthCell(member: MemberView): TableCell {
@@ -28,11 +28,11 @@ function healthCell(member: MemberView): TableCell {
   return { text: health, tint: HEALTH_TINTS[health] }
 }
 
-/** An older daemon reports only the host's health, which identifies the layer if there is just one. */
+/** Whether a layer fails its checks. Older daemons only report host health, which is used if there is one layer. */
 const isFailing = ({ layers, health }: MemberView, each: Layer): boolean =>
   each.digest !== null && (each.health ?? (layers.length === 1 ? health : undefined)) === 'failing'
 
-/** A layer whose program is down or fails its checks is not shown as running. */
+/** Formats a layer's version and state, showing `failing` if its program is down or fails its checks. */
 function layerText(member: MemberView, each: Layer): string {
   if (!isFailing(member, each)) return layer(each)
   return each.state === 'running' ? layer({ ...each, state: 'failing' }) : `${layer(each)} (failing)`
@@ -40,7 +40,7 @@ function layerText(member: MemberView, each: Layer): string {
 
 const SUMMARIES = ['running', 'updating', 'failing', 'failed', 'empty'] as const
 
-/** The current release keeps serving while the next is prepared. */
+/** The states that count as running, because the current release keeps serving while the next is prepared. */
 const PREPARING: readonly Layer['state'][] = ['fetching', 'staged', 'waiting']
 
 function summaryOf(member: MemberView, each: Layer): (typeof SUMMARIES)[number] {
@@ -50,7 +50,7 @@ function summaryOf(member: MemberView, each: Layer): (typeof SUMMARIES)[number] 
   return each.state === 'running' || each.state === 'failed' ? each.state : 'updating'
 }
 
-/** `4 running, 1 failing`. */
+/** Counts a member's apps by state, for output such as `4 running, 1 failing`. */
 function appCounts(member: MemberView): string[] {
   if (isDown(member)) return []
   return SUMMARIES.flatMap(summary => {
@@ -67,7 +67,7 @@ function layersCell(member: MemberView, parts: readonly string[]): TableCell {
 /** The measured round-trip time, or else the estimate. Undefined if neither is known. */
 export const distance = (member: MemberView): number | undefined => member.rttMs ?? member.estimatedRttMs ?? undefined
 
-/** A leading `~` marks an estimate. */
+/** Formats a member's round-trip time. A leading `~` marks an estimate. */
 function rttCell(member: MemberView): string {
   const known = distance(member)
   return known === undefined ? '' : `${member.rttMs === null ? '~' : ''}${known.toFixed(1)} ms`
@@ -101,7 +101,7 @@ const LAYERS: TableColumn<MemberView> = {
 }
 const RTT: TableColumn<MemberView> = { head: 'RTT', cell: rttCell }
 
-/** TAINT appears only if a member is tainted, and RTT with --wide or if the members are sorted by it. */
+/** Formats the member list. Shows TAINT only if a member is tainted, and RTT only with --wide or `--sort rtt`. */
 export function membersTable(context: Context, members: readonly MemberView[], sort?: 'name' | 'rtt'): string {
   const taint = members.some(member => member.taint.length > 0) ? [TAINT] : []
   const last = context.options.wide === true ? [LAYERS, RTT] : sort === 'rtt' ? [APPS, RTT] : [APPS]

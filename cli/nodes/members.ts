@@ -127,7 +127,7 @@ export async function tags(context: Context, options: TagsOptions): Promise<unde
   const contested = (options.delete ?? []).filter(key => Object.hasOwn(options.set ?? {}, key))
   printWarnings(
     context,
-    contested.map(key => plain(`tag ${key} is both set and deleted; it is deleted`)),
+    contested.map(key => plain(`tag ${key} is both set and deleted; --delete takes precedence`)),
   )
   const { tags } =
     options.set === undefined && options.delete === undefined
@@ -146,7 +146,7 @@ export async function tags(context: Context, options: TagsOptions): Promise<unde
 export async function join(context: Context, targets: readonly string[]): Promise<number> {
   const tokens = targets.map(target => target.trim()).filter(target => target.startsWith('fleet1.'))
   if (tokens.length > 0 && targets.length > 1)
-    throw new FleetError('bad-input', 'give one token, or addresses, not both')
+    throw new FleetError('bad-input', 'give either one invite token or a list of addresses, not both')
   const [token] = tokens
   const body =
     token === undefined ? { addresses: targets.map(text => completeAddress(text, { port: PEER_PORT })) } : { token }
@@ -175,7 +175,7 @@ export async function leave(context: Context): Promise<undefined> {
   )
   if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return
   context.hint('waiting for the daemon and its programs to exit')
-  // Wait, because a script's next step may delete the data directory.
+  // Wait for the daemon to exit, because a script's next step may delete the data directory.
   for (const until = Date.now() + MAX_SHUTDOWN_MS; isFleetd(pid) && Date.now() < until; )
     await wait(EXIT_POLL_MS, undefined, { signal })
   return
@@ -188,9 +188,9 @@ const readProc = (pid: number, file: string): string => {
     return ''
   }
 }
-/** The daemon's pid names another process here if the socket leads to another host or into a container. */
+/** Whether `pid` is a local fleetd. The pid of a remote or containerized daemon may belong to another process here. */
 const isFleetd = (pid: number): boolean => readProc(pid, 'cmdline').includes('fleetd')
-/** False if the daemon is a container's main process: its exit would kill this command too. */
+/** Whether fleetctl can wait for the daemon to exit. If it is the container's main process, its exit kills fleetctl. */
 function canWaitFor(pid: number): boolean {
   const parent = /\) \S (\d+) /.exec(readProc(pid, 'stat'))?.[1]
   const isOfInit = pid === 1 || parent === '1'
@@ -226,7 +226,7 @@ export async function version(context: Context): Promise<undefined> {
 /** Exits with 1 if a drain hook failed or a program could not be stopped. The daemon stops in either case. */
 export async function shutdown(context: Context): Promise<number> {
   const { client } = context
-  // Unlike the stream, this has a time limit, so a daemon that hangs cannot hold up the host's shutdown.
+  // Make a request with a timeout first. The shutdown stream has none, so a hung daemon would block a reboot.
   const { version } = await client.call('GET /v1/version')
   const result = await client
     .stream('POST /v1/shutdown', {}, ({ step }) => context.hint(plain(step)))
@@ -234,7 +234,7 @@ export async function shutdown(context: Context): Promise<number> {
       if (toFleetError(error).code !== 'not-found') throw error
       throw new FleetError(
         'refused',
-        `the running fleetd ${version} is too old to shut down; restart it after the upgrade, or use "fleetctl node drain"`,
+        `the running fleetd ${version} is too old for "fleetctl shutdown"; restart it after the upgrade, or use "fleetctl node drain"`,
       )
     })
   for (const problem of result.problems) context.terminal.stderr.write(plain(`fleetctl: shutdown: ${problem}`) + '\n')

@@ -10,15 +10,15 @@ export interface TargetNode {
 }
 
 /**
- * Finds the target of a drastic action, so a name prefix is not accepted. A node that is no longer listed may still need
- * writing off or revoking. It is found by its full id, or by its name if it holds a permit; its group is then that of the
- * permit, or else this daemon's. Throws as `findNode` does.
+ * Finds the node to revoke or write off. Name prefixes are not accepted, for safety. A node that is no longer a listed
+ * member is found by its full id, or by its name if it holds a permit. Its group is then the permit's group, or else
+ * this daemon's. Throws the same errors as `findNode`.
  */
 export async function findTargetNode(context: Context, text: string): Promise<TargetNode> {
   try {
     const member = await findNodeStrictly(context, text)
     if (member.name === text || member.id.startsWith(text)) return member
-    // A revoked node is no longer listed, so repeating the command must not hit a node with a longer name.
+    // Reject name prefixes. Once `web1` is revoked and unlisted, repeating the command must not match `web10`.
     throw new FleetError('not-found', `no member is called ${text}; did you mean ${member.name}? Give the full name`)
   } catch (error) {
     if (!(error instanceof FleetError) || error.code !== 'not-found') throw error

@@ -1,7 +1,7 @@
 import type { Placement } from '../../protocol/index.ts'
 import { plural, span } from './text.ts'
 
-/** `2 replicas with disk=ssd, failover after 1m`. */
+/** Formats a placement, such as `2 replicas with disk=ssd, failover after 1m`. */
 export function describePlacement(placement: Placement | null): string {
   if (placement === null) return 'every host of the group'
   const { replicas, tags, hosts, failover } = placement

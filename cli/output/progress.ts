@@ -48,7 +48,7 @@ export function showElapsed(output: Output, activity: string): () => void {
 
 const BAR_COLUMNS = 24
 
-/** `share` is 0 to 1. */
+/** Renders a progress bar. `share` is the completed fraction, from 0 to 1. */
 export function bar(share: number, width = BAR_COLUMNS): string {
   const full = Math.round(Math.max(0, Math.min(1, share)) * width)
   return '█'.repeat(full) + '░'.repeat(width - full)
@@ -57,7 +57,7 @@ export function bar(share: number, width = BAR_COLUMNS): string {
 const REDRAW_MS = 100
 
 export interface Meter {
-  /** In bytes. `total` is null while it is unknown. */
+  /** Reports progress in bytes. `total` is null while it is unknown. */
   update(done: number, total: number | null): void
   clear(): void
 }

@@ -12,11 +12,11 @@ export interface TableColumn<T> {
   readonly head: string
   readonly cell: (row: T) => string | TableCell
   readonly align?: 'right'
-  /** In a narrow terminal, this column is moved out of the row before the others. */
+  /** Marks a low-priority column. In a narrow terminal, it is the first to move to a detail line below the row. */
   readonly spare?: true
   /** Shown only with --wide. */
   readonly wide?: true
-  /** For a last column of short words, which can be wrapped in less room than sentences need. */
+  /** Overrides MIN_WRAP_COLUMNS for a last column of short words, which stays readable at a smaller width. */
   readonly minWidth?: number
 }
 
@@ -26,7 +26,7 @@ const MIN_WRAP_COLUMNS = 32
 const DETAIL_INDENT = ' '.repeat(6)
 const EMPTY_CELL = '-'
 
-/** The width that tables and lists must fit. There is none with --wide or in a pipe, where a row stays on one line. */
+/** Returns the maximum width of tables and lists. Undefined with --wide or in a pipe, where rows are not wrapped. */
 export const listWidth = ({ options, width }: Context): number | undefined =>
   options.wide === true ? undefined : width
 
@@ -36,7 +36,7 @@ export function tableFor<T>(context: Context, columns: readonly TableColumn<T>[]
   return table(shown, rows, context.paint, listWidth(context))
 }
 
-/** One line with semicolons if that fits, and otherwise one line for each part. */
+/** Joins parts with semicolons if the result fits in `width`, and otherwise returns one line per part. */
 export function clauses(parts: readonly string[], width: number | undefined): string[] {
   const line = parts.join('; ')
   if (width === undefined || widthOf(line) <= width) return [line]

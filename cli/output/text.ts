@@ -19,7 +19,7 @@ export function size(bytes: number): string {
 
 export const short = (digest: string): string => digest.slice(0, 12)
 
-/** `v2` for the image `shop:v2` of the app `shop`. An image with another name keeps it. */
+/** Strips the app's name from an image label: `shop:v2` becomes `v2` for app `shop`. Other labels are unchanged. */
 export const releaseName = (app: string, image: string): string =>
   image.startsWith(`${app}:`) ? image.slice(app.length + 1) : image
 
@@ -35,7 +35,7 @@ export function hostPort(address: string): string {
   return protocol === 'ip6' ? `[${host}]:${port}` : `${host}:${port}`
 }
 
-/** `app=v2 running`, from the label `shop:v2`. */
+/** Formats a layer's status, such as `app=v2 running` for layer `app` with image `shop:v2`. */
 export function layer(status: {
   layer: string
   version: string | null

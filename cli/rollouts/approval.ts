@@ -13,14 +13,14 @@ import { describePlacement } from '../output/placement.ts'
 import { plain, plural, span, stamp } from '../output/text.ts'
 import { follow, type Report, reportOr } from './follow.ts'
 
-/** What a plan does that its image's name does not show. */
+/** Describes the effects of a plan beyond installing its image: removal, restart, preDeploy and placement. */
 function effectsOf({ layer, version, purpose, placement, preDeploy }: Plan): string[] {
   if (isUndeployment(version))
     return [`removes ${layer} and ${version.endsWith(`:${UNDEPLOY_VERSIONS.purge}`) ? 'deletes' : 'keeps'} its data`]
   if (purpose === 'restart') return [`restarts ${layer}`]
   return [
     ...(preDeploy === true ? ["runs the release's preDeploy command first"] : []),
-    ...(placement === undefined ? [] : [`placement: ${describePlacement(placement)}; other hosts stop it`]),
+    ...(placement === undefined ? [] : [`placement: ${describePlacement(placement)}; other hosts stop the app`]),
   ]
 }
 
@@ -34,7 +34,7 @@ export function describe({ body, signers }: Statement<Plan>, names: readonly str
     ...(body.coordination === 'local'
       ? ['  each host updates itself, and no budget applies (--coordination local)']
       : []),
-    ...(body.force ? ['  even if this image failed before (--force)'] : []),
+    ...(body.force ? ['  proceeds even if this image failed before (--force)'] : []),
     ...(body.reason === '' ? [] : [`  reason: ${body.reason}`]),
     `  ${names.join(', ')}`,
     `  signed by ${signers.map(key => key.slice(0, 12)).join(', ')}`,

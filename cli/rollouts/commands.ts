@@ -65,11 +65,19 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--max-unavailable <n|p%>',
-            help: 'hosts that may be down at once (default: 1; capped by the policy)',
+            help: 'number or percentage of hosts that may be down at once (default: 1; capped by the policy)',
             parse: countOrShare,
           },
-          { flags: '--max-per-zone <n>', help: 'hosts in one zone that may be down at once', parse: positive },
-          { flags: '--canary <n>', help: 'hosts to upgrade first, with strategy canary (default: 1)', parse: positive },
+          {
+            flags: '--max-per-zone <n>',
+            help: 'maximum number of hosts in one zone that may be down at once',
+            parse: positive,
+          },
+          {
+            flags: '--canary <n>',
+            help: 'number of hosts to upgrade first, with strategy canary (default: 1)',
+            parse: positive,
+          },
           {
             flags: '--waves <n|p%,...>',
             help: 'total hosts upgraded by the end of each wave, with strategy waves (default: 1%,10%,50%,100%)',
@@ -122,7 +130,7 @@ export const ROLLOUT: Group = {
             flags: '--sign <file>',
             help: 'save the signed plan for other operators to approve, instead of starting it',
           },
-          { flags: '--detach', help: 'start the rollout and do not follow it' },
+          { flags: '--detach', help: 'start the rollout and return without waiting for it' },
           { flags: '--no-copy', help: 'do not wait until a second member has the image' },
         ]),
       ],
@@ -135,7 +143,7 @@ export const ROLLOUT: Group = {
       summary: 'Sign a plan that another operator saved with start --sign',
       flags: [
         { flags: '--dry-run', help: 'show the plan, and sign nothing' },
-        { flags: '--detach', help: 'start the rollout and do not follow it' },
+        { flags: '--detach', help: 'start the rollout and return without waiting for it' },
         { flags: '--no-copy', help: 'do not wait until a second member has the image' },
       ],
       example: `fleetctl rollout approve plan.signed --key ./second.key
@@ -189,7 +197,7 @@ export const ROLLOUT: Group = {
         { flags: '--detach', help: 'with --to: do not follow the rollout' },
         {
           flags: '--force',
-          help: 'with --to, or after a repeat: go back past an irreversible image, or to one that failed in this group',
+          help: 'allow going back past an irreversible image, or to an image that failed in this group (with --to, or if the last rollout did not change the image)',
         },
         SIGN_ORDER,
       ],

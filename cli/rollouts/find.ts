@@ -3,7 +3,7 @@ import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { assertNewestIsOf } from './legacy/one-rollout.ts'
 
-/** An app's newest rollout or, without `app`, the group's. */
+/** Identifies the newest rollout of an app, or of the whole group if `app` is omitted. */
 export interface RolloutRef {
   readonly group: string
   readonly app?: string | undefined
@@ -15,7 +15,7 @@ export const flagsFor = ({ group, app }: RolloutRef): string =>
 export const noRolloutYet = ({ group, app }: RolloutRef): string =>
   `group ${group} has had no rollout${app === undefined ? '' : ` of ${app}`} yet`
 
-/** Daemons of 0.1 and 0.2 ignore `app`, and answer with the group's only rollout. */
+/** Fetches a rollout's status. Daemons on 0.1 and 0.2 ignore `app`, and return the group's only rollout. */
 export const readRollout = ({ client }: Context, { group, app }: RolloutRef): Promise<RolloutStatusView> =>
   client.call('GET /v1/rollouts/:group', { params: { group }, query: { app } })
 
@@ -26,7 +26,7 @@ export async function findRollout(context: Context, ref: RolloutRef): Promise<Ro
   return status
 }
 
-/** The rollout that an order is for. Throws `bad-input` if it could be meant for several. */
+/** Finds the rollout that an order such as pause applies to. Throws `bad-input` if --app is needed to choose one. */
 export async function rolloutToOrder(context: Context, ref: RolloutRef): Promise<RolloutStatusView> {
   const status = await findRollout(context, ref)
   if (status.generation === 0) throw new FleetError('conflict', noRolloutYet(ref))
@@ -35,7 +35,7 @@ export async function rolloutToOrder(context: Context, ref: RolloutRef): Promise
   throw new FleetError('bad-input', `group ${ref.group} has rollouts of ${apps.join(', ')}; choose one with --app`)
 }
 
-/** The generations of a group, or of one of its apps. */
+/** Fetches the rollout history of a group, or of one of its apps. */
 export async function readHistory({ client }: Context, { group, app }: RolloutRef): Promise<RolloutHistory> {
   const history = await client.call('GET /v1/rollouts/:group/history', { params: { group }, query: { app } })
   return { ...history, generations: history.generations.filter(({ layer }) => layer === (app ?? layer)) }

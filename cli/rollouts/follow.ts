@@ -44,18 +44,18 @@ export const phaseTint = (phase: RolloutPhase): Tint => {
 /** How a command words a rollout's progress. JSON output is the same for all commands. */
 export interface Report extends View {
   readonly wording: StageWording
-  /** The rollout has started, and is not followed. */
+  /** Reports a rollout that has started and that the command does not wait for (--detach). */
   detach(status: RolloutStatusView): void
-  /** `code` is the command's exit code. */
+  /** Reports the rollout's outcome. `code` is the command's exit code. */
   conclude(status: RolloutStatusView, code: number, failures: readonly Failure[]): Promise<void> | void
-  /** If set, the command ends once the rollout waits only for these offline devices, which may take weeks. */
+  /** Reports that only offline devices remain. If defined, the command then exits, as they may be away for weeks. */
   leave?(status: RolloutStatusView, devices: readonly string[], failures: readonly Failure[]): void
 }
 
 export interface Followed extends RolloutRef {
-  /** The default is that of the `rollout` commands. */
+  /** Prints the progress. Defaults to the format of the `rollout` commands. */
   readonly report?: Report | undefined
-  /** Undefined follows the newest generation. */
+  /** The generation to follow, or undefined for the newest. */
   readonly generation: number | undefined
   /** Stop following with exit code 4 if the rollout is paused. */
   readonly untilPaused: boolean
@@ -80,7 +80,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
   /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
   let lostAt: number | undefined
 
-  /** Undefined when the stream ended before the rollout did. */
+  /** Follows the status stream and returns the outcome, or undefined if the stream ends before the rollout does. */
   const watch = async (): Promise<Outcome | undefined> => {
     const params = { group: followed.group }
     try {
@@ -190,7 +190,7 @@ function createView(context: Context): View {
 const permitLabel = (strategy: RolloutStatusView['strategy']): string =>
   strategy === 'surge' ? 'being replaced now' : 'down now'
 
-/** The hosts that a rollout went on without, as a continuation of its other counts. */
+/** Formats the counts of passed-over and written-off hosts, as a suffix for a rollout's other counts. */
 export const skippedText = ({ passedOver = 0, writtenOff = 0 }: RolloutStatusView): string =>
   `${passedOver === 0 ? '' : `, ${passedOver} passed over`}${writtenOff === 0 ? '' : `, ${writtenOff} written off`}`
 

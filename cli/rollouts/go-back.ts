@@ -1,6 +1,6 @@
-// The operation behind `rollback` and `rollout undo`. An order reverses a rollout; any other way back is a new plan.
-// That includes the way back from a repeat, which rolls out the image that its layer already had: the same rollout
-// twice, a later `--select` stage, or a restart.
+// Implements `rollback` and `rollout undo`. A rollout is reversed with a signed undo order, while going back to any
+// other image needs a new plan. So does undoing a "repeat": a rollout of the image that the layer already had, such as
+// a rerun, a later `--select` stage or a restart.
 
 import { type AppView, FleetError, type RolloutStatusView, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
@@ -19,11 +19,11 @@ export type Prepared = RolloutStartOptions & Pick<PlanScope, 'hosts'>
 interface ToImage extends RolloutRef {
   readonly app: string
   readonly to: Image
-  /** The image that runs now. With it the plan is a rollback, which restores the hosts' own settings of that time. */
+  /** The current image. If set, the plan is a rollback, which also restores each host's local settings for `to`. */
   readonly from?: Image
-  /** The repeat that is taken back. It is aborted if it has not ended. */
+  /** The rollout being undone, if it repeated the current image. It is aborted if it is still in progress. */
   readonly repeat?: RolloutStatusView | undefined
-  /** Called once the way back is known to be allowed. Returns the settings for a plan of this many hosts. */
+  /** Called after the rollback has passed its checks. Returns the plan settings for the given number of hosts. */
   prepare(hosts: number): Promise<Prepared> | Prepared
 }
 
@@ -48,7 +48,7 @@ export async function goBack(
     if (report === undefined) reportOr(context, report).detach(status)
     return 0
   }
-  // Check first, so that a refusal leaves an active rollout as it is.
+  // Validate before aborting anything, so that a refused rollback leaves the active rollout running.
   const { hosts, ...settings } = await way.prepare(await assertAllowed(context, signer, way, options))
   if (way.repeat !== undefined && !hasEnded(way.repeat) && sign === undefined)
     await giveOrder(context, { group, generation: way.repeat.generation, verb: 'abort', reason }, signer)
@@ -63,7 +63,7 @@ export async function goBack(
   return signAndSubmit(context, signer, drafted, options)
 }
 
-/** Returns how many hosts the plan would name. Throws `refused`. */
+/** Throws `refused` if the rollback is not allowed. Otherwise returns the number of hosts in its plan. */
 async function assertAllowed(
   { client }: Context,
   signer: Signer,
@@ -74,7 +74,7 @@ async function assertAllowed(
   const query = { layer: app, image: to.digest, select: [] }
   const { lineage, roster } = await client.call('GET /v1/rollouts/:group/draft', { params: { group }, query })
   if (from.digest !== to.digest && force !== true) {
-    // The history may have forgotten the image, and no reachable member may have its manifest.
+    // Look up whether the image is reversible in the history, then in its manifest. Both may be unavailable.
     const known =
       lineage.find(({ image }) => image === from.digest) ??
       (await client.call('GET /v1/manifests/:digest', { params: { digest: from.digest } }).catch(error => {

@@ -5,19 +5,19 @@ import { plain } from '../output/text.ts'
 
 const POLL_MS = 500
 /**
- * Each poll makes the daemon ask dozens of hosts. One that takes longer than this has met busy or silent hosts, and is
- * followed by a pause of `PAUSE_FACTOR` times the excess, so that watching does not slow the rollout down.
+ * The duration above which a status poll counts as slow. Each poll makes the daemon query dozens of hosts, so after a
+ * slow poll fleetctl pauses for `PAUSE_FACTOR` times the excess, to avoid slowing down the rollout.
  */
 const SLOW_POLL_MS = 250
 const PAUSE_FACTOR = 8
 const MAX_PAUSE_MS = 15_000
-/** A host that stays in one stage has its reason printed after this long, and no more often. */
+/** How long a host must stay in one stage before the reason is printed, and the minimum time between such lines. */
 const EXPLAIN_AFTER_MS = 10_000
 
-/** How often brief output says that a host is still in a later stage. */
+/** The interval between "still ..." lines in brief output, for a host that stays in a stage other than `waiting`. */
 const STILL_BUSY_MS = 30_000
 
-/** The first exits of later hosts are reported without their output. */
+/** The maximum number of hosts whose program output is quoted when the program first exits. */
 const MAX_QUOTED_EXITS = 3
 
 const LABELS: Readonly<Record<HostStage, string>> = {
@@ -51,7 +51,7 @@ export interface Failure {
 
 /** Reports each stage that a host enters while a rollout is followed. An older daemon reports no stages. */
 export interface HostStages {
-  /** Catches up now, and keeps polling for this generation. Never rejects. */
+  /** Prints new host stages now, and keeps polling this rollout in the background. Never rejects. */
   poll(rollout: Rollout): Promise<void>
   /** Like `poll`, but does nothing during the pause after a slow poll. */
   pollUnlessPaused(rollout: Rollout): Promise<void>
@@ -66,7 +66,7 @@ interface Seen {
   printedAt: number
 }
 
-/** `onOffline` is called with the names of offline devices, when the rollout waits for nothing else. */
+/** Creates the reporter of host stages. Calls `onOffline` with the offline devices once only they remain. */
 export function watchHostStages(
   { client }: Context,
   wording: StageWording,
@@ -75,23 +75,23 @@ export function watchHostStages(
 ): HostStages {
   const seen = new Map<string, Seen>()
   const failures = new Map<string, Failure>()
-  /** The output at each host's first exit. */
+  /** The program's output at its first exit, by node id. */
   const exits = new Map<string, string>()
   let latest = Promise.resolve()
   let timer: NodeJS.Timeout | undefined
   let pausedUntil = 0
   let isStopped = false
-  /** When a host was last seen to do anything but wait. */
+  /** The last time that any host was seen in a stage other than `waiting`. */
   let busyAt = performance.now()
 
-  /** Why a host stays in its stage. Brief output leaves a failing check to the report of the failure. */
+  /** Explains why a host is still in its stage. Brief output omits failing checks, which the failure report covers. */
   function explanationOf({ stage, reason }: RolloutHost['steps'][number]): string | undefined {
     if (reason === '' || (wording.brief && (stage === 'checking' || stage === 'reverting'))) return undefined
     if (!wording.brief || stage !== 'waiting') return `${LABELS[stage]}: ${reason}`
     return performance.now() - busyAt > EXPLAIN_AFTER_MS ? `waiting: ${reason}` : undefined
   }
 
-  /** Hosts that run the same release usually write the same lines, which are quoted once. */
+  /** Reports the first exit of a host's program. Omits the output if another host's identical output was quoted. */
   function reportFirstExit({ node, name, firstExit }: RolloutHost): void {
     if (firstExit === undefined || exits.has(node)) return
     const { reason, output } = firstExit
@@ -109,7 +109,7 @@ export function watchHostStages(
       print(plain(`${name}: ${text}`))
     }
     const current = steps.at(-1)
-    // While it retries, the same stages come round again.
+    // A host that retries after the same problem repeats its stages, so do not print them again.
     const isRetrying = problem !== null && problem === last.detail
     for (const { seq, stage } of steps) {
       if (seq <= last.seq || isRetrying) continue
@@ -149,7 +149,7 @@ export function watchHostStages(
       .catch(() => undefined)
     if (isStopped) return
     const hosts = answer?.generation === generation ? answer.hosts : []
-    // Hosts that wait for the pre-deploy command are not stuck.
+    // Count an unfinished pre-deploy command as activity, so that hosts waiting for it are not reported as stuck.
     if (preDeploy !== undefined && (preDeploy.end === null || !hasSucceeded(preDeploy.end))) busyAt = performance.now()
     hosts.forEach(report)
     const offline = hosts.filter(({ awaitedOffline }) => awaitedOffline).map(({ name }) => name)
@@ -179,7 +179,7 @@ export function watchHostStages(
 }
 
 function outcomeText({ outcome, passedOver }: RolloutHost, { done }: StageWording): string {
-  if (passedOver === true) return 'passed over, as it left or stayed down'
+  if (passedOver === true) return 'passed over, because the host left the fleet or stayed down'
   return outcome === 'ok' ? done : outcome === 'pending' ? 'rolled back' : outcome
 }
 
@@ -187,7 +187,7 @@ export function describeFailure({ name, reason, output }: Failure): string[] {
   return [`${name} failed: ${reason}`, ...quoteOutput(output)].map(plain)
 }
 
-/** A program that keeps crashing writes the same lines at every start. They are quoted once. */
+/** Formats a program's output as a quotation. Lines that repeat because of a crash loop are shown only once. */
 function quoteOutput(output: string): string[] {
   if (output === '') return ['  the program wrote nothing']
   const lines = output.split('\n').map(line => `  | ${line.replace(/\r$/, '')}`)

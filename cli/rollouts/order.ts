@@ -42,7 +42,7 @@ export const orders =
     return
   }
 
-/** Without a generation, an order is for the newest. */
+/** An order whose `generation` is optional and defaults to the newest rollout. */
 type OrderRequest = Omit<Order, 'generation'> & { readonly generation?: number }
 
 /** Signs an order and submits it. */
@@ -70,7 +70,7 @@ export async function saveOrder(
 
 async function signOrder(context: Context, order: OrderRequest, signer: Signer | undefined): Promise<Statement<Order>> {
   const { key: operator, authority } = signer ?? (await signerOf(context))
-  // The daemon checks that a deployer's order is about its own app.
+  // Deployers may sign rollout orders without being operators. The daemon checks that the app is theirs.
   if (grantsOf(authority.policy, [operator.publicKey]).length === 0 || isNodeVerb(order.verb))
     assertOperator(authority, operator.publicKey, context.keyFile)
   const generation = order.generation ?? (await readRollout(context, order)).generation

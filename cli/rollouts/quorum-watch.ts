@@ -9,7 +9,7 @@ import { lostQuorums, quorumError } from './quorum.ts'
 
 const INTERVAL_MS = 5_000
 
-/** Throws `no-quorum` unless a plan could start. It asks twice, since the voters may only be restarting. */
+/** Throws `no-quorum` if the group lacks the quorum to start a plan. Checks twice, in case voters are restarting. */
 export async function requireQuorum(context: Context, group: string): Promise<void> {
   const [suspected] = await lostQuorums(context, group)
   if (suspected === undefined || suspected.local) return
@@ -19,8 +19,8 @@ export async function requireQuorum(context: Context, group: string): Promise<vo
 }
 
 /**
- * Prints a line whenever the group loses its quorum, until the signal aborts. `progress` changes with each write that the
- * follower sees, which shows a quorum without a request to the voters. Never rejects.
+ * Prints a line whenever the group loses its quorum, until the signal aborts. Skips querying the voters while the value
+ * of `progress` keeps changing, because ledger writes prove that there is a quorum. Never rejects.
  */
 export async function watchQuorum(
   context: Context,

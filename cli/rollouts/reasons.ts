@@ -1,4 +1,4 @@
-// Why a rollout is where it is, and what to do about it.
+// Explains why a rollout is in its current phase, and which commands can move it forward.
 import type { Remedy, RolloutStatusView } from '../../protocol/api/index.ts'
 import { describeMissing, obstaclesOf, orderRemedy, remedyText } from '../../protocol/diagnosis.ts'
 import { flagsFor, hasEnded } from './find.ts'
@@ -9,7 +9,7 @@ type Orders = Pick<RolloutStatusView, 'group' | 'app' | 'alternatives'>
 export const reasonsOf = (status: Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>): string =>
   [status.reason, obstaclesOf(status)].filter(Boolean).join('; ')
 
-/** What the rollout waits for. The operator's own note and a host's failure are not repeated. */
+/** Describes what is delaying a rollout. Omits the operator's note and host failures, which are already known. */
 export function delayOf(status: RolloutStatusView): string {
   const { phase, cause, missingImage } = status
   if (hasEnded(status) || phase === 'paused') return ''
@@ -17,7 +17,10 @@ export function delayOf(status: RolloutStatusView): string {
   return reasonsOf(isKnown ? { ...status, reason: missingImage ? describeMissing(missingImage).text : '' } : status)
 }
 
-/** The orders for a paused rollout that `reasonsOf` leaves out. A daemon of 0.1 or 0.2 does not say which apply. */
+/**
+ * Lists the other commands for a paused rollout, besides the remedy in `reasonsOf`. Daemons on 0.1 and 0.2 do not
+ * report them, so resume, undo and abort are all offered.
+ */
 export const alternativesOf = (status: Orders): readonly Remedy[] =>
   status.alternatives ?? (['resume', 'undo', 'abort'] as const).map(verb => orderRemedy(verb, status))
 

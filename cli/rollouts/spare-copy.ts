@@ -4,7 +4,7 @@ import { progressLine } from '../output/progress.ts'
 import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
 
-/** How long a command that is not to wait for the rollout waits for the copy. */
+/** The maximum time to wait for the image's second copy with --detach. */
 const DETACHED_WAIT_MS = 5_000
 /** After this long, the user is told how to skip the copy. */
 const MENTION_AFTER_MS = 2_000
@@ -15,11 +15,13 @@ export interface SpareCopyOptions {
   readonly copy?: boolean
 }
 
-/** Has a second member fetch the plan's image. If that fails, it warns: a rollout from one holder usually works. */
+/** Copies the plan's image to a second member. A failure only warns, because one copy is usually enough. */
 export async function ensureSpareCopy(context: Context, plan: Plan, options: SpareCopyOptions): Promise<void> {
   if (options.copy === false) return
   const warn = (why: string): void =>
-    printWarnings(context, [plain(`only one member has ${plan.version}, and the rollout stalls if it fails: ${why}`)])
+    printWarnings(context, [
+      plain(`only one member has ${plan.version}, and the rollout stalls if that member fails: ${why}`),
+    ])
   const line = progressLine(context)
   const began = performance.now()
   let isMentioned = false
@@ -43,7 +45,7 @@ export async function ensureSpareCopy(context: Context, plan: Plan, options: Spa
     if (problems.length > 0) warn(`no copy could be made (${problems.join('; ')})`)
   } catch (error) {
     if (context.signal.aborted) throw error
-    // An older daemon lacks the route, and refuses it to deployers.
+    // Ignore the errors of an older daemon, which lacks this route and denies unknown routes to deployers.
     if (isOverdue) warn((error as Error).message)
     else if (!['not-found', 'unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
   }

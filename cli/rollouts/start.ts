@@ -73,13 +73,13 @@ const risksOf = ({ policy }: Authority, { plan, draft }: Drafted): string[] => [
     : []),
 ]
 
-/** What the `rollout` commands say before they sign. */
+/** Prints a plan's adjusted settings and risks. The `rollout` commands call it before signing. */
 export function hintAtRisks(context: Context, authority: Authority, drafted: Drafted): void {
   printWarnings(context, drafted.adjusted)
   for (const risk of risksOf(authority, drafted)) context.hint(`Warning: ${risk}.`)
 }
 
-/** What other commands say before they sign. */
+/** Warns about adjusted settings, and hosts that are down or written off, before commands such as `deploy` sign. */
 export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafted): void {
   const down = draft.down.length === 0 ? [] : [alreadyDown(plan, draft.down)]
   const back = draft.excluded.flatMap(({ name, reason, writtenOff }) =>
@@ -88,15 +88,15 @@ export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafte
   printWarnings(context, [...adjusted, ...down, ...back].map(plain))
 }
 
-/** What a command, rather than its user, decides about a plan. */
+/** The plan settings that the calling command sets itself, as opposed to the user's flags. */
 export interface PlanScope extends Pick<Plan, 'purpose' | 'onFailure' | 'placement'> {
-  /** Narrows the roster. */
+  /** Restricts the plan to these hosts. */
   readonly hosts?: readonly NodeId[] | undefined
-  /** Binds only the roster, and leaves it to earlier plans which other hosts must run the image. */
+  /** Applies the plan only to the listed hosts. Earlier plans still determine which other hosts must run the image. */
   readonly rosterOnly?: boolean
-  /** An image that completed here before is not held to a later failure, such as that of a restart. */
+  /** Allows a previously deployed image even if a later rollout of it, such as a restart, failed. */
   readonly forceIfDenied?: boolean
-  /** The image has run here before, so its pre-deploy command is not run again. */
+  /** Set when returning to an earlier image, so that its pre-deploy command is not run again. */
   readonly goesBack?: boolean
   /** The generation that the caller aborts before it submits this plan. */
   readonly supersedes?: number | undefined
@@ -104,7 +104,7 @@ export interface PlanScope extends Pick<Plan, 'purpose' | 'onFailure' | 'placeme
 
 export interface Drafted extends Submission {
   readonly draft: RolloutDraft
-  /** Where the plan differs from the request. */
+  /** Warnings about the settings in which the plan differs from the request. */
   readonly adjusted: readonly string[]
 }
 
@@ -149,7 +149,10 @@ export async function draftPlan(
   const preDeploy =
     draft.hasPreDeploy === true && scope.goesBack !== true && purpose === undefined && plan.image !== plan.previous
   if (preDeploy && plan.coordination === 'local')
-    throw new FleetError('refused', `${plan.version} has a preDeploy command, which local coordination cannot run once`)
+    throw new FleetError(
+      'refused',
+      `${plan.version} has a preDeploy command, which must run once for the whole group; local coordination cannot ensure that`,
+    )
   return {
     plan: { ...plan, ...(purpose && { purpose }), ...(onFailure && { onFailure }), ...(preDeploy && { preDeploy }) },
     draft,

@@ -20,7 +20,7 @@ export async function rolloutStatus(context: Context, options: RolloutStatusOpti
   const group = await groupOr(context, options.group)
   const ref = { group, app: options.app }
   await assertQuorum(context, group)
-  // Read it even with --watch, so that a lost quorum is reported as an error instead of an empty view.
+  // Read the status even with --watch, so that a lost quorum is reported as an error instead of an empty view.
   const status = await findRollout(context, ref)
   if (options.watch === true) {
     if (status.phase === 'idle') await hintAtGroups(context, group)

@@ -8,18 +8,21 @@ import { readRollout } from './find.ts'
 import type { Report } from './follow.ts'
 import { ensureSpareCopy, type SpareCopyOptions } from './spare-copy.ts'
 
-/** Each lost attempt means that another app's plan has started, so this many deploys can start at the same moment. */
+/**
+ * The maximum number of attempts to submit a plan. A retry is only needed when another app's plan started first, so
+ * this also limits how many deploys can start simultaneously.
+ */
 const MAX_ATTEMPTS = 32
 const MAX_JITTER_MS = 200
 
 export interface Submission {
   readonly plan: Plan
-  /** The same request, for the group's present state. */
+  /** Drafts the plan again, from the same request and the group's current state. */
   redraft(): Promise<Plan>
 }
 
 function signPlan({ authority, key }: Signer, plan: Plan): Statement<Plan> {
-  // A daemon that ignored these would run the app on every host, or before its migration.
+  // Mark these fields as critical: a daemon that ignored them would run the app on every host, or skip its migration.
   const critical = (['placement', 'assignment', 'preDeploy'] as const).filter(field => plan[field] !== undefined)
   const body = critical.length === 0 ? plan : markCritical(plan, ...critical)
   return sign(PLAN, authority.fleet, Date.now() as Millis, body, [key])
@@ -62,7 +65,7 @@ export async function signAndSubmit(
   }
 }
 
-/** Undefined if the app itself has changed since the first draft: the plan must not overwrite that unseen. */
+/** Redrafts a stale plan. Returns undefined if the same app changed meanwhile, to avoid overwriting that change. */
 async function redraftIfUnchanged(context: Context, { plan, redraft }: Submission): Promise<Plan | undefined> {
   await wait(Math.random() * MAX_JITTER_MS, undefined, { signal: context.signal })
   const next = await redraft()

@@ -53,7 +53,7 @@ async function completed(context: Context, ref: RolloutRef, generation: number):
     : new FleetError('refused', `cannot go back to generation ${generation} of ${owner}: it is ${past.phase}, not done`)
 }
 
-/** For a repeat: its layer, and the last different image whose rollout completed. */
+/** If the rollout repeated the layer's existing image, returns the layer and the last different completed image. */
 async function findRepeat(
   context: Context,
   status: RolloutStatusView,
@@ -67,14 +67,14 @@ async function findRepeat(
   return { layer: repeat.layer, earlier: apps[0]?.earlier[0] }
 }
 
-/** The limits of the repeat, without its canaries, waves and windows, which an undo order ignores too. */
+/** Reuses the limits of the rollout being undone. Like an undo order, it skips canaries, waves and windows. */
 function paceOf({ repeat, strategy }: RolloutStatusView, hosts: number): RolloutStartOptions {
   if (repeat == null) return {}
   const { coordination, maxUnavailable, maxPerZone, minHealthy, deadline } = repeat
   if (coordination === 'local') return { coordination, minHealthy, deadline }
   return {
     strategy: strategy === 'surge' ? 'surge' : 'rolling',
-    // `at-once` was meant for the hosts of that plan, and this one may name more.
+    // Replace `at-once` with one host at a time, because the new plan may include more hosts than the original.
     maxUnavailable: strategy === 'at-once' ? 1 : Math.max(1, Math.min(maxUnavailable, hosts - 1)),
     ...(maxPerZone === null ? {} : { maxPerZone }),
     ...{ minHealthy, deadline },

@@ -30,7 +30,7 @@ export async function readAuthority({ client }: Context): Promise<Authority> {
   )
 }
 
-/** Throws `refused` early with the key's file name. The daemon would reject the signature anyway. */
+/** Throws `refused` unless the key is an operator's. The daemon checks too, but this error can name the key file. */
 export function assertOperator({ policy }: Authority, key: PublicKey, keyFile: string): void {
   if (!policy.operators.includes(key))
     throw new FleetError('refused', `the key ${keyFile} is not an operator of this fleet; choose another with --key`)

@@ -30,9 +30,17 @@ export const POLICY: Group = {
       flags: [
         SIGN,
         { flags: '--add-deployer <key>', help: 'let this public key deploy --apps to --groups; opens no editor' },
-        { flags: '--apps <names>', help: 'the apps that it may deploy, separated by commas', parse: names },
-        { flags: '--groups <names>', help: 'the groups that it may deploy to', parse: names },
-        { flags: '--secrets <names>', help: 'the secrets that it may use, and so read (default: none)', parse: names },
+        {
+          flags: '--apps <names>',
+          help: 'the apps that the new deployer may deploy, separated by commas',
+          parse: names,
+        },
+        { flags: '--groups <names>', help: 'the groups that the new deployer may deploy to', parse: names },
+        {
+          flags: '--secrets <names>',
+          help: 'the secrets that the deployer may use in its apps; this also lets it read their values (default: none)',
+          parse: names,
+        },
         { flags: '--remove-deployer <key>', help: 'remove all grants of this public key; opens no editor' },
       ],
       example: `fleetctl policy edit
@@ -46,13 +54,13 @@ export const POLICY: Group = {
       summary: 'Sign a policy file and apply it as the next policy',
       flags: [SIGN, { flags: '--dry-run', help: 'show what would change, and change nothing' }],
       example: `fleetctl policy apply policy.yaml
-    operators of both the current and the new policy must sign, each up to that policy's threshold`,
+    the signatures must meet the operator threshold of both the current and the new policy`,
       load: async () => (await import('./index.ts')).applyPolicyFile,
     },
     {
       usage: 'approve <file>',
       summary: 'Sign a policy that another operator saved with --sign',
-      flags: [{ flags: '--dry-run', help: 'show what it changes, and sign nothing' }],
+      flags: [{ flags: '--dry-run', help: 'show the policy changes, and sign nothing' }],
       example: `fleetctl policy approve policy.signed --key ./second.key
     the last required signature applies the policy; until then, pass the file to the next operator`,
       load: async () => (await import('./index.ts')).policyApprove,
@@ -96,9 +104,13 @@ export const TRUST: readonly Spec[] = [
     flags: [
       { flags: '--ttl <time>', help: 'how long the token is valid (default: 24h)', parse: duration },
       { flags: '--once', help: 'admit one host only' },
-      { flags: '--class <class>', help: 'only for this class: cloud, physical or intermittent', parse: CLASSES },
-      { flags: '--group <group>', help: 'only for this group' },
-      { flags: '--zone <zone>', help: 'only for this zone' },
+      {
+        flags: '--class <class>',
+        help: 'admit only hosts of this class: cloud, physical or intermittent',
+        parse: CLASSES,
+      },
+      { flags: '--group <group>', help: 'admit hosts only to this group' },
+      { flags: '--zone <zone>', help: 'admit hosts only to this zone' },
       { flags: '--tag <key=value>', help: 'give the new host this tag (repeatable)', parse: pair },
     ],
     example: `fleetctl invite --ttl 1h --group web
@@ -115,7 +127,7 @@ export const TRUST: readonly Spec[] = [
   },
   {
     usage: 'why <node>',
-    summary: 'Trace why a node runs its images and has its taints',
+    summary: "Explain the causes of a node's current images and taints",
     example: `fleetctl why beta
     ... because permit 7 of group web (replace) - entry 41
     ... because plan 3 brings layer app of 5 nodes to shop:v2: new prices (by 1f0c...) - entry 38`,
@@ -136,7 +148,7 @@ export const INVITES: Group = {
     },
     {
       usage: 'revoke <invite>',
-      summary: 'Keep new hosts from joining with an invite. Those that have joined stay',
+      summary: 'Stop an invite from admitting new hosts. Hosts that already joined remain members',
       flags: [{ flags: '--reason <text>', help: 'the reason, visible to all members', parse: reason }],
       example: `fleetctl invites revoke 3f9a1c0b77de --reason "pasted into a ticket"
     INVITE is an id, an id prefix or the token itself; this cannot be undone`,

@@ -1,5 +1,5 @@
-// Who may do what, and who did: keys, the policy, invites, revocations and audit logs. This index has what signs or
-// verifies. It is loaded on demand, because its schemas and codecs take longer to load than most commands take to run.
+// Keys, the policy, invites, revocations and audit logs. This index exports the commands that sign or verify. It is
+// loaded on demand, because its schemas and codecs take longer to load than most commands take to run.
 export { verifyFile } from './audit/file.ts'
 export { init } from './init.ts'
 export { invite } from './invites/create.ts'

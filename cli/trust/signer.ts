@@ -14,6 +14,6 @@ export async function signerOf(context: Context): Promise<Signer> {
   return { key, authority: await readAuthority(context) }
 }
 
-/** Whether a plan needs no other signature. The policy's threshold does not bind a deployer. */
+/** Whether this key's signature is enough for a plan. Deployers are exempt from the policy's threshold. */
 export const signsAlone = ({ authority: { policy }, key }: Signer): boolean =>
   policy.threshold === 1 || grantsOf(policy, [key.publicKey]).length > 0

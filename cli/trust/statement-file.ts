@@ -28,14 +28,15 @@ export async function saveStatement(
 }
 
 /**
- * Throws `bad-input` if the file holds no such statement, and `unauthorized` for another fleet's or a bad signature.
+ * Reads and verifies a saved statement. Throws `bad-input` if the file has no statement of this kind, and
+ * `unauthorized` if the statement is for another fleet or has a bad signature.
  */
 export async function readStatement<T>(
   file: string,
   kind: StatementKind<T>,
   { fleet, what }: { readonly fleet: FleetId; readonly what: string },
 ): Promise<Statement<T>> {
-  // Room for base64 in UTF-16.
+  // Allow three times the statement's size, because the file is base64 and may have been saved as UTF-16.
   const bytes = await readUpTo(file, 3 * kind.maxBytes).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError('bad-input', `cannot read the ${what} in ${file}: ${error.message}`, { cause: error })
   })

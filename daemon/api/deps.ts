@@ -41,11 +41,13 @@ export interface NodeDeps {
   apiFingerprint(): string | undefined
   /** Starts a shutdown. With `leave`, the node leaves the fleet first. */
   requestStop(options: { leave: boolean }): void
-  /** The first step of leaving: gives up this host's permit and votes. Returns the votes that could not be handed on. */
+  /**
+   * Releases this host's permit and hands over its voter roles before leaving. Returns the roles that it had to keep.
+   */
   prepareToLeave(): Promise<readonly KeptVote[]>
-  /** The apps whose replicas `prepareToLeave` waits for. */
+  /** Lists the apps whose replicas must move to other hosts before `prepareToLeave` finishes. */
   movingApps(): string[]
-  /** Drains the host, stops its programs and then the daemon. Resolves, before that, with what went wrong. */
+  /** Drains the host, stops its programs and then the daemon. Resolves with any problems before the daemon stops. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
 }
 

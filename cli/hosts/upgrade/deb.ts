@@ -7,7 +7,7 @@ import { pipeline } from 'node:stream/promises'
 const MAGIC = '!<arch>\n'
 const HEADER_BYTES = 60
 const SIZE_FIELD = { from: 48, to: 58 }
-/** A package has three members, and a few more if it is signed. */
+/** The maximum number of ar members to scan. A package has three, and a few more if it is signed. */
 const MAX_MEMBERS = 16
 
 export const isDeb = (head: Buffer): boolean => head.toString('latin1').startsWith(`${MAGIC}debian-binary`)

@@ -24,17 +24,17 @@ const DAEMON = 'fleetd.js'
 const HEAD_BYTES = 512
 const MAX_MANIFEST_BYTES = 64 * 1024
 const KINDS = "fleetd's Debian package, its tarball, or a directory such as /usr/lib/fleetd"
-/** Node's names for the values of `e_machine`: elf(5). */
+/** Maps ELF `e_machine` values (see elf(5)) to Node's architecture names. */
 const MACHINES: Readonly<Record<number, string>> = {
   ...{ 3: 'ia32', 21: 'ppc64', 22: 's390x', 40: 'arm', 62: 'x64' },
   ...{ 183: 'arm64', 243: 'riscv64', 258: 'loong64' },
 }
 
-/** The directory of a package that holds fleetd.js. The caller closes `content`. */
+/** An opened fleetd package. `content` is the directory that contains fleetd.js, and the caller must close it. */
 export interface Package {
   readonly content: Content
   readonly version: string
-  /** That of its `node`. Undefined if it has none, or a script. */
+  /** The architecture of the bundled `node` binary. Undefined if `node` is missing or is a script. */
   readonly architecture: string | undefined
 }
 
@@ -43,7 +43,10 @@ interface Files {
   find(name: string): Promise<FileEntry | undefined>
 }
 
-/** The self-contained installation that holds `program`. Throws `bad-input` for one from npm or a checkout. */
+/**
+ * Returns the directory of the self-contained installation (fleetd.js plus node) that contains `program`. Throws
+ * `bad-input` if `program` runs from an npm install or a checkout.
+ */
 export function installationOf(program: string): string {
   const directory = dirname(realpathSync(program))
   if ([DAEMON, 'node'].every(name => existsSync(join(directory, name)))) return directory
@@ -63,7 +66,11 @@ export async function openPackage(path: string, signal: AbortSignal): Promise<Pa
   try {
     if ((((await find(DAEMON))?.mode ?? 0) & 0o100) === 0) throw unusable(location, `its ${DAEMON} is not executable`)
     const version = versionIn(await find('package.json'))
-    if (version === undefined) throw unusable(location, `no package.json beside its ${DAEMON} gives the version`)
+    if (version === undefined)
+      throw unusable(
+        location,
+        `its version is unknown, because there is no package.json with a version beside ${DAEMON}`,
+      )
     return { content, version, architecture: architectureOf(await find('node')) }
   } catch (error) {
     await content.close()

@@ -13,9 +13,9 @@ const ROLLED_BACK = 3
 
 export interface GroupUpgrade {
   readonly group: string
-  /** Set if some hosts of the group are left out. */
+  /** The hosts to upgrade, or undefined for the whole group. */
   readonly hosts: readonly NodeId[] | undefined
-  /** The generation that is rolling the image out already. */
+  /** The generation of a rollout of this image that is already in progress, if any. */
   readonly generation: number | undefined
 }
 
@@ -29,7 +29,7 @@ export async function upgradeGroup(
   await abortFailedFirstUpgrade(context, signer, group)
   const start = async (): Promise<number> => {
     const request = { ...withQuickPace(options), group, layer: AGENT_LAYER, image }
-    // With a selector, the plan would also bind the hosts that are left out.
+    // `rosterOnly` omits the plan's host selector, which would otherwise also match the excluded hosts.
     const drafted = await draftPlan(context, signer.authority, request, { hosts, rosterOnly: hosts !== undefined })
     warnOfDelays(context, drafted)
     return signAndSubmit(context, signer, drafted, options)
@@ -42,7 +42,10 @@ export async function upgradeGroup(
   return ROLLED_BACK
 }
 
-/** With no image to go back to, a failed upgrade pauses and would block the next, unless a voter has aborted it. */
+/**
+ * Returns whether the group's first upgrade has failed, and aborts it unless a voter already did. Having no image to
+ * roll back to, it would stay paused and block the next upgrade.
+ */
 async function abortFailedFirstUpgrade(context: Context, signer: Signer, group: string): Promise<boolean> {
   const params = { group }
   const { phase, failed, target, generation, reason } = await readRollout(context, { group, app: AGENT_LAYER })

@@ -9,11 +9,11 @@ export type Host = Pick<MemberView, 'id' | 'name' | 'group' | 'status' | 'versio
 export interface Target {
   readonly digest: Digest
   readonly version: string
-  /** Undefined if the package brings no Node. */
+  /** The architecture of the bundled Node binary. Undefined if the package has none. */
   readonly architecture: string | undefined
 }
 
-/** What an upgrade means for a host. Only an `outdated` host changes. */
+/** A host's state relative to the upgrade. Only `outdated` hosts are upgraded. */
 export type Verdict = 'current' | 'outdated' | 'newer' | 'unreachable' | 'no-layer' | 'other-architecture'
 
 export const agentLayerOf = ({ layers }: Pick<Host, 'layers'>): Host['layers'][number] | undefined =>
@@ -24,7 +24,10 @@ export function hasOtherArchitecture({ features }: Host, { architecture }: Targe
   return own !== undefined && architecture !== undefined && own !== architecture
 }
 
-/** Version 0.1 announces nothing, and its layer of that name counts only if it runs an image of fleetd. */
+/**
+ * Whether the host can upgrade fleetd through an agent layer. Version 0.1 does not advertise this, so check whether its
+ * layer of that name runs a fleetd image.
+ */
 const hasAgentLayer = (host: Host): boolean =>
   host.features?.includes('releases') === true
     ? agentArchitectureOf(host.features) !== undefined
@@ -48,7 +51,7 @@ export const isUnfit = (verdict: Verdict): boolean => verdict === 'no-layer' || 
 function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Target): string {
   switch (verdict) {
     case 'no-layer':
-      return 'no agent layer; install the package there, or have fleetd-launcher start fleetd without "agentLayer: false"'
+      return 'the host has no agent layer, so it cannot self-upgrade; install the package there, or have fleetd-launcher start fleetd without "agentLayer: false"'
     case 'other-architecture':
       return `the host is ${agentArchitectureOf(host.features)} and the package is for ${architecture}; upgrade group ${host.group} with its own package and --group, or install that package there`
     case 'newer':
@@ -58,7 +61,7 @@ function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Tar
   }
 }
 
-/** One line for each cause, after the hosts that it keeps from being upgraded. */
+/** Explains why hosts cannot be upgraded, with one `HOSTS: REASON` line per distinct reason. */
 export function describeObstacles(hosts: readonly Host[], target: Target, force: boolean): string[] {
   const names = new Map<string, string[]>()
   for (const host of hosts) {

@@ -24,7 +24,7 @@ interface Options extends RolloutStartOptions {
   readonly partial?: true
 }
 
-/** A group that has something to do, and the names of its hosts that change. */
+/** A group that needs upgrading, with the names of its outdated hosts. */
 type Work = GroupUpgrade & { readonly names: readonly string[] }
 
 const IDLE_PHASES: readonly string[] = ['idle', 'done', 'rolled-back', 'aborted', 'paused']
@@ -72,7 +72,7 @@ const manifestOf = ({ version, architecture }: Package, content: ContentFields):
   ...{ provenance: {}, requires: {}, barrier: false, reversible: true },
 })
 
-/** Names the hosts that will not be upgraded. Throws `refused` unless they are only down, or may be left out. */
+/** Throws `refused` if a host cannot be upgraded. Only warns about hosts that are down or that --partial skips. */
 function assertUpgradable(context: Context, hosts: readonly Host[], target: Target, options: Options): void {
   const force = options.force === true
   const those = (test: (verdict: Verdict) => boolean): string[] =>

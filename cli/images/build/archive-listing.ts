@@ -8,7 +8,7 @@ import {
   type SourceEntry,
 } from '../../../protocol/tree/index.ts'
 
-/** A member that an image cannot hold. The message is complete but for the name of the archive. */
+/** An archive entry that cannot go into an image. The caller adds the archive's name to the message. */
 export class MemberError extends Error {
   constructor(name: string, why: string) {
     super(`${quote(name)} ${why}`)
@@ -17,13 +17,13 @@ export class MemberError extends Error {
 
 type Unnamed<T> = T extends unknown ? Omit<T, 'path'> : never
 
-/** A member's name as a path in the tree; empty for the root. */
+/** Normalizes an archive entry's name to a relative path. The root becomes the empty string. */
 function pathOf(name: string): string {
-  // A header can hold megabytes, and every name is kept in memory. Archivers add a "./" or a slash.
+  // Reject huge names early, since all are kept in memory. The doubled limit allows for an added "./" or slash.
   if (name.length > 2 * MAX_PATH_BYTES) assertPath(name, name)
   const parts = name.split('/').filter(part => part !== '' && part !== '.')
   if (name.startsWith('/') || parts.includes('..'))
-    throw new MemberError(name, 'leads out of the archive; pack it again with relative paths')
+    throw new MemberError(name, 'points outside the archive; recreate the archive with relative paths')
   return parts.join('/')
 }
 
@@ -31,7 +31,7 @@ function parentsOf(path: string): string[] {
   return [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index))
 }
 
-/** The members of an archive, as they would be after extraction: of two with one name, the later one counts. */
+/** Collects an archive's entries. As in extraction, a later entry replaces an earlier one with the same name. */
 export class Listing {
   readonly #members = new Map<string, SourceEntry>()
   readonly #select: PathSelection
@@ -46,7 +46,7 @@ export class Listing {
     return this.#select(pathOf(name), false) === 'keep'
   }
 
-  /** Refuses a file by its header, before its content is unpacked. One that is left out is unpacked too. */
+  /** Checks a file's size and path before it is unpacked. Excluded files count too, since they are also unpacked. */
   expectFile(name: string, size: number): void {
     this.#bytes += size
     assertFits(this.#bytes, 'the content of the archive')
@@ -70,12 +70,12 @@ export class Listing {
     this.add(name, original)
   }
 
-  /** Refuses a member that is no file, directory or link, unless it is excluded. */
+  /** Throws for a special file, such as a device or a named pipe, unless it is excluded. */
   addSpecial(name: string, what: string): void {
     if (this.isKept(name)) throw new MemberError(name, `is ${what}, which an image cannot hold; leave it out`)
   }
 
-  /** The members that are selected, and every directory above them. */
+  /** Returns the selected entries and all their parent directories. */
   entries(): SourceEntry[] {
     const kept = new Map<string, SourceEntry>()
     for (const [path, member] of this.#members) {

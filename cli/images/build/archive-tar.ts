@@ -11,7 +11,7 @@ const CHECKSUM = { from: 148, to: 156 }
 /** What tar-stream adds to a header that it has read. */
 type ReadHeader = Header & { readonly byteOffset: number; readonly pax: Record<string, string> | null }
 
-/** Where the members of an archive go. */
+/** The state shared while unpacking an archive: `listing` collects the entries, and `spool` stores their content. */
 export interface Unpacking {
   readonly listing: Listing
   readonly spool: Spool
@@ -19,7 +19,7 @@ export interface Unpacking {
   readonly signal: AbortSignal
 }
 
-/** Tells a tar archive by the checksum of its first header, since the oldest format has no magic number. */
+/** Detects a tar archive by the checksum of its first header, since the oldest format has no magic number. */
 export function isTar(head: Buffer): boolean {
   if (head.byteLength < BLOCK) return false
   const block = Buffer.from(head.subarray(0, BLOCK))
@@ -53,7 +53,7 @@ export async function readTar(content: AsyncIterable<Uint8Array>, unpacking: Unp
   } finally {
     tar.destroy()
   }
-  // The parser accepts an archive that was cut between two members.
+  // Check for the end marker, because the parser accepts an archive that is truncated between two entries.
   if (total < end + BLOCK || tail.some(byte => byte !== 0)) throw new Error('the end-of-archive marker is missing')
 }
 
@@ -66,7 +66,7 @@ async function addMember(
   const pax = header.pax ?? {}
   const target = header.linkname ?? ''
   if (Object.keys(pax).some(key => key.startsWith('GNU.sparse.')))
-    throw new MemberError(pax['GNU.sparse.name'] ?? name, 'is a sparse file; pack it again without --sparse')
+    throw new MemberError(pax['GNU.sparse.name'] ?? name, 'is a sparse file; recreate the archive without --sparse')
   if (type === 'directory') return listing.add(name, { type, mode })
   if (type === 'link') return listing.addHardLink(name, target)
   if (type === 'symlink') {
@@ -76,10 +76,13 @@ async function addMember(
   if (type === 'fifo') return listing.addSpecial(name, 'a named pipe')
   if (type === 'block-device' || type === 'character-device') return listing.addSpecial(name, 'a device')
   if (type !== 'file' && type !== 'contiguous-file')
-    throw new MemberError(name, 'is of a type that is not supported, such as a sparse file; pack it again without it')
+    throw new MemberError(
+      name,
+      'is of a type that is not supported, such as a sparse file; recreate the archive without this entry',
+    )
   listing.expectFile(name, header.size ?? 0)
   if (listing.isKept(name)) warnOfAttributes(name, Object.keys(pax), warnings)
-  // Some writers round the time in the header. Python compares the truncated one with its bytecode.
+  // Prefer the exact PAX mtime, as some archivers round the header's. Python checks bytecode by the truncated mtime.
   const mtimeSeconds = Math.floor(Number(pax.mtime ?? (header.mtime?.getTime() ?? 0) / 1000)) || 0
   listing.add(name, { type: 'file', mode, mtimeSeconds, ...(await spool.append(content)) })
 }

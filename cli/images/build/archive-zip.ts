@@ -16,7 +16,7 @@ const { S_IFMT, S_IFDIR, S_IFLNK, S_IFREG, S_IFIFO } = constants
 export const isZip = (head: Buffer): boolean => ['504b0304', '504b0506'].includes(head.toString('hex', 0, 4))
 
 export async function readZip(path: string, unpacking: Unpacking): Promise<void> {
-  // The directory states every size, so a zip bomb is refused before anything is unpacked.
+  // Sum the sizes in the central directory first, to reject a zip bomb before anything is unpacked.
   let bytes = 0
   await eachMember(path, async (_zip, member) => {
     unpacking.signal.throwIfAborted()
@@ -26,7 +26,7 @@ export async function readZip(path: string, unpacking: Unpacking): Promise<void>
   await eachMember(path, (zip, member) => addMember(zip, member, unpacking))
 }
 
-/** Throws unless the record that ends a zip is there. */
+/** Throws if the zip's end-of-central-directory record is missing, as in a truncated file. */
 export async function assertZipEnds(path: string): Promise<void> {
   const zip = await yauzl.openPromise(path, { autoClose: false })
   zip.close()
@@ -72,7 +72,7 @@ async function addMember(zip: ZipFile, member: Entry, { listing, spool, signal }
   listing.add(name, { type: 'symlink', target: target.toString() })
 }
 
-/** Many archivers write UTF-8 without the flag that says so, and some on Windows separate with backslashes. */
+/** Decodes an entry's name. Assumes UTF-8, since many archivers omit that flag, and converts Windows backslashes. */
 function nameOf({ fileNameRaw, extraFields, generalPurposeBitFlag }: Entry, isUnix: boolean): string {
   const name = extraFields.some(({ id }) => id === UNICODE_PATH_FIELD)
     ? yauzl.getFileNameLowLevel(generalPurposeBitFlag, fileNameRaw, extraFields, true)

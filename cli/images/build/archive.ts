@@ -17,7 +17,7 @@ import { type ArchiveCompression, compressionOf, decompress } from './decompress
 import { Spool } from './spool.ts'
 
 const HEAD_BYTES = 512
-/** Formats that would otherwise pass for a program when the file has the execute bit. */
+/** Magic numbers of unsupported archive formats, so that an executable archive is not mistaken for a program. */
 const UNSUPPORTED: Readonly<Record<string, RegExp>> = { bzip2: /^BZh[1-9]/, '7z': /^7z\xbc\xaf/, rar: /^Rar!/ }
 
 /** Unpacks a tar or zip archive, detected by its content. Undefined for any other file. */
@@ -32,7 +32,7 @@ export async function openArchive(
   const unpacking = { listing: new Listing(select), spool: await Spool.open(), warnings: new Warnings(), signal }
   const close = (): Promise<void> => unpacking.spool.close()
   try {
-    // Reading from `file` throws if the archive has changed, which is then the cause of any other error too.
+    // `headOf` throws if the archive changed while it was read. That error replaces any other, as it is the root cause.
     await read(unpacking).finally(() => headOf(file, 0))
     const entries = await withoutKeys(unpacking.listing.entries(), rules, unpacking.warnings, signal)
     return { kind: 'tree', close, ...openTree(entries, unpacking.warnings) }

@@ -1,17 +1,17 @@
 import { CHUNK, POSITION_BYTES, UPLOAD_LIMITS } from '../../../protocol/index.ts'
 
-/** How long one request should take. Batches grow and shrink to match, so a slow link hits no server timeout. */
+/** The target duration of one request. The batch size adapts to it, so that slow links avoid server timeouts. */
 const TARGET_MS = 2_000
 const MIN_BATCH_BYTES = CHUNK.target
 const KEEP_ALIVE_MS = UPLOAD_LIMITS.idleMs / 10
-/** The daemon receives one batch while it writes another and syncs a third. */
+/** The maximum number of concurrent requests. It lets the daemon receive, write and sync batches in parallel. */
 const MAX_IN_FLIGHT = 3
 
 /** Packs chunks into requests. Several are under way while the next is being filled. */
 export class Batches {
   readonly #send: (batch: Uint8Array) => Promise<unknown>
   readonly #onSent: (bytes: number) => void
-  /** Oldest first. Each resolves to its memory, for reuse. */
+  /** The requests in flight, oldest first. Each resolves to its buffer, so that the buffer can be reused. */
   readonly #sending: Promise<Buffer>[] = []
   #memory: Buffer = Buffer.allocUnsafeSlow(UPLOAD_LIMITS.batchBytes)
   #filledBytes = 0
@@ -26,7 +26,9 @@ export class Batches {
     this.#onSent = onSent
   }
 
-  /** Adds the chunk at a position of the index. `fill` writes its bytes. */
+  /**
+   * Queues a chunk. `position` is its number in the image's chunk index, and `fill` copies its bytes into the batch.
+   */
   async add(position: number, length: number, fill: (into: Uint8Array) => void): Promise<void> {
     if (this.#filledBytes > 0 && this.#filledBytes + POSITION_BYTES + length > this.#limitBytes) await this.#flush()
     const start = this.#memory.writeUInt32BE(position, this.#filledBytes)
@@ -45,7 +47,7 @@ export class Batches {
     await Promise.all(this.#sending)
   }
 
-  /** Waits for the requests that are under way, whether they succeed or not, and sends no more. */
+  /** Waits for the requests in flight, ignoring failures. Does not send the partly filled batch. */
   async settled(): Promise<void> {
     await Promise.allSettled(this.#sending)
   }
@@ -56,7 +58,7 @@ export class Batches {
       this.#record(chunkBytes, performance.now() - sentAt)
       return memory
     })
-    // A failure surfaces at a later flush, or at the end.
+    // Prevent an unhandled rejection. A later flush or `finish` throws the error.
     sending.catch(() => undefined)
     this.#sending.push(sending)
     this.#filledBytes = 0

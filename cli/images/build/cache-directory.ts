@@ -2,7 +2,7 @@ import { lstat, readdir, rm } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { isAbsolute, join } from 'node:path'
 
-/** An entry, or what a process that was killed left of one. */
+/** Matches the file name of a cache entry, or of a temporary file left behind by a killed process. */
 const FILE_NAME = /^[0-9a-f]{64}(\.[0-9a-f-]{36})?$/
 
 export interface CacheLimits {
@@ -10,19 +10,19 @@ export interface CacheLimits {
   readonly bytes: number
 }
 
-/** Undefined if the user has no cache directory, or has turned caching off. */
+/** Returns the path of the named cache, or undefined if caching is off or the user has no cache directory. */
 export function cacheDirectory(env: NodeJS.ProcessEnv, name: string): string | undefined {
   if (/^(off|no|false|0)$/i.test(env.FLEETCTL_BUILD_CACHE?.trim() ?? '')) return undefined
   try {
     const base = isAbsolute(env.XDG_CACHE_HOME ?? '') ? env.XDG_CACHE_HOME! : join(env.HOME ?? homedir(), '.cache')
     return isAbsolute(base) ? join(base, 'fleetctl', name) : undefined
   } catch {
-    // A user without an entry in /etc/passwd has no home.
+    // `homedir` throws for a user without an entry in /etc/passwd.
     return undefined
   }
 }
 
-/** Removes the entries with the oldest mtimes beyond the limits. */
+/** Removes the entries with the oldest mtimes until the directory is within the limits. */
 export async function trim(directory: string, limits: CacheLimits): Promise<void> {
   const paths = (await readdir(directory)).filter(name => FILE_NAME.test(name)).map(name => join(directory, name))
   const found = await Promise.all(

@@ -6,13 +6,13 @@ import { sha256 } from '../../../protocol/index.ts'
 import { cacheDirectory, trim } from './cache-directory.ts'
 import type { BuildRecord } from './known-chunks.ts'
 
-/** Change it together with the record's fields or the meaning of an identity. */
+/** The cache format version. Increment it when BuildRecord's fields or the meaning of its `identities` change. */
 const FORMAT = 1
 const MAX_FILES = 64
 const MAX_BYTES = 256 * 1024 * 1024
 const CHECKSUM_BYTES = 64
 
-/** The record of the last build of one source. It only saves time, so none of these ever fails. */
+/** Stores the record of a source's last build. The cache is only an optimization, so its methods never reject. */
 export interface BuildCache {
   load(): Promise<BuildRecord | undefined>
   save(record: BuildRecord): Promise<void>
@@ -21,7 +21,7 @@ export interface BuildCache {
 
 const ignore = (): undefined => undefined
 
-/** Undefined if the user has no cache directory, or has turned the cache off. */
+/** Opens the build cache for a source. Returns undefined if caching is off or the user has no cache directory. */
 export function openBuildCache(env: NodeJS.ProcessEnv, kind: string, location: string): BuildCache | undefined {
   const directory = cacheDirectory(env, 'builds')
   if (directory === undefined) return undefined
@@ -37,7 +37,7 @@ async function load(file: string): Promise<BuildRecord | undefined> {
   const handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   try {
     const info = await handle.stat()
-    // The record decides what gets signed, so nobody else may have written it.
+    // Only trust a file that no other user can write, because the cached record determines what gets signed.
     const isOwn = info.uid === process.geteuid?.() && (info.mode & 0o022) === 0
     if (!info.isFile() || !isOwn || info.size > MAX_BYTES) return undefined
     const bytes = await handle.readFile()
@@ -48,7 +48,7 @@ async function load(file: string): Promise<BuildRecord | undefined> {
   }
 }
 
-/** Renames a complete file into place, so that concurrent builds read one record or the other. */
+/** Writes the record atomically, so that concurrent builds never read a partial file. */
 async function save(file: string, record: BuildRecord): Promise<void> {
   const body = Buffer.from(JSON.stringify(record))
   if (CHECKSUM_BYTES + body.byteLength > MAX_BYTES) return

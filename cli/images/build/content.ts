@@ -5,20 +5,22 @@ import type { Tree } from '../../../protocol/tree/index.ts'
 export interface ContentBlob {
   readonly digest: Digest
   readonly size: number
-  /** May be called more than once. */
+  /** Streams the blob's content. May be called more than once. */
   bytes(): AsyncIterable<Uint8Array>
 }
 
-/** What an image is built from, read on the caller's machine. */
+/** The source content of an image, as read on the user's machine. */
 export type Content = {
-  /** What the image cannot keep or will not do as the caller may expect. Complete after the content was read once. */
+  /**
+   * Warnings about what the image omits or handles unexpectedly. Only complete after the content has been read once.
+   */
   readonly warnings: readonly string[]
   /** Removes temporary files. */
   close(): Promise<void>
 } & (
   | (Tree & {
       readonly kind: 'tree' | 'file'
-      /** The path under which the build cache remembers its chunks. */
+      /** The source path, which is the key of this content in the build cache. */
       readonly location?: string | undefined
     })
   | {

@@ -8,15 +8,15 @@ import { FleetError } from '../../../protocol/errors.ts'
 export type ArchiveCompression = 'gzip' | 'zstd' | 'xz' | 'bzip2'
 
 const PIECE_BYTES = 64 * 1024
-/** Each frame that ends may give one empty result, and a frame has at least 8 bytes. */
+/** The limit on empty decoder results per input piece. Each zstd frame, of at least 8 bytes, may produce one. */
 const MAX_EMPTY_RESULTS = PIECE_BYTES / 8 + 2
 
-/** Tells the compression from a file's first bytes. */
+/** Detects the compression format from a file's first bytes. */
 export function compressionOf(head: Buffer): ArchiveCompression | undefined {
   const magic = head.toString('hex', 0, 6)
   if (magic.startsWith('1f8b')) return 'gzip'
   if (/^425a683[1-9]3141/.test(magic)) return 'bzip2'
-  // pzstd starts with a skippable frame.
+  // Also match a zstd skippable frame, because pzstd's output starts with one.
   if (/^(28b52ffd|5.2a4d18)/.test(magic)) return 'zstd'
   return magic === 'fd377a585a00' ? 'xz' : undefined
 }
@@ -25,13 +25,13 @@ export async function compressionOfFile(path: string): Promise<ArchiveCompressio
   return compressionOf(await buffer(createReadStream(path, { end: 5 })))
 }
 
-/** The content of a file. Throws if it is truncated or fails its checksum. */
+/** Streams a file's decompressed content. Throws if the file is truncated or fails its checksum. */
 export function decompress(path: string, compression: ArchiveCompression | undefined): AsyncIterable<Uint8Array> {
   if (compression === 'zstd') return unzstd(path)
   if (compression === 'xz') return unxz(path)
   if (compression === 'bzip2') return unbzip2(path)
   const input = createReadStream(path)
-  // An error reaches the reader through the last stream.
+  // The callback can ignore errors, because the returned stream also reports them to its reader.
   return compression === undefined ? input : pipeline(input, createGunzip({ chunkSize: PIECE_BYTES }), () => undefined)
 }
 
@@ -41,15 +41,18 @@ async function* unxz(path: string): AsyncGenerator<Uint8Array> {
   try {
     yield* new XzReadableStream(Readable.toWeb(input) as ReadableStream<Uint8Array>)
   } catch (cause) {
-    throw new Error('xz cannot decode it; its BCJ filters and SHA-256 check are not supported', { cause })
+    throw new Error(
+      'xz cannot decode the data; it is corrupt, or uses BCJ filters or a SHA-256 check, which are not supported',
+      { cause },
+    )
   } finally {
     input.destroy()
   }
 }
 
-/** Engines load such archives, but they are too rare to bundle a decoder for. */
+/** Runs the system's bzip2. Container engines accept bzip2 archives, but they are too rare to bundle a decoder for. */
 async function* unbzip2(path: string): AsyncGenerator<Uint8Array> {
-  // The bundle replaces imports of this module, to keep it out of fleetctl's start-up.
+  // Load child_process only when it is needed, to keep it out of fleetctl's startup.
   const { spawn } = process.getBuiltinModule('node:child_process')
   const child = spawn('bzip2', ['-dc', '--', path], { stdio: ['ignore', 'pipe', 'ignore'] })
   const exited = new Promise<number | null | Error>(done => child.once('error', done).once('close', done))
@@ -57,7 +60,7 @@ async function* unbzip2(path: string): AsyncGenerator<Uint8Array> {
     yield* child.stdout
     const result = await exited
     if (result instanceof Error)
-      throw new FleetError('bad-input', 'it is compressed with bzip2, which is not installed; install it')
+      throw new FleetError('bad-input', 'it is compressed with bzip2, which is not installed; install bzip2')
     if (result !== 0) throw new Error('bzip2 cannot decode it')
   } finally {
     child.kill()
@@ -83,11 +86,14 @@ async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
       else if (++emptyResults > MAX_EMPTY_RESULTS) throw new Error('the decoder makes no progress')
     }
   } catch (cause) {
-    throw new Error('zstd cannot decode it; a window over 128 MiB is not supported', { cause })
+    throw new Error(
+      'zstd cannot decode the data; it is corrupt, or uses a window over 128 MiB, which is not supported',
+      { cause },
+    )
   }
 }
 
-/** The zstd decoder takes only a synchronous iterator. It copies each piece, so all share one buffer. */
+/** Reads a file synchronously, as the zstd decoder requires. Reuses one buffer, as the decoder copies each piece. */
 function* readPieces(path: string): Generator<Uint8Array> {
   const file = openSync(path, 'r')
   try {

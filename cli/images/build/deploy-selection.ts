@@ -2,7 +2,7 @@ import { type PathSelection, Warnings } from '../../../protocol/tree/index.ts'
 import { matcherOf, namedBy, selectionOf } from './selection.ts'
 
 const TEMPLATE = /\.(example|sample|template|dist)$/
-/** At the top, anything of these names. Below it only files, since a directory `.env` is a Python environment. */
+/** Matches top-level .env files and directories. Nested `.env` directories are kept, as Python virtual environments. */
 const isTopLevelEnv = matcherOf(['/.env', '/.env.*'])
 const ENV_FILE = /(^|\/)\.env(\.[^/]*)?$/
 
@@ -14,11 +14,11 @@ export interface DeploySelection {
   readonly select: PathSelection
   /** Whether the deploy file asks for this file by name. */
   isWanted(path: string): boolean
-  /** Names what `select` has left out that the deploy file does not exclude. */
+  /** Returns notices about the .env files that `select` skipped although the deploy file does not exclude them. */
   notices(): string[]
 }
 
-/** What a deploy takes of its source: no history, and no `.env` file unless it is asked for by name. */
+/** Selects the source files to deploy. Skips .git, and any `.env` file that is not explicitly included by name. */
 export function deploySelection(exclude: readonly string[], include: readonly string[]): DeploySelection {
   const byPatterns = selectionOf(['.git', ...exclude], include)
   const exceptions = exclude.filter(pattern => pattern.startsWith('!')).map(pattern => pattern.slice(1))

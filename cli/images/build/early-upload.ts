@@ -3,17 +3,17 @@ import { CHUNK, type ChunkRef, encodeIndex, POSITION_BYTES } from '../../../prot
 import type { ApiClient } from '../../connection/client.ts'
 import { Batches } from './batches.ts'
 
-/** With less to read, the extra requests cost more than they save. */
+/** The minimum number of bytes to read for an early upload. Below it, the extra requests cost more than they save. */
 export const MIN_EARLY_BYTES = 8 * 1024 * 1024
-/** Reading may wait for the daemon as long as it has worked, and this much longer. */
+/** The early upload stops once the time spent waiting for the daemon exceeds the time spent reading by this much. */
 const PATIENCE_MS = 1_000
 
 const ignore = (): void => undefined
 
 /**
- * Sends chunks while the rest of their tree is still being read, so that the real upload finds them stored. It only
- * saves time, and never fails. The deploy may yet be refused or have nothing to do, so it gives up on a slow link, and
- * makes the daemon remove no image.
+ * Uploads chunks while their tree is still being read, so that the real upload can skip them. It is only an
+ * optimization, and never fails. Because the deploy may still be refused or unnecessary, it gives up on slow links and
+ * never makes the daemon evict an image.
  */
 export class EarlyUpload {
   readonly #client: ApiClient
@@ -21,7 +21,7 @@ export class EarlyUpload {
   readonly #batches = new Batches(batch => this.#send(batch), ignore)
   readonly #index: ChunkRef[] = []
   #opened: Promise<{ id: string }> | undefined
-  /** The index is sent in order. */
+  /** The latest chunk index request. The next one waits for it, because the index must arrive in order. */
   #lastListed: Promise<unknown> = Promise.resolve()
   #beganAt: number | undefined
   #waitedMs = 0
@@ -32,7 +32,7 @@ export class EarlyUpload {
     this.#treeBytes = treeBytes
   }
 
-  /** `bytes` may change once this has resolved. */
+  /** Queues a chunk for upload. The caller may reuse `bytes` once the promise resolves. */
   async add(ref: ChunkRef, bytes: Uint8Array): Promise<void> {
     if (this.#hasStopped) return
     const addedAt = performance.now()
@@ -45,11 +45,13 @@ export class EarlyUpload {
     this.#waitedMs += performance.now() - addedAt
     const workedMs = performance.now() - this.#beganAt - this.#waitedMs
     if (this.#waitedMs > workedMs + PATIENCE_MS) this.#hasStopped = true
-    // A socket takes only a little in each turn of the event loop.
+    // Yield to the event loop, because the socket only sends a small amount of data per turn.
     await nextTurn()
   }
 
-  /** Waits for what is under way. The chunks stay on the daemon until it next collects garbage. */
+  /**
+   * Waits for requests in flight and ends the upload. The daemon keeps the chunks until its next garbage collection.
+   */
   async close(): Promise<void> {
     await this.#batches.settled()
     await this.#opened?.then(params => this.#client.call('POST /v1/uploads/:id/cancel', { params })).catch(ignore)
@@ -57,7 +59,7 @@ export class EarlyUpload {
 
   async #send(batch: Uint8Array): Promise<void> {
     const client = this.#client
-    // The number of chunks is not known yet. This is twice the usual one.
+    // The chunk count is not known yet, so announce twice the expected number.
     const chunks = Math.ceil((2 * this.#treeBytes) / CHUNK.target)
     this.#opened ??= client.call('POST /v1/uploads/open', { body: { chunks, spareBytes: this.#treeBytes } })
     const opened = this.#opened
@@ -83,7 +85,7 @@ export class EarlyUpload {
   }
 }
 
-/** A chunk and its position, as a range of a batch. */
+/** The byte range of one chunk within a batch, including the prefix that holds its index position. */
 interface BatchRecord {
   readonly ref: ChunkRef
   readonly start: number

@@ -1,9 +1,9 @@
 import type { ChunkRef } from '../../../protocol/index.ts'
 import type { Part } from '../../../protocol/tree/index.ts'
 
-/** What a build leaves for the next: its parts in order, and the chunks that they were cut into. */
+/** The cached result of a build: the source's parts (such as files) in order, and the chunks cut from them. */
 export interface BuildRecord {
-  /** Null for a part whose bytes may change unnoticed. */
+  /** A fingerprint of each part, used to detect changes. Null if changes to the part cannot be detected. */
   readonly identities: readonly (string | null)[]
   readonly sizes: readonly number[]
   readonly refs: readonly ChunkRef[]
@@ -13,7 +13,7 @@ export interface BuildRecord {
 interface Run {
   readonly start: number
   end: number
-  /** The position in the previous build minus that in this one. */
+  /** The run's byte offset in the previous build minus its offset in this build. */
   readonly shift: number
 }
 
@@ -22,9 +22,9 @@ export function recordOf(parts: readonly Part[], refs: readonly ChunkRef[]): Bui
 }
 
 /**
- * Returns a function that gives the chunk at a position, if the previous build cut one from the same bytes. Where a
- * chunk ends depends only on its own bytes, so it would be cut again. The exception is the last chunk, but that lies in
- * a part which is always last. Positions must not decrease from call to call.
+ * Returns a lookup for the previous build's chunk at a byte offset, if those bytes are unchanged. Offsets must not
+ * decrease between calls. Reuse is safe because a chunk's end depends only on its own bytes. The final chunk is the
+ * exception, but it lies in a part that always comes last.
  */
 export function knownChunks(previous: BuildRecord, parts: readonly Part[]): (position: number) => ChunkRef | undefined {
   const runs = unchangedRuns(previous, parts)

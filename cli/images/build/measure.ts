@@ -20,13 +20,13 @@ import { isUnknownRoute } from './legacy/unsupported.ts'
 
 const MIN_CACHED_BYTES = 512 * 1024
 
-/** Bytes that are cut into chunks by themselves: a tar, a file, or one blob of a container image. */
+/** Content that is chunked independently: a tar, a file, or one blob of a container image. */
 export type MeasuredPart = { readonly refs: readonly ChunkRef[] } & (
   | { readonly tree: Tree; readonly cache: BuildCache | undefined }
   | { readonly blob: ContentBlob }
 )
 
-/** Content whose chunks are known: either read on this machine, or that of an image in the fleet. */
+/** Content whose chunks are known. It was either read locally (`parts`) or is already in the fleet (`stored`). */
 export type Measured = { readonly fields: ContentFields & Partial<Pick<Manifest, 'labels'>> } & (
   | { readonly parts: readonly MeasuredPart[] }
   | { readonly stored: Digest }
@@ -78,7 +78,7 @@ async function measureTree(
   } finally {
     await early?.close()
   }
-  // A small source is read faster than its record, which would only displace others.
+  // Do not cache small sources. Rereading them is faster, and their records would evict more useful ones.
   if (tree.size >= MIN_CACHED_BYTES) await cache?.save(recordOf(tree.parts, refs))
   return { refs, tree, cache }
 }
@@ -112,19 +112,19 @@ function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFiel
 /** The content of an image that the fleet has already, such as one that was pushed to any member's registry. */
 export async function measureStored(context: Context, reference: string): Promise<Measured> {
   const found = await findImage(context, reference).catch((error: unknown) => {
-    // A version has a release for each group, and any of them has its files.
+    // A version can match one release per group. If they all have the same files, use the one that the error names.
     const { sameFiles } = toFleetError(error).detail
     if (typeof sameFiles !== 'string') throw error
     return findImage(context, sameFiles)
   })
   const { kind, size, chunks, index, blobs, labels } = found.manifest
-  // A label that is named after a blob holds its sha512 digest, which is part of the content's layout.
+  // Keep the labels that map a blob's digest to its SHA-512 alias, because they are part of the image's layout.
   const aliases = Object.entries(labels).filter(([key]) => blobs?.some(([digest]) => digest === key))
   const oci = blobs === undefined ? {} : { blobs, labels: Object.fromEntries(aliases) }
   return { fields: { kind, size, chunks, index, ...oci }, stored: found.digest }
 }
 
-/** An image that is on the daemon, or was pushed to any member. A daemon without uploads finds only its own. */
+/** Finds an image on the daemon or in any member's registry. Daemons without upload support only search locally. */
 export function findImage({ client }: Context, image: string): Promise<{ digest: Digest; manifest: Manifest }> {
   return client
     .stream('GET /v1/uploads/source', { query: { image } }, () => undefined)

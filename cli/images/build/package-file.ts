@@ -2,10 +2,10 @@ import { FleetError } from '../../../protocol/index.ts'
 import { type FileEntry, headOf, quote } from '../../../protocol/tree/index.ts'
 import { assertZipEnds, isZip, zipMembers } from './archive-zip.ts'
 
-/** Java's and Python's packages, and PHP's. Only their names tell them from a zip that is meant to be unpacked. */
+/** Matches Java, Python and PHP package files. Only the extension distinguishes them from a zip to be unpacked. */
 const PACKAGE_NAME = /\.(jar|war|ear|aar|hpi|jpi|whl|egg|pex|par|pyz|pyzw|phar)$/i
 
-/** Whether a file is a zip that a runtime reads as it is. One with a launcher before it is a program like any other. */
+/** Whether a file is a zip that a runtime reads directly. A zip with a prepended launcher counts as a program. */
 export const isPackageFile = (file: FileEntry): boolean => PACKAGE_NAME.test(file.path) && isZip(headOf(file, 4))
 
 const damaged = (location: string, error: Error): FleetError =>
@@ -16,7 +16,7 @@ const damaged = (location: string, error: Error): FleetError =>
         `${quote(location)} is damaged or incomplete (${error.message}); download or build it again`,
       )
 
-/** Throws `bad-input` if a package is cut off, which its runtime would notice only on a host. */
+/** Throws `bad-input` if a package is truncated, which would otherwise only be noticed when a host runs it. */
 export const assertCompletePackage = (location: string): Promise<void> =>
   assertZipEnds(location).catch(error => Promise.reject(damaged(location, error)))
 

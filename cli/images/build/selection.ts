@@ -4,7 +4,7 @@ import ignore from 'ignore'
 import { FleetError } from '../../../protocol/errors.ts'
 import type { PathSelection } from '../../../protocol/tree/index.ts'
 
-/** The library backtracks, so each wildcard can multiply the time by the length of a name. */
+/** Patterns with more wildcards than this run under a timeout, because backtracking is exponential in their number. */
 const MAX_SAFE_WILDCARDS = 3
 const MATCH_TIMEOUT_MS = 2_000
 
@@ -19,7 +19,7 @@ export function selectionOf(exclude: readonly string[] = [], include: readonly s
   }
 }
 
-/** Returns a test for whether `patterns` ask for a file by its own name, not just for all that is in its directory. */
+/** Returns a test for whether `patterns` match a file by its own name, not merely by matching its whole directory. */
 export function namedBy(patterns: readonly string[]): (path: string) => boolean {
   const matches = matcherOf(patterns)
   const names = patterns.filter(pattern => !pattern.startsWith('!')).map(pattern => posix.basename(pattern))
@@ -29,12 +29,12 @@ export function namedBy(patterns: readonly string[]): (path: string) => boolean 
 
 export function matcherOf(patterns: readonly string[]): (path: string) => boolean {
   if (patterns.length === 0) return () => false
-  // To git, "./build" matches nothing. People who write it mean "/build".
+  // Treat "./build" as "/build", which is what users mean. In gitignore syntax it would match nothing.
   const rules = patterns.map(pattern => pattern.replace(/^(!?)\.\//, '$1/'))
   const matcher = ignore({ ignorecase: false, allowRelativePaths: true }).add(rules)
   const risky = patterns.filter(pattern => (pattern.match(/\*+/g)?.length ?? 0) > MAX_SAFE_WILDCARDS)
   if (risky.length === 0) return path => matcher.ignores(path)
-  // Only a script's timeout can interrupt a regular expression.
+  // Match inside a vm script, because its timeout is the only way to interrupt a regular expression.
   const sandbox = createContext({ matcher })
   const script = new Script('matcher.ignores(path)')
   return path => {

@@ -17,11 +17,11 @@ import type { Content } from './content.ts'
 import { assertCompletePackage, isPackageFile } from './package-file.ts'
 
 export interface SourceOptions extends CredentialRules {
-  /** By default a directory is a tree, and anything else a file. */
+  /** The image kind. Defaults to `tree` for a directory, and to `file` for anything else. */
   readonly kind?: 'tree' | 'file' | undefined
-  /** What to take of a directory or an archive. By default, everything. */
+  /** Selects which paths of a directory or an archive to include. By default, all are included. */
   readonly select?: PathSelection | undefined
-  /** Whether a zip such as app.jar goes into the tree as it is. By default it is unpacked. */
+  /** Whether to keep a package such as app.jar as a single file. By default it is unpacked like any zip. */
   readonly keepsPackages?: boolean
 }
 

@@ -18,8 +18,8 @@ function failed(error: Error): never {
 }
 
 /**
- * One temporary file with the content of all files of an archive, which have to be read again in another order. No path
- * from the archive reaches the file system, and the file has no name, so nothing is left behind if the process dies.
+ * A temporary file that holds the content of all files in an archive, so that they can be reread in any order. No
+ * archive path is used on disk, and the file is unlinked at once, so nothing is left behind if the process dies.
  */
 export class Spool {
   readonly #file: FileHandle
@@ -40,7 +40,8 @@ export class Spool {
     const start = this.#size
     let endsInHole = false
     for await (const piece of content) {
-      // Zeros stay a hole, so a small archive that expands to gigabytes of them fills no disk.
+      // Leave runs of zeros as sparse holes, so that an archive that expands to gigabytes of zeros cannot fill the
+      // disk.
       endsInHole = isZeros(piece)
       if (!endsInHole) await this.#write(piece, this.#size).catch(failed)
       this.#size += piece.byteLength

@@ -35,15 +35,18 @@ export async function missingBytes({ client }: Context, measured: Measured): Pro
   )
 }
 
-/** Adds an image to the daemon, unsigned. Throws `conflict` if the content is no longer what was measured. */
+/** Uploads an image to the daemon without signing it. Throws `conflict` if the content changed since `measure`. */
 export async function upload(context: Context, measured: Measured, manifest: Manifest): Promise<Built> {
   const bytes = encodeBounded(manifest)
   const built = await ('stored' in measured
     ? reuse(context, measured.stored, toDocument(bytes))
     : send(context, measured, toDocument(bytes)))
-  // The caller signs this digest, so it is not taken on the daemon's word.
+  // Verify the digest that the daemon reports, because the caller will sign it.
   if (built.digest !== sha256(bytes))
-    throw new FleetError('corrupt', `the daemon at ${context.client.address} stored another image than was sent`)
+    throw new FleetError(
+      'corrupt',
+      `the daemon at ${context.client.address} stored image ${built.digest}, but image ${sha256(bytes)} was sent`,
+    )
   return built
 }
 
@@ -64,7 +67,7 @@ async function send(context: Context, measured: Local, manifest: string): Promis
       )
       .finally(meter.clear)
   } catch (error) {
-    // If this fails too, the upload expires by itself.
+    // Ignore a failure to cancel, because the daemon expires abandoned uploads.
     await client.call('POST /v1/uploads/:id/cancel', { params }).catch(ignore)
     throw error
   }
@@ -126,7 +129,7 @@ async function sendChunks(context: Context, id: string, { parts }: Local, missin
     }
     await batches.finish()
   } catch (error) {
-    // The daemon checks each chunk against its digest. A file can change and keep its times, as through mmap(2).
+    // A chunk digest mismatch means that a file changed but kept its timestamps, as with mmap(2). Drop the stale cache.
     const [part] = parts
     if (!(error instanceof FleetError && error.code === 'corrupt' && part !== undefined && 'tree' in part)) throw error
     await part.cache?.forget()
@@ -148,7 +151,7 @@ function* rangesOf({ refs, tree }: Extract<MeasuredPart, { tree: unknown }>): Ge
   }
 }
 
-/** The chunks of a blob. Throws `conflict` unless they are those that were measured. */
+/** Rereads a blob and yields its chunks. Throws `conflict` if they differ from the chunks that `measure` found. */
 async function* reread({ refs, blob }: Extract<MeasuredPart, { blob: unknown }>): AsyncGenerator<ChunkSource> {
   let count = 0
   for await (const chunk of chunks(blob.bytes())) {

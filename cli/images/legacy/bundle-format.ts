@@ -1,6 +1,9 @@
 import { FleetError } from '../../../protocol/errors.ts'
 
-/** A 0.1 daemon writes only format 1, which is the route's default, and rejects the parameter. Rethrows other errors. */
+/**
+ * Ignores the error with which a 0.1 daemon rejects the `format` parameter, unless the user asked for format 2. Such a
+ * daemon only writes format 1, the route's default. Rethrows other errors.
+ */
 export function assertFormat1WillDo(error: unknown, asked: '2' | undefined): void {
   if (!(error instanceof FleetError && error.code === 'bad-input' && error.message.includes('format'))) throw error
   if (asked === undefined) return

@@ -18,7 +18,7 @@ const REASON: Flag = {
 
 export const EVIDENCE: Group = {
   name: 'evidence',
-  summary: 'Inspect what was saved of slots before they were replaced',
+  summary: 'Inspect the diagnostics saved before an install was replaced',
   commands: [
     {
       usage: 'list [node]',
@@ -89,7 +89,7 @@ export const DRIFT: readonly Spec[] = [
     usage: 'divergence',
     summary: "List the hosts that do not run their group's target, and why",
     example: `fleetctl divergence
-    exits with 1 if there are any; a rollout in progress does not count`,
+    exits with 1 if any host is listed; differences due to a rollout in progress do not count`,
     load: async () => divergence,
   },
   {

@@ -6,7 +6,7 @@ import { clauses, fields, listWidth, type TableColumn, tableFor } from '../../ou
 import { plain, plural, releaseName, short, size, span, stamp } from '../../output/text.ts'
 import { shortKeys } from '../../trust/audit/log.ts'
 
-/** Exits with 1 if a layer is tainted or could not be scanned. */
+/** Runs `fleetctl drift`. Exits with 1 if a layer is tainted or could not be scanned. */
 export async function drift(
   context: Context,
   node: string | undefined,

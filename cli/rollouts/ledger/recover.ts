@@ -69,12 +69,12 @@ export async function ledgerRecover(
   )
   if (ledger.permits.length > 0)
     context.hint(
-      `Each host returns its permit by itself. Write off those that are gone; they stay listed in: fleetctl ledger show ${params.group}`,
+      `Each running host returns its permit by itself. Write off the hosts that are gone; to see which still hold a permit, run: fleetctl ledger show ${params.group}`,
     )
   return
 }
 
-/** Throws `refused` if the draft is for another group, or declares a voter lost that the operator need not name. */
+/** Throws `refused` if the daemon's draft is for another group, or drops a voter not listed as unreachable. */
 function assertAsAsked({ recovery, silent }: RecoveryDraft, group: string): void {
   const hidden = recovery.lost.find(node => node !== NO_NODE && !silent.some(each => each.node === node))
   if (recovery.group === group && hidden === undefined) return
@@ -85,7 +85,7 @@ function assertAsAsked({ recovery, silent }: RecoveryDraft, group: string): void
   )
 }
 
-/** Everything that the signature vouches for. */
+/** Summarizes everything that the operator approves by signing the recovery. */
 function describe(
   { recovery, rebuilt }: RecoveryDraft,
   nameOf: (node: NodeId) => string,

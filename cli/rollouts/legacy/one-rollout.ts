@@ -1,4 +1,4 @@
-// Daemons of 0.1 and 0.2 report one rollout per group. Only their history says which layer it is of.
+// Daemons on 0.1 and 0.2 report one rollout per group, without its layer. The layer must be looked up in the history.
 
 import type { RolloutStatusView } from '../../../protocol/api/index.ts'
 import { FleetError } from '../../../protocol/errors.ts'
@@ -14,6 +14,6 @@ export async function assertNewestIsOf(
   if (layer !== app)
     throw new FleetError(
       'conflict',
-      `the newest rollout of group ${group} is of ${layer}, and this daemon is too old to reach that of ${app}; see: fleetctl rollout history --group ${group}`,
+      `the newest rollout of group ${group} is of ${layer}, and this daemon is too old to select the rollout of ${app}; see: fleetctl rollout history --group ${group}`,
     )
 }

@@ -2,7 +2,7 @@ import type { RolloutHistory } from '../../../protocol/index.ts'
 
 type Past = RolloutHistory['generations'][number]
 
-/** A daemon of 0.1 does not report that a generation repeats the image before it, but its history shows it. */
+/** Detects from the history whether the newest rollout repeats the previous image. A 0.1 daemon does not report it. */
 export function repeatInHistory({
   generations,
 }: RolloutHistory): { layer: string; earlier: Past['image'] | undefined } | undefined {

@@ -4,7 +4,7 @@ import { type PlanRequest, waveEnds } from './compose.ts'
 
 type Request = Omit<PlanRequest, 'window'> & { readonly select?: Readonly<Record<string, string>> }
 
-/** Warnings about what the operator asked for and the plan does not say. */
+/** Returns a warning for each requested setting that the plan changes or ignores. */
 export function adjustments(
   { select = {}, maxUnavailable, canary, waves = [], orderBy }: Request,
   plan: Plan,
@@ -14,10 +14,11 @@ export function adjustments(
   const found: string[] = []
   if (Object.keys(select).length > 0 && plan.select === undefined)
     found.push(
-      `hosts cannot evaluate --select, so the plan binds only the hosts that match now, and none that joins later; use RE2 syntax (no look-around or back-references), at most ${LIMITS.tagPattern} characters a pattern, and a daemon newer than 0.1`,
+      `hosts cannot evaluate --select, so the plan applies only to the hosts that match now, not to hosts that join later; use RE2 syntax (no look-around or back-references), at most ${LIMITS.tagPattern} characters per pattern, and a daemon newer than 0.1`,
     )
-  if (maxUnavailable === '0%') found.push('max-unavailable is raised from 0% to 1 host, or no host could upgrade')
-  // A budget above the number of hosts is an upper bound that still holds.
+  if (maxUnavailable === '0%')
+    found.push('max-unavailable is raised from 0% to 1 host, because otherwise no host could upgrade')
+  // Capping max-unavailable at the number of hosts needs no warning, because it does not change the rollout.
   const wanted = Math.min(amountOf(maxUnavailable ?? 1, size), size)
   if (plan.maxUnavailable < wanted)
     found.push(
@@ -27,7 +28,7 @@ export function adjustments(
     found.push(`canary is lowered from ${canary} to ${plan.canary}, the number of hosts in the plan`)
   if (waves.length > 0 && !isKept(waves, plan.waves))
     found.push(
-      `waves ${waves.join(',')} become ${plan.waves.join(',')}: each is a total of hosts, above the one before and at most ${size}`,
+      `waves ${waves.join(',')} become ${plan.waves.join(',')}: waves are cumulative host counts, which must increase and be at most ${size}`,
     )
   if (orderBy !== undefined && !plan.roster.some(node => Object.hasOwn(tagsOf(node), orderBy)))
     found.push(`order-by has no effect: no host of the plan has the tag ${plain(orderBy)}`)

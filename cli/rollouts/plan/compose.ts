@@ -50,9 +50,9 @@ const DEFAULTS = {
   soak: { canary: 0, rolling: 0, waves: 5 * 60_000, surge: 0, 'at-once': 0 },
   waves: ['1%', '10%', '50%', '100%'],
 } as const
-/** A plan that is unfinished after a week was probably forgotten, and must not resume by surprise. */
+/** The default lifetime of a plan. One that is unfinished after a week was probably forgotten, and must not resume. */
 const DEFAULT_EXPIRY_MS = 7 * 24 * 60 * 60_000
-/** Devices may be offline for longer than that. */
+/** The default lifetime of a plan for intermittent hosts, which may be offline for much longer than a week. */
 export const DEVICE_EXPIRY_MS = 90 * 24 * 60 * 60_000
 
 export interface PlanContext {
@@ -101,7 +101,7 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     zones: request.maxPerZone === undefined ? null : zonesOf(roster, request.maxPerZone),
     windows: request.window ?? NO_GATES.windows,
     ...healthTimes(request),
-    // A protected group waits for operators' consent, which can take days.
+    // In a protected group, allow stalls until the plan expires, because operators' consent can take days.
     progressDeadline:
       request.progressDeadline ?? (isProtected(context.policy, draft.group) ? expires : NO_GATES.progressDeadline),
     // Capped at half of the hosts, so that a small group still rolls back.
@@ -145,8 +145,8 @@ function strategyOf(request: PlanRequest): Strategy {
 }
 
 /**
- * Local coordination enforces no budget, so it is only for intermittent hosts and single-host groups. Throws
- * `bad-input` or `refused`.
+ * Checks that local coordination is allowed. It enforces no budget, so it is only for intermittent hosts and
+ * single-host groups. Throws `bad-input` or `refused`.
  */
 function assertLocalAllowed(
   { group, roster }: RolloutDraft,
@@ -186,7 +186,10 @@ function assertSurges({ layer, roster }: RolloutDraft): void {
   )
 }
 
-/** The plan's budget (K). Throws `refused` if all hosts would go down without at-once, or against the policy. */
+/**
+ * Returns the plan's max-unavailable count. Throws `refused` if all hosts would go down at once, unless the strategy is
+ * at-once and the policy allows it.
+ */
 function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy, context: PlanContext): number {
   const size = draft.roster.length
   const allowed = budgetOf(context.policy, draft.group, context.groupSize) ?? size
@@ -194,7 +197,7 @@ function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy
     if (allowed >= size) return size
     throw new FleetError(
       'refused',
-      `the policy allows ${allowed} of group ${draft.group} to be down at once, and --strategy at-once takes down ${size}`,
+      `the policy allows ${allowed} of the hosts in group ${draft.group} to be down at once, but --strategy at-once takes down ${size}`,
     )
   }
   const wanted = amountOf(request.maxUnavailable ?? 1, size)
@@ -211,7 +214,7 @@ function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy
 export const waveEnds = (wanted: readonly (number | string)[], size: number): number[] =>
   wanted.map(wave => (typeof wave === 'number' ? wave : Math.ceil((Number.parseInt(wave, 10) * size) / 100)))
 
-/** The plan's waves, which end with all hosts. Empty ones are dropped. */
+/** Returns the cumulative host count of each wave, dropping empty waves and ending with a wave for all hosts. */
 function wavesOf(wanted: readonly (number | string)[], size: number): number[] {
   const ends = waveEnds(wanted, size)
   const growing = ends.filter((end, at) => end > Math.max(0, ...ends.slice(0, at)) && end < size)
@@ -260,7 +263,7 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
     const { layer, requires } = draft.lacking[0]!
     throw new FleetError(
       'refused',
-      `${draft.image.version} requires that layer ${layer} runs ${requires.slice(0, 12)}, which no host of group ${group} does; roll that out first`,
+      `${draft.image.version} requires that layer ${layer} runs ${requires.slice(0, 12)}, which no host of group ${group} does; roll out the required image first`,
     )
   }
   if (draft.denied.includes(draft.image.digest) && request.force !== true) {

@@ -4,11 +4,14 @@ import { type Millis, type Plan, windowsAt } from '../../../protocol/index.ts'
 export const ASSUMED_START_MS = 10_000
 
 export interface Estimate {
-  /** Milliseconds if every host starts in `ASSUMED_START_MS` and then stays healthy for `minHealthy`. */
+  /** The duration in milliseconds if every host starts in `ASSUMED_START_MS` and stays healthy for `minHealthy`. */
   readonly likely: number
-  /** Milliseconds if every host uses its whole deadline. */
+  /** The duration in milliseconds if every host uses its whole deadline. */
   readonly atMost: number
-  /** Now, or when the next window opens; null if none ever does. Windows that close mid-rollout are ignored. */
+  /**
+   * The start time: now, or when the next maintenance window opens, or null if none ever does. The estimate ignores
+   * windows that close mid-rollout.
+   */
   readonly begins: Millis | null
 }
 

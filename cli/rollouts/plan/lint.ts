@@ -28,7 +28,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
   if (plan.reversible && others.length > 0) {
     const back = draft.roster.find(({ digest }) => digest === plan.previous)?.version ?? shortNameOf(plan.previous!)
     found.push(
-      `an undo brings every host to ${back}, and ${others.length === 1 ? `${others[0]!.name} runs` : `${others.length} of them run`} something else now`,
+      `an undo brings every host to ${back}, although ${others.length === 1 ? `${others[0]!.name} runs` : `${others.length} of them run`} a different image now`,
     )
   }
   if (plan.maxFailed > size)

@@ -12,7 +12,7 @@ import {
   type SignedHead,
 } from '../../../protocol/index.ts'
 
-/** Far longer than any entry, and than a run of entries whose line breaks were damaged. */
+/** The maximum line length. It far exceeds any entry, even several entries merged by damaged line breaks. */
 const MAX_LINE_CHARACTERS = 4 * 1024 * 1024
 
 const headSchema = z.object({
@@ -33,7 +33,7 @@ export async function verifyFile(file: string): Promise<AuditVerified['logs'][nu
   }
 }
 
-/** Yields undefined for a line that is too long, and then ends. */
+/** Yields a file's lines. At a line that is too long, it yields undefined and stops. */
 async function* linesOf(file: string): AsyncGenerator<string | undefined, undefined> {
   let rest = ''
   try {
@@ -67,7 +67,7 @@ async function verifyLines(lines: ReturnType<typeof linesOf>, file: string): Pro
   let number = 1
   for await (const line of lines) {
     number += 1
-    if (line === undefined) error = `line ${number} is longer than any entry`
+    if (line === undefined) error = `line ${number} is too long to be an audit log entry`
     else if (line !== '') check.take(line)
   }
   return { node, name, witnesses: 0, error, ...check.end() }

@@ -75,12 +75,12 @@ export async function createInvite(
   })
   const invite = sign(INVITE, authority.fleet, now, body, [operator])
   const chain = authority.chain.map(policy => policy.bytes)
-  // This host may be gone when the token is used.
+  // Add other members as bootstrap addresses, because this host may be gone when the token is used.
   const others = members.filter(
     member => member.status === 'alive' && member.id !== info.id && member.class !== 'intermittent',
   )
   const bootstrap = new Set([
-    // Leave room for the other members.
+    // Use at most half of the address limit for this host, to leave room for the other members.
     ...info.addresses.slice(0, LIMITS.addresses / 2),
     ...others.slice(0, MAX_BOOTSTRAP_PEERS).flatMap(({ addrs }) => addrs.slice(0, 1)),
   ])
@@ -95,11 +95,14 @@ function assertEnforced(members: readonly MemberView[]): void {
   if (old !== undefined)
     throw new FleetError(
       'refused',
-      `cannot limit the invite to one host: fleetd 0.1 would admit any number, and runs on ${old}; upgrade there, or use a short --ttl instead of --once`,
+      `cannot limit the invite to one host: fleetd 0.1 would admit any number, and runs on ${old}; upgrade those hosts, or use a short --ttl instead of --once`,
     )
 }
 
-/** The token works without this, and its limit too, so a failure is only a warning. fleetd 0.1 lacks the route. */
+/**
+ * Records the invite for `invites list`. A failure only warns, because the token and its one-use limit work regardless.
+ * `not-found` is ignored, since fleetd 0.1 lacks the route.
+ */
 async function record(context: Context, invite: Statement<Invite>): Promise<void> {
   try {
     await context.client.call('POST /v1/invites', { body: { statement: toDocument(invite.bytes) } })
@@ -107,6 +110,8 @@ async function record(context: Context, invite: Statement<Invite>): Promise<void
     if (context.signal.aborted) throw error
     const { code, message } = toFleetError(error)
     if (code !== 'not-found')
-      printWarnings(context, [`the invite may not be listed, so keep the token to be able to revoke it: ${message}`])
+      printWarnings(context, [
+        `the invite may not be listed by "fleetctl invites list", so keep the token to be able to revoke it: ${message}`,
+      ])
   }
 }

@@ -48,7 +48,9 @@ export async function inviteRevoke(
   return
 }
 
-/** Errors do not repeat the argument, which may be a mistyped token. */
+/**
+ * Finds an invite by its token or id prefix. Errors do not quote an invalid argument, as it may be a mistyped token.
+ */
 function findInvite(
   authority: Authority,
   invites: readonly InviteView[],

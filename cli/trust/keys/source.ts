@@ -4,23 +4,23 @@ import { join } from 'node:path'
 import { FleetError } from '../../../protocol/errors.ts'
 import { keyContentOf, mayBeKey, notAFile } from '../../../protocol/key-material.ts'
 
-/** Stands for the key's file name when the variable holds the key itself. */
+/** The placeholder for the key's file name when FLEETCTL_KEY contains the key itself. */
 export const KEY_IN_VARIABLE = '$FLEETCTL_KEY'
 
-/** Where the key is, in a form that is safe to print. Throws `bad-input` for a key given in place of a path. */
+/** Returns the key's location in a form that is safe to print. Throws `bad-input` if --key is a key, not a path. */
 export function keyFileOf(flag: string | undefined, { FLEETCTL_KEY: variable = '' }: NodeJS.ProcessEnv): string {
   if (flag !== undefined) {
     if (!isUnprintable(flag)) return flag
     throw new FleetError('bad-input', `${notAFile('--key', 'key')}, or put the key in FLEETCTL_KEY`)
   }
-  // CI systems set a variable to the empty string when its secret is missing.
+  // Treat an empty variable as unset, because CI systems substitute an empty string for a missing secret.
   if (variable === '') return join(homedir(), '.config/fleetctl/operator.key')
   return isUnprintable(variable) ? KEY_IN_VARIABLE : variable
 }
 
 const isUnprintable = (value: string): boolean => mayBeKey(value) && !existsSync(value)
 
-/** Redacts any part of a private key from the command line that `message` quotes, even if the shell split the key. */
+/** Redacts from `message` any private key that was passed on the command line, even if the shell split the key. */
 export function withoutKeys(message: string, argv: readonly string[]): string {
   const line = argv.join(' ')
   if (![line, ...argv].some(text => keyContentOf(text) !== undefined)) return message

@@ -20,7 +20,7 @@ import { KEY_IN_VARIABLE } from './source.ts'
 
 const MAX_KEY_FILE_BYTES = 64 * 1024
 
-/** A command may need its key for the API and for a signature, and asks for the passphrase once. */
+/** Caches each command's key, so that using it for both API access and signing asks for the passphrase only once. */
 const loaded = new WeakMap<Context, Promise<KeyPair>>()
 
 /**
@@ -87,7 +87,7 @@ export async function keyExists(path: string): Promise<boolean> {
 async function readKey({ keyFile, terminal }: Context): Promise<string> {
   if (keyFile !== KEY_IN_VARIABLE) return readKeyFile(keyFile)
   const content = keyContentOf(terminal.env.FLEETCTL_KEY ?? '')
-  // Some CI systems and .env files deliver line breaks as backslash-n. No key file has a backslash of its own.
+  // Restore line breaks that CI systems or .env files escaped as `\n`. Key files never contain a backslash.
   if (content !== undefined) return content.replaceAll('\\n', '\n').trim()
   throw new FleetError(
     'not-found',
@@ -135,7 +135,10 @@ async function choosePassphrase(context: Context): Promise<string | undefined> {
   return typed
 }
 
-/** Proves the caller's key to a daemon over TLS. Undefined if there is no key; the daemon then asks for a token. */
+/**
+ * Returns a function that authenticates a TLS connection with the user's key. Returns undefined if there is no key, and
+ * the daemon then asks for a token.
+ */
 export async function proverOf(context: Context): Promise<Prover | undefined> {
   if (!(await keyExists(context.keyFile))) return undefined
   const key = await loadKey(context)

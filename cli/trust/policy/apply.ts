@@ -35,14 +35,14 @@ export interface PolicyApplyOptions {
 export async function applyPolicyFile(context: Context, file: string, options: PolicyApplyOptions): Promise<undefined> {
   const { after } = options
   const authority = await readAuthority(context)
-  // Applying a stale edit would revert the other change, such as the removal of a stolen key.
+  // Reject an edit of an outdated policy. It would revert the newer change, such as the removal of a stolen key.
   if (after !== undefined && authority.chain.at(-1)!.id !== after)
     throw new FleetError(
       'conflict',
       `the policy was changed while you were editing it: it is now version ${authority.policy.version}`,
     )
   const wanted = await readPolicyFile(context, file)
-  // The editor was shown these settings, so there a missing one was deleted on purpose.
+  // `policy edit` showed `deployers` and `signedOrders` to the user, so treat their absence as a deliberate removal.
   return applyPolicy(
     context,
     authority,
@@ -92,7 +92,7 @@ export async function applyPolicy(
   return
 }
 
-/** Throws `refused`, naming the members that are too old for the next policy. An old daemon would not check it. */
+/** Throws `refused` if any member is too old for the next policy. fleetctl checks this because old daemons do not. */
 export async function assertMembersUnderstand({ client }: Context, { policy }: Authority, next: Policy): Promise<void> {
   assertPolicyUnderstood(policy, next, (await client.call('GET /v1/members')).members)
 }
@@ -103,7 +103,7 @@ export async function signer(context: Context, { policy }: Authority, next: Poli
   if (![...policy.operators, ...next.operators].includes(key.publicKey))
     throw new FleetError(
       'refused',
-      `the key ${context.keyFile} is an operator neither of policy ${policy.version} nor of the next; choose another with --key`,
+      `the key ${context.keyFile} is an operator neither of policy ${policy.version} nor of the new policy; choose another with --key`,
     )
   return key
 }

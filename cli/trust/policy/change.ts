@@ -19,12 +19,12 @@ import { unknownSettings, withUnknownFields } from './unknown-fields.ts'
 export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
   const { groups, pushes, signedOrders, deployers: listed, ...wanted } = file
   const { chain, policy } = authority
-  // A file from before deployers existed does not remove them. An empty `deployers:` does.
+  // Keep the current deployers if the file omits the key, as older files do. An empty `deployers:` removes them.
   const deployers = (listed === undefined ? policy.deployers : listed) ?? []
   if (wanted.threshold > wanted.operators.length)
     throw new FleetError(
       'bad-input',
-      `threshold: ${wanted.threshold} signatures cannot come from ${plural(wanted.operators.length, 'operator')}`,
+      `threshold: ${wanted.threshold} signatures are required, but the policy has only ${plural(wanted.operators.length, 'operator')}`,
     )
   for (const field of ['operators', 'publishers'] as const)
     if (new Set(wanted[field]).size < wanted[field].length)
@@ -37,7 +37,7 @@ export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
     ...(deployers.length === 0 ? {} : { deployers }),
     // Omit the default, so that an unchanged file does not count as a policy change.
     ...(pushes === 'publishers' || policy.pushes !== undefined ? { pushes: pushes ?? 'members' } : {}),
-    // Once set, it stays in the policy, so that daemons can tell turning it off from dropping it.
+    // Once set, keep `signedOrders` even if false, so that daemons can tell disabling it from accidentally dropping it.
     ...(signedOrders === true || policy.signedOrders !== undefined
       ? { signedOrders: signedOrders ?? policy.signedOrders }
       : {}),
@@ -123,7 +123,9 @@ export function policyWarnings(before: Policy, after: Policy, own: PublicKey | u
     found.push('images signed only by a removed publisher are no longer trusted')
   const groups = Object.keys({ ...before.groups, ...after.groups })
   if (groups.some(name => reclaimAfterOf(before, name) === undefined && reclaimAfterOf(after, name) !== undefined))
-    found.push('with reclaimAfter, a partition that lasts longer can leave more hosts down than the budget allows')
+    found.push(
+      'with reclaimAfter, a partition that lasts longer than that time can leave more hosts down than the budget allows',
+    )
   const deployers = (after.deployers ?? []).map(({ key }) => key)
   if (before.deployers?.some(({ key }) => !deployers.includes(key)) === true)
     found.push(

@@ -13,7 +13,7 @@ export interface DeployerFlags {
 export const hasDeployerFlags = ({ addDeployer, removeDeployer, apps, groups, secrets }: DeployerFlags): boolean =>
   (addDeployer ?? removeDeployer ?? apps ?? groups ?? secrets) !== undefined
 
-/** The policy's deployers after these flags. Throws `bad-input` or `not-found`. */
+/** Returns the policy's deployers with the flags applied. Throws `bad-input` or `not-found`. */
 export function editedDeployers({ deployers = [] }: Policy, flags: DeployerFlags): Deployer[] {
   const kept = flags.removeDeployer === undefined ? deployers : without(deployers, flags.removeDeployer)
   const added = addedBy(flags)
@@ -39,7 +39,7 @@ function addedBy({ addDeployer, apps, groups, secrets }: DeployerFlags): Deploye
   return checked(deployerSchema, { key: publicKeyIn('--add-deployer', addDeployer), apps, groups, secrets })
 }
 
-/** The value is not shown, since it may be a private key. */
+/** Parses a public key from a flag. The error omits the value, in case the user passed a private key. */
 function publicKeyIn(flag: string, value: string): string {
   const key = value.trim().toLowerCase()
   if (/^[0-9a-f]{64}$/.test(key)) return key

@@ -35,7 +35,7 @@ export async function policyEdit(context: Context, options: PolicyApplyOptions &
   return
 }
 
-/** Throws `bad-input` if there is no editor or it exits with an error. */
+/** Opens a file in the user's editor. Throws `bad-input` if there is no editor or it exits with an error. */
 async function edit(file: string, { terminal: { env, stdin, stdout } }: Context): Promise<void> {
   const editor = env.VISUAL || env.EDITOR || (stdin.isTTY && stdout.isTTY ? 'vi' : undefined)
   if (editor === undefined)
@@ -43,11 +43,14 @@ async function edit(file: string, { terminal: { env, stdin, stdout } }: Context)
       'bad-input',
       'cannot open an editor without a terminal; save "fleetctl policy show --yaml" to a file, edit it and run "fleetctl policy apply"',
     )
-  // Loaded here, so that other commands start without it.
+  // Load child_process only here, so that other commands start faster.
   const { spawn } = process.getBuiltinModule('node:child_process')
   // Run through a shell, since $EDITOR may include flags.
   const child = spawn('sh', ['-c', `${editor} "$1"`, 'sh', file], { stdio: 'inherit' })
   const [code] = await once(child, 'exit')
   if (code !== 0)
-    throw new FleetError('bad-input', `the editor (${editor}) exited with ${code}; nothing was applied: ${file}`)
+    throw new FleetError(
+      'bad-input',
+      `the editor (${editor}) exited with ${code}; nothing was applied, and your edits remain in ${file}`,
+    )
 }

@@ -31,7 +31,7 @@ const policyFileSchema = policySchema
 /** The editable part of a policy. */
 export type PolicyFile = z.output<typeof policyFileSchema>
 
-/** Throws `bad-input` with file, line and what was expected. */
+/** Reads and validates a policy file. Throws `bad-input` with the file, line and expected value. */
 export const readPolicyFile = (context: Context, file: string): Promise<PolicyFile> =>
   readYaml(context, file, policyFileSchema)
 
@@ -64,7 +64,7 @@ export function formatPolicyFile(policy: Policy): string {
       : `# To remove them all, write "deployers: []".\n${stringify({ deployers: deployers.map(({ key, apps, groups, secrets }) => ({ key, apps, groups, secrets })) })}`,
     '# Which registries (--oci) accept pushes: those of all members, or of publishers only.',
     stringify({ pushes: pushes ?? 'members' }),
-    '# Voters refuse orders, such as abort and undo, that come without a signature. Set it once no host runs fleetd 0.1.',
+    '# With signedOrders: true, voters refuse unsigned orders, such as abort and undo. Set it once no host runs fleetd 0.1.',
     signedOrders === true ? stringify({ signedOrders }) : '# signedOrders: true\n',
     '# How many hosts of a group may be down at once, whatever a plan asks: a count or a share such as 25%. "*" covers all other groups.',
     '# With protected: true, a host is replaced only after "fleetctl node consent" for that host.',
@@ -72,7 +72,11 @@ export function formatPolicyFile(policy: Policy): string {
     stringify({ groups: budgets }),
     ...(unknown.length === 0
       ? []
-      : ['# Settings of a newer release are kept. Upgrade fleetctl to change them.', ...unknown, '']),
+      : [
+          '# These settings are from a newer fleetd version, and are kept. Upgrade fleetctl to change them.',
+          ...unknown,
+          '',
+        ]),
   ].join('\n')
 }
 

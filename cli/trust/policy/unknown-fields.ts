@@ -1,4 +1,5 @@
-// Fields that a newer release added to the policy. A policy file cannot name them, so every edit carries them over.
+// Preserves policy fields from newer fleetd versions. A policy file cannot contain them, so every edit copies them
+// over.
 import { isDeepStrictEqual } from 'node:util'
 import {
   type Deployer,
@@ -10,7 +11,7 @@ import {
   unknownFields,
 } from '../../../protocol/index.ts'
 
-/** `next` with the unknown fields of `current`. A new group gets those of `*`, which covered it so far. */
+/** Copies the unknown fields of `current` into `next`. A new group inherits them from the default group `*`. */
 export function withUnknownFields(current: Policy, next: Policy): Policy {
   const groupOf = (name: string) => current.groups[Object.hasOwn(current.groups, name) ? name : '*']
   const groups = Object.entries(next.groups).map(([name, group]) => [
@@ -30,7 +31,10 @@ const isSameScope = (a: Deployer, b: Deployer): boolean =>
 const isSameGrant = (a: Deployer, b: Deployer): boolean => a.key === b.key && isSameScope(a, b)
 const isUnchanged = (a: Deployer, b: Deployer): boolean => isSameGrant(a, b) && isDeepStrictEqual(a.secrets, b.secrets)
 
-/** Grants have no names, so an edited one is recognized by its key, or by its apps and groups if the key was replaced. */
+/**
+ * Copies unknown fields from old deployer grants to new ones. Grants have no ids, so an edited grant is matched by its
+ * key, or by its apps and groups if the key was replaced.
+ */
 function grantsWithUnknown(before: readonly Deployer[], after: readonly Deployer[]): Deployer[] {
   const edited = before.filter(old => !after.some(grant => isSameGrant(old, grant)))
   return after.map(grant => {
@@ -44,7 +48,7 @@ function grantsWithUnknown(before: readonly Deployer[], after: readonly Deployer
     if (others.every(other => isDeepStrictEqual(other, fields))) return { ...fields, ...grant }
     throw new FleetError(
       'refused',
-      `cannot tell which grant of deployer ${grant.key.slice(0, 12)} to keep the fields of a newer release from; change one grant at a time, or upgrade fleetctl`,
+      `cannot tell which grant of deployer ${grant.key.slice(0, 12)} was edited, so its fields from a newer fleetd version cannot be preserved; change one grant at a time, or upgrade fleetctl`,
     )
   })
 }

@@ -10,17 +10,17 @@ import type { BlobStore } from './blobs.ts'
 
 const MAX_ENTRIES = 20_000
 const MAX_LINKS = 8
-export const SAVE_AGAIN = 'write it again with "docker save" or "podman save"'
+export const SAVE_AGAIN = 'recreate the archive with "docker save" or "podman save"'
 
-/** Looks up a path of the archive. */
+/** Returns the content of the file at a path in the archive, if there is one. */
 export type Files = (path: string) => ContentBlob | undefined
 
-/** A file, or the target of a link. */
+/** Maps each archive path to its file content or, for a link, to the target path. */
 type Entries = Map<string, ContentBlob | string>
 
 const normal = (path: string): string => posix.resolve('/', path)
 
-/** Files are stored by digest, so no name in the archive ever becomes a path on this machine. */
+/** Extracts a tar archive into the store. Files are named by digest, so entry names never become local paths. */
 export async function extract(path: string, store: BlobStore): Promise<Files> {
   const compression = await compressionOfFile(path)
   const entries: Entries = new Map()
@@ -47,7 +47,7 @@ export async function extract(path: string, store: BlobStore): Promise<Files> {
   return name => lookUp(entries, normal(name), MAX_LINKS)
 }
 
-/** Follows links to files and to directories. */
+/** Looks up a file in the archive, following links to files and to directories. */
 function lookUp(entries: Entries, path: string, linksLeft: number): ContentBlob | undefined {
   let known = path
   while (!entries.has(known) && known !== '/') known = posix.dirname(known)

@@ -23,7 +23,10 @@ const savedSchema = z.array(
 )
 type Saved = z.infer<typeof savedSchema>[number]
 
-/** `location` is `FILE`, or `FILE:NAME` for one of several images. The content decides the format, not the prefix. */
+/**
+ * Opens an image archive. `location` is `FILE`, or `FILE:NAME` to select one of several images. The format is detected
+ * from the content, regardless of the `oci-archive:` or `docker-archive:` prefix.
+ */
 export async function openArchive(location: string, directory: string, store: BlobStore): Promise<ContainerOrigin> {
   const { path, name } = await locate(location, directory)
   const archive = new ImageArchive(await extract(path, store), store)
@@ -46,11 +49,11 @@ async function locate(location: string, directory: string): Promise<{ path: stri
   throw new FleetError('bad-input', `there is no file ${resolve(directory, file)}`)
 }
 
-/** Docker writes `nginx:1` where podman writes `docker.io/library/nginx:1`, or `localhost/nginx:1` for its own. */
+/** Normalizes an image name: Docker's `nginx:1` is `docker.io/library/nginx:1` or `localhost/nginx:1` in podman. */
 const shortName = (name: string): string =>
   name.replace(/^(docker\.io\/(library\/)?|library\/|localhost\/)/, '').replace(/:latest$/, '')
 
-/** The images called `name`, or else those whose name ends in it. `@0` is the first, as for podman. */
+/** Selects images by exact name, or else by name suffix. As in podman, `@N` selects the image at index N. */
 function named<T>(images: readonly T[], namesOf: (image: T) => readonly string[], name: string): T[] {
   if (/^@\d+$/.test(name)) return images.filter((_, at) => at === Number(name.slice(1)))
   const tests = [
@@ -75,19 +78,19 @@ const distinct = <T>(items: readonly T[], keyOf: (item: T) => string): T[] => [
   ...new Map(items.map(item => [keyOf(item), item])).values(),
 ]
 
-/** An OCI layout, what `docker save` wrote before Docker 25, or both at once, as it writes since. */
+/** Reads an OCI layout, the legacy `docker save` format, or the combination of both that Docker 25 and later write. */
 class ImageArchive {
   constructor(
     private readonly files: Files,
     private readonly store: BlobStore,
   ) {}
 
-  /** By name, so that a damaged object does not pass for a platform that was left out. */
+  /** Whether the archive has a blob. Checks only the file name, so that a corrupt blob is not treated as omitted. */
   has({ digest }: BlobDescriptor): boolean {
     return this.files(`blobs/${digest.replace(':', '/')}`) !== undefined
   }
 
-  /** With containerd's image store, Docker may save the manifest of a platform without its layers. */
+  /** Whether a manifest's blobs are all present. Docker's containerd store may save a manifest without its layers. */
   async isComplete(entry: BlobDescriptor): Promise<boolean> {
     const manifest = await this.manifestOf(entry)
     return manifest === undefined || [manifest.config, ...manifest.layers].every(each => this.has(each))
@@ -119,13 +122,18 @@ class ImageArchive {
     return blob && parseAs(schema, await this.store.json(blob, path), path)
   }
 
-  /** Undefined for an index, and for what cannot be read, which is reported if it is needed. */
+  /**
+   * Parses a manifest. Returns undefined for an index or an unreadable blob, which only fails later if it is needed.
+   */
   private async manifestOf({ digest }: BlobDescriptor): Promise<z.infer<typeof manifestSchema> | undefined> {
     const blob = this.store.get(digest)
     return manifestSchema.safeParse(blob && (await this.store.json(blob, 'the manifest').catch(() => undefined))).data
   }
 
-  /** Docker 25.0 saved OCI manifests with wrong layers. `docker load` reads manifest.json, which is right. */
+  /**
+   * Returns an entry's OCI manifest. Docker 25.0 wrote these with wrong layers, so such a manifest is rebuilt from
+   * manifest.json, which is correct and is what `docker load` reads.
+   */
   private async repaired(entry: BlobDescriptor): Promise<ContentBlob> {
     const manifest = await this.manifestOf(entry)
     const all = await this.read('manifest.json', savedSchema).catch(() => undefined)
@@ -146,7 +154,7 @@ class ImageArchive {
     if (saved === undefined && this.files('index.json') === undefined)
       throw new FleetError(
         'bad-input',
-        `it has neither index.json nor manifest.json, so it is not an image ("docker export" writes none); ` +
+        `it has neither index.json nor manifest.json, so it is not an image ("docker export" does not write images); ` +
           SAVE_AGAIN,
       )
     const all = saved ?? []

@@ -8,14 +8,14 @@ import type { BlobStore } from './blobs.ts'
 import type { BlobDescriptor } from './image.ts'
 
 const LIMITS: CacheLimits = { files: 2048, bytes: 10 * 1024 ** 3 }
-/** The cache does not grow into the last of a disk's space. */
+/** The free disk space that the cache always leaves unused. */
 const RESERVE_BYTES = 256 * 1024 ** 2
 
 const ignore = (): undefined => undefined
 
 /**
- * Downloaded objects by digest. It only saves time, so nothing here fails. A deploy works on its own verified copies,
- * so that another process may change or delete any entry at any moment.
+ * Caches downloaded blobs by digest. It is only an optimization, so its methods never reject. Each deploy uses its own
+ * verified copies, so other processes can safely change or delete entries at any time.
  */
 export class BlobCache {
   private readonly directory: string | undefined
@@ -54,7 +54,7 @@ export class BlobCache {
     }
   }
 
-  /** Renames a complete file into place, which also replaces a damaged entry. */
+  /** Writes a cache entry atomically, replacing any damaged entry for the same digest. */
   private async write(directory: string, blob: ContentBlob): Promise<void> {
     await mkdir(directory, { recursive: true, mode: 0o700 })
     const { bavail, bsize } = await statfs(directory)

@@ -7,7 +7,7 @@ import { pipeline } from 'node:stream/promises'
 import { type Digest, FleetError } from '../../../../protocol/index.ts'
 import type { ContentBlob } from '../content.ts'
 
-/** The largest manifest, index or image configuration. Registries accept manifests of this size. */
+/** The maximum size of a manifest, index or image configuration. It matches what registries accept for manifests. */
 export const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
 
 /** Temporary files, each named by the digest of the bytes that were written to it. */

@@ -18,7 +18,7 @@ const fileSchema = z.object({
   credsStore: optional,
 })
 
-/** In the order in which podman and skopeo read them. */
+/** Lists the registry credential files, in the order in which podman and skopeo read them. */
 function authFiles(env: NodeJS.ProcessEnv): string[] {
   if (env.REGISTRY_AUTH_FILE) return [env.REGISTRY_AUTH_FILE]
   const home = env.HOME || homedir()
@@ -31,7 +31,7 @@ function authFiles(env: NodeJS.ProcessEnv): string[] {
   ]
 }
 
-/** What `docker login` or `podman login` stored for the image's registry. */
+/** Returns the credentials that `docker login` or `podman login` stored for the image's registry. */
 export async function findCredentials(reference: Reference, env: NodeJS.ProcessEnv): Promise<Credentials | undefined> {
   for (const path of authFiles(env)) {
     const file = await readAuthFile(path)
@@ -48,12 +48,12 @@ async function readAuthFile(path: string): Promise<z.infer<typeof fileSchema> | 
   try {
     return text === '' ? undefined : fileSchema.parse(JSON.parse(text))
   } catch {
-    // The parser's message would quote the file, and with it a password.
+    // Omit the parser's error, because it quotes the file and could reveal a password.
     throw new FleetError('bad-input', `${path} is not a valid credentials file; repair or remove it, and log in again`)
   }
 }
 
-/** A key is a host, a URL, or a host with a namespace. The longest match wins. */
+/** Finds the entry whose key is the longest match for the image. A key is a host, a URL, or `host/namespace`. */
 function lookUp<T>(entries: Record<string, T> | null | undefined, { registry, repository }: Reference): T | undefined {
   const scopeOf = (key: string): string => {
     const [host = '', ...path] = key.replace(/^https?:\/\/([^/]*).*/, '$1').split('/')
@@ -70,9 +70,9 @@ function fromEntry(entry: z.infer<typeof entrySchema> = {}): Credentials | undef
   return login ? { basic: Buffer.from(login).toString('base64') } : undefined
 }
 
-/** Asks a credential helper, such as Docker Desktop's. One that is missing or knows nothing leaves us anonymous. */
+/** Queries a Docker credential helper. Returns undefined if the helper is missing or has no credentials. */
 function askHelper(helper: string, { registry }: Reference, env: NodeJS.ProcessEnv): Promise<Credentials | undefined> {
-  // The bundle replaces imports of this module, to keep it out of fleetctl's start-up.
+  // Load child_process only when it is needed, to keep it out of fleetctl's startup.
   const { execFile } = process.getBuiltinModule('node:child_process')
   return new Promise(resolve => {
     const child = execFile(`docker-credential-${helper}`, ['get'], { env, timeout: HELPER_TIMEOUT_MS }, (_, output) => {

@@ -1,7 +1,7 @@
 import { brokeOff, type Response } from './http.ts'
 import { Retries, type RetryOptions, TransientError } from './retry.ts'
 
-/** A download that has advanced by this share of its size gets its retries anew, which also bounds their number. */
+/** The fraction of a download that must arrive before its retry count is reset. This bounds the total retries. */
 const PROGRESS_SHARE = 0.01
 
 export interface DownloadOptions extends RetryOptions {
@@ -11,7 +11,7 @@ export interface DownloadOptions extends RetryOptions {
   onBytes(count: number): void
 }
 
-/** The bytes of an object that never changes, over as many connections as it takes. The caller verifies them. */
+/** Downloads an immutable blob, resuming after connection failures. The caller must verify the bytes. */
 export class Download {
   /** Whether the bytes came from more than one response. */
   wasResumed = false
@@ -43,7 +43,7 @@ export class Download {
     const response = await get(this.wasResumed && this.takesRanges ? { range: `bytes=${this.offset}-` } : {})
     let position = this.startOf(response)
     for await (const piece of response.body) {
-      // A server that ignores Range sends again what we have.
+      // Skip bytes that were already received, because a server that ignores Range starts again from the beginning.
       const fresh = piece.subarray(Math.max(0, this.offset - position))
       position += piece.byteLength
       this.offset += fresh.byteLength

@@ -1,4 +1,4 @@
-// The podman or Docker of the machine that runs fleetctl.
+// Runs podman or Docker commands on the machine where fleetctl runs.
 import { execFile, spawn } from 'node:child_process'
 import type { Readable } from 'node:stream'
 import * as z from 'zod'
@@ -10,11 +10,11 @@ const QUERY_TIMEOUT_MS = 60_000
 const MAX_ANSWER_BYTES = 16 * 1024 * 1024
 const MAX_ERROR_CHARACTERS = 500
 
-/** In the order of preference that hosts have too. */
+/** The container engines, in the same order of preference as on fleet hosts. */
 export const ENGINES = ['podman', 'docker'] as const
 export type Engine = (typeof ENGINES)[number]
 
-/** The prefix of a source in each engine, as skopeo spells it. */
+/** The `source` prefix for each engine's local images, using skopeo's transport names. */
 export const TRANSPORT: Readonly<Record<Engine, string>> = { podman: 'containers-storage:', docker: 'docker-daemon:' }
 
 export type Caller = Pick<Context, 'terminal' | 'signal'>
@@ -29,12 +29,12 @@ const imageSchema = z.object({
 
 export interface LocalImage {
   readonly engine: Engine
-  /** Without `sha256:`. */
+  /** The image ID, without the `sha256:` prefix. */
   readonly id: string
   readonly architecture: string | undefined
-  /** Whether it may be in a registry. Podman claims that of a built image too, unless it is named `localhost/…`. */
+  /** Whether a registry may have the image. With podman, this is also true of local builds not named `localhost/…`. */
   readonly isFromRegistry: boolean
-  /** Such as `80/tcp`. */
+  /** The exposed ports, such as `80/tcp`. */
   readonly ports: readonly string[]
   readonly volumes: readonly string[]
 }
@@ -61,7 +61,7 @@ function query({ terminal, signal }: Caller, engine: Engine, args: readonly stri
   })
 }
 
-/** Starts a long command. `done` rejects with the engine's last words if it fails. */
+/** Starts a long-running engine command. If it fails, `done` rejects with the last lines of its standard error. */
 export function start(
   { terminal, signal }: Caller,
   engine: Engine,
@@ -92,7 +92,7 @@ export function allowedEngines({ terminal }: Caller): readonly Engine[] {
 export async function problemOf(caller: Caller, engine: Engine): Promise<string | undefined> {
   const format = engine === 'podman' ? '{{.Version.Version}}' : '{{.ServerVersion}}'
   try {
-    // Docker clients before version 23 exit with 0 when their daemon is down.
+    // Check the output too, because Docker clients before version 23 exit with 0 when their daemon is down.
     return (await query(caller, engine, ['info', `--format=${format}`])) ? undefined : `${engine} does not answer`
   } catch (error) {
     caller.signal.throwIfAborted()
@@ -100,7 +100,7 @@ export async function problemOf(caller: Caller, engine: Engine): Promise<string 
   }
 }
 
-/** Undefined if the engine lacks the image or does not work. `problemOf` tells the two apart. */
+/** Inspects a local image. Returns undefined if it is missing or the engine fails; `problemOf` detects the latter. */
 export async function inspect(caller: Caller, engine: Engine, name: string): Promise<LocalImage | undefined> {
   try {
     const [answer] = JSON.parse(await query(caller, engine, ['image', 'inspect', '--', name]))

@@ -6,19 +6,19 @@ import { TransientError } from './retry.ts'
 const IDLE_TIMEOUT_MS = 30_000
 const MAX_REDIRECTS = 5
 const MAX_ANSWER_BYTES = 256 * 1024
-/** A host that has never answered is more likely mistyped than restarting. */
+/** The retry limit for a host that has never answered. It is low, since a typo is likelier than a restart. */
 const RETRIES_FOR_STRANGERS = 2
 
 export interface RegistryRequest {
   readonly headers?: Readonly<Record<string, string>>
   readonly authorization?: string | undefined
-  /** Makes it a POST. */
+  /** A form body. If it is set, the request is a POST. */
   readonly form?: URLSearchParams
 }
 
 export interface Response {
   readonly status: number
-  /** After redirects. */
+  /** The final URL, after redirects. */
   readonly url: URL
   header(name: string): string | undefined
   /** Throws `TransientError` if the connection breaks. */
@@ -28,7 +28,7 @@ export interface Response {
 
 export const isLoopback = ({ hostname }: URL): boolean => /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname)
 
-/** Plain HTTP stays on this machine, and a registry elsewhere cannot send us to a service on this machine. */
+/** Throws for an unsafe URL. Plain HTTP must stay on loopback, and only a loopback registry may point to loopback. */
 export function assertAllowed(url: URL, registry: URL): void {
   if (isLoopback(url) ? isLoopback(registry) && /^https?:$/.test(url.protocol) : url.protocol === 'https:') return
   const why = isLoopback(url) ? 'is on this machine' : 'is not HTTPS'
@@ -51,7 +51,10 @@ export class HttpClient {
     this.direct = new Agent(this.agentOptions())
   }
 
-  /** Follows redirects itself, since undici would neither check each target nor keep a form from another origin. */
+  /**
+   * Sends a request and follows redirects manually. undici would not validate each target, and would forward the form
+   * body to other origins.
+   */
   async request(first: URL, options: RegistryRequest): Promise<Response> {
     let url = first
     for (let redirects = 0; redirects <= MAX_REDIRECTS; redirects++) {
@@ -61,7 +64,7 @@ export class HttpClient {
       if (response.status < 300 || response.status > 399 || location === undefined) return response
       response.discard()
       if (!URL.canParse(location, url.href))
-        throw new FleetError('unavailable', `${url.host} redirects to no valid URL`)
+        throw new FleetError('unavailable', `${url.host} redirects to an invalid URL`)
       url = new URL(location, url)
     }
     throw new FleetError('unavailable', `${first.host} redirects more than ${MAX_REDIRECTS} times`)
@@ -83,7 +86,7 @@ export class HttpClient {
     })
     const answer = await sent.catch((error: Error) => Promise.reject(this.unreachable(url, error)))
     this.answered.add(url.host)
-    // The error reaches the caller when it reads the body.
+    // Prevent an unhandled error event. The caller gets the error when it reads the body.
     answer.body.on('error', () => undefined)
     return {
       status: answer.statusCode,
@@ -99,7 +102,7 @@ export class HttpClient {
     return { connect, headersTimeout: IDLE_TIMEOUT_MS, bodyTimeout: IDLE_TIMEOUT_MS }
   }
 
-  /** As for Docker, loopback is never proxied. */
+  /** Returns the proxy to use for a URL, if any. As in Docker, loopback addresses are never proxied. */
   private proxyFor(url: URL): ProxySettings | undefined {
     return this.proxy === undefined || isLoopback(url) || isExempt(url, this.proxy) ? undefined : this.proxy
   }
@@ -127,9 +130,10 @@ export class HttpClient {
     const variable = this.proxyFor(url)?.variable
     const route = variable === undefined ? ' and the network' : `, ${variable} and NO_PROXY`
     const remedy = `check the registry's address${route}`
-    // undici has no field for a proxy's status.
+    // Parse the proxy's HTTP status from the error message, because undici has no field for it.
     const refusal = /^Proxy response \((4\d\d)\)/.exec(cause.message)?.[1]
-    if (refusal === '407') return final(`the proxy wants a login (407); put it into ${variable}`)
+    if (refusal === '407')
+      return final(`the proxy requires authentication (407); add USER:PASSWORD@ to the URL in ${variable}`)
     if (refusal !== undefined && refusal !== '429') return final(`the proxy answered ${refusal}; ${remedy}`)
     if (isNotTls(code)) return final('it does not speak HTTPS, and plain HTTP is for loopback addresses only')
     if (/CERT|SIGNATURE|PRX_TLS/.test(code)) return final(`${cause.message}; name its CA's file in NODE_EXTRA_CA_CERTS`)
@@ -153,7 +157,7 @@ async function* bodyOf(url: URL, body: AsyncIterable<Uint8Array>): AsyncGenerato
   }
 }
 
-/** A short JSON answer, or undefined if it is anything else. */
+/** Parses a response body as JSON. Returns undefined if the body is too large or is not JSON. */
 export async function readJson({ body }: Response): Promise<unknown> {
   const pieces: Uint8Array[] = []
   let size = 0

@@ -25,13 +25,13 @@ export const MEDIA_TYPE = {
   dockerConfig: 'application/vnd.docker.container.image.v1+json',
 } as const
 
-/** Early versions of Docker pushed configurations as the last of these. */
+/** The media types of image configurations. Early versions of Docker pushed them as application/octet-stream. */
 const CONFIG_TYPES: readonly string[] = [MEDIA_TYPE.config, MEDIA_TYPE.dockerConfig, 'application/octet-stream']
 const MAX_INDEX_DEPTH = 3
 const MAX_MANIFESTS = 1024
 
 const word = z.string().regex(/^[\w.-]{0,32}$/)
-/** Go writes null for what is absent. */
+/** Makes a field optional and treats null as absent, because tools written in Go encode missing values as null. */
 const optional = <T>(schema: z.ZodType<T>) =>
   schema
     .nullish()
@@ -65,17 +65,17 @@ export const manifestSchema = z.object({
 })
 const rootfsSchema = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()).nullish() }) })
 
-/** An archive or a registry. */
+/** The archive or registry from which a container image is read. */
 export interface ContainerOrigin {
   /** The manifest or index of the image. */
   readonly root: ContentBlob
-  /** False for a platform that an archive lists and does not hold. */
+  /** Whether a manifest is available. An archive's index may list platforms that the archive does not contain. */
   has(descriptor: BlobDescriptor): boolean
-  /** False for a platform of which an archive holds only the manifest. */
+  /** Whether a manifest's configuration and layers are available. An archive may contain only the manifest. */
   isComplete?(descriptor: BlobDescriptor): Promise<boolean>
-  /** Of the platforms that an archive lists under one name, the only one that 0.2 read. */
+  /** The digest of the first manifest with the requested name. fleetctl 0.2 ignored the archive's other platforms. */
   readonly firstNamed?: string | undefined
-  /** Throws unless the bytes match the digest. */
+  /** Fetches a manifest or blob. Throws if its bytes do not match the digest. */
   fetch(descriptor: BlobDescriptor, kind: 'manifests' | 'blobs'): Promise<ContentBlob>
   /** Ends the fetches that are still running. */
   close?(): Promise<void>
@@ -111,14 +111,14 @@ function isArtifact(raw: unknown): boolean {
   return type !== undefined && !CONFIG_TYPES.includes(type)
 }
 
-/** False for what an index lists beside its images: attestations, signatures and build caches. */
+/** Whether an index entry is an image, as opposed to an attestation, a signature or a build cache. */
 export const isImageEntry = ({ mediaType, artifactType, annotations }: BlobDescriptor): boolean =>
   /manifest|index/.test(mediaType) &&
   (!artifactType || CONFIG_TYPES.includes(artifactType)) &&
   annotations?.['vnd.docker.reference.type'] !== 'attestation-manifest' &&
   annotations?.['io.containerd.manifest.subject'] === undefined
 
-/** The objects of the wanted platforms, the root first. One platform gives its manifest, several give a new index. */
+/** Collects the blobs of the wanted platforms. The first is the manifest, or a new index for several platforms. */
 export async function collectImage(
   origin: ContainerOrigin,
   store: BlobStore,
@@ -172,7 +172,7 @@ async function unpackImage(
   if (diffIds.length !== layers.length)
     throw new FleetError(
       'corrupt',
-      `its manifest has ${layers.length} layers and its configuration ${diffIds.length}; build the image again`,
+      `its manifest has ${layers.length} layers, but its configuration lists ${diffIds.length}; build the image again`,
     )
   const tars: ContentBlob[] = []
   for (const [at, { digest }] of layers.entries()) tars.push(await plain.tarOf(fetched.get(digest)!, diffIds[at]!))
@@ -217,7 +217,10 @@ async function listImages(
   return offers
 }
 
-/** If no Linux image is complete, all are offered, so that the error names what is missing. */
+/**
+ * Lists the platform images whose blobs are all present. If no Linux image is complete, lists all images, so that the
+ * later error names the missing blob.
+ */
 async function offersOf(origin: ContainerOrigin, store: BlobStore): Promise<Offer[]> {
   const listed = await listImages(origin, store, origin.root, { depth: 0, visited: new Set() })
   const complete: Offer[] = []

@@ -43,7 +43,7 @@ export async function openContainer(
     await store.close()
     signal.throwIfAborted()
     const code = error instanceof FleetError ? error.code : 'internal'
-    // A reference with a password in it is refused, and the password must not reach a CI log.
+    // Strip credentials from the reference, so that the error does not leak a password into a CI log.
     const shown = source.replace(/^docker:\/\/[^/]*@(?!sha256:)/, 'docker://')
     throw new FleetError(code, `cannot read ${shown}: ${(error as Error).message}`, { cause: error })
   } finally {

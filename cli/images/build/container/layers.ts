@@ -7,14 +7,14 @@ import type { BlobStore } from './blobs.ts'
 
 export interface UnpackOptions {
   readonly signal: AbortSignal
-  /** Called with the bytes that all layers have expanded to so far. */
+  /** Called with the total number of bytes decompressed so far, across all layers. */
   readonly onProgress?: (bytes: number) => void
   readonly maxBytes?: number
 }
 
 /**
- * Gives the plain tars of an image's layers. One changed file alters the rest of a compressed layer, whereas versions
- * of a tar share chunks. A tar is decompressed each time it is read, so its size costs neither memory nor disk.
+ * Provides an image's layers as uncompressed tars, which share chunks between versions. In a compressed layer, one
+ * changed file alters all later bytes. Each read decompresses the layer again, to save memory and disk space.
  */
 export class PlainLayers {
   private readonly tars = new Map<Digest, ContentBlob>()
@@ -25,7 +25,7 @@ export class PlainLayers {
     private readonly options: UnpackOptions,
   ) {}
 
-  /** Throws `corrupt` unless the tar has the digest `diffId`, which the image configuration states. */
+  /** Returns a layer's uncompressed tar. Throws `corrupt` unless its digest is the image configuration's `diffId`. */
   async tarOf(layer: ContentBlob, diffId: string): Promise<ContentBlob> {
     if (diffId === `sha256:${layer.digest}`) return layer
     const tar = this.tars.get(layer.digest) ?? (await this.unpack(layer))
@@ -38,7 +38,7 @@ export class PlainLayers {
     )
   }
 
-  /** Media types are often wrong, so the content decides, as it does for the engines. */
+  /** Decompresses a layer. Like the engines, it detects the format from the content, as media types are often wrong. */
   private async unpack(layer: ContentBlob): Promise<ContentBlob> {
     const path = this.store.pathOf(layer)
     const compression = await compressionOfFile(path)

@@ -17,11 +17,11 @@ import {
 } from './engine.ts'
 import { addJson, type ContainerOrigin, describe, MEDIA_TYPE } from './image.ts'
 
-/** The source for several images of one engine, each for another platform, or for a single one. */
+/** Builds the `source` string for one or more images in the same engine, one per platform. */
 export const localSource = (images: readonly LocalImage[]): string =>
   TRANSPORT[images[0]!.engine] + images.map(({ id }) => id).join(',')
 
-/** The source for an image in whichever engine has it. Otherwise, what each engine has to say. */
+/** Finds the engine that has an image and returns its `source` string, or else each engine's reason for failing. */
 export async function locateImage(caller: Caller, name: string): Promise<{ source: string } | { absence: string }> {
   const found = await findLocalImages(caller, name)
   if (new Set(found.map(({ id }) => id)).size > 1)
@@ -32,12 +32,12 @@ export async function locateImage(caller: Caller, name: string): Promise<{ sourc
     )
   if (found[0] !== undefined) return { source: TRANSPORT[found[0].engine] + name }
   const reasons = allowedEngines(caller).map(
-    async each => (await problemOf(caller, each)) ?? `${each} does not have it`,
+    async each => (await problemOf(caller, each)) ?? `${each} does not have the image`,
   )
   return { absence: (await Promise.all(reasons)).join('; ') }
 }
 
-/** `location` is a name or an ID, or a list of them with commas. */
+/** Opens images in the local engine. `location` is a comma-separated list of image names or IDs. */
 export async function openLocal(
   caller: Caller,
   transport: string,
@@ -53,7 +53,7 @@ export async function openLocal(
   return {
     root: await addJson(store, { schemaVersion: 2, mediaType: MEDIA_TYPE.index, manifests }),
     has: ({ digest }) => store.get(digest) !== undefined,
-    // Each of them reads from the one store.
+    // Any origin's `fetch` works, because all origins share the same blob store.
     fetch: origins[0]!.fetch,
   }
 }
@@ -66,7 +66,7 @@ async function requireImage(caller: Caller, engine: Engine, name: string): Promi
   throw new FleetError('not-found', `${engine} has no image ${name}; build or pull it, or see "${engine} images"`)
 }
 
-/** Saves by ID, so that neither the image's names nor a build that moves them meanwhile can change the result. */
+/** Exports an image by its ID, so that neither its tags nor a concurrent retagging can change the result. */
 async function save(caller: Caller, { engine, id }: LocalImage, store: BlobStore): Promise<ContainerOrigin> {
   const { stdout, done } = start(caller, engine, ['save', id])
   const [archive] = await Promise.all([store.add(stdout), done])

@@ -1,4 +1,4 @@
-// Which platforms of an image go into a release. The machine that runs fleetctl plays no part in it.
+// Chooses which platforms of an image go into a release, regardless of the platform that fleetctl runs on.
 import {
   bestForHost,
   bestMatch,
@@ -9,7 +9,7 @@ import {
 } from '../../../../protocol/index.ts'
 import { plural } from '../../../output/text.ts'
 
-/** Kept whatever the hosts are, so that a release suits most hosts that join later. */
+/** The platforms included by default even if no current host needs them, to suit most hosts that join later. */
 const DEFAULT_PLATFORMS = ['linux/amd64', 'linux/arm64']
 
 interface Offer {
@@ -21,11 +21,11 @@ interface Host {
   readonly platform: Platform
 }
 
-/** Where a release goes. */
+/** The facts about a release's target group that affect the choice of platforms. */
 export interface ImageTarget {
-  /** Those whose processor is known. */
+  /** The target hosts whose CPU architecture is known. */
   readonly hosts: readonly Host[]
-  /** The objects of the release that the app has there. */
+  /** Returns the blob digests of the app's current release in the group. */
   currentBlobs(): Promise<readonly Digest[]>
 }
 
@@ -50,7 +50,7 @@ export const namesOf = (offers: readonly Offer[]): string[] => [
   ...new Set(offers.map(({ platform }) => platformName(platform))),
 ]
 
-/** The best image for each wanted platform, in the order of the index. Throws `bad-input` if one has none. */
+/** Picks the best image for each wanted platform, in index order. Throws `bad-input` if a platform has no image. */
 export function choosePlatforms<T extends Offer>(offered: readonly T[], wanted: readonly string[] | undefined): T[] {
   const linux = offered.filter(isLinux)
   const best = (name: string): T | undefined => bestMatch(linux, platformOf(name))
@@ -87,7 +87,7 @@ export function hostWarnings(chosen: readonly Offer[], hosts: readonly Host[]): 
     const who = more.length === 0 ? `${first!.name} is` : `${first!.name} and ${plural(more.length, 'other host')} are`
     return (
       `${who} ${name} and cannot run an image for ${namesOf(chosen).join(' or ')}; ` +
-      `build it with --platform ${name}, or add that to ?platform=`
+      `build it with --platform ${name}, or add ${name} to ?platform= in the source`
     )
   })
 }

@@ -2,13 +2,13 @@ import { BlockList, isIP } from 'node:net'
 import { FleetError } from '../../../../protocol/index.ts'
 
 export interface ProxySettings {
-  /** The variable that names the proxy. Messages give this, since the URL may hold a password. */
+  /** The name of the environment variable that set the proxy. Messages show it, as the URL may contain a password. */
   readonly variable: string
   readonly url: string
   readonly noProxy: string
 }
 
-/** All that leaves this machine is HTTPS, so HTTP_PROXY only stands in for HTTPS_PROXY. */
+/** The proxy variables, by precedence. All remote requests use HTTPS, so HTTP_PROXY is only a fallback. */
 const VARIABLES = ['HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY', 'http_proxy']
 
 export function proxyIn(env: NodeJS.ProcessEnv): ProxySettings | undefined {
@@ -30,7 +30,7 @@ export function assertUsable({ variable, url }: ProxySettings): void {
   )
 }
 
-/** Whether NO_PROXY has `*` or a range such as 10.0.0.0/8 for this host. undici matches its names, but not these. */
+/** Whether NO_PROXY exempts the host through `*` or an IP range such as 10.0.0.0/8. undici only matches host names. */
 export function isExempt({ hostname }: URL, { noProxy }: ProxySettings): boolean {
   const entries = noProxy.split(/[,\s]+/)
   const address = hostname.replaceAll(/[[\]]/g, '')

@@ -3,7 +3,7 @@ import { FleetError } from '../../../../protocol/index.ts'
 export const DOCKER_HUB = 'docker.io'
 
 export interface Reference {
-  /** With its port, if it has one. */
+  /** The registry's host name, including any port. */
   readonly registry: string
   readonly repository: string
   /** A tag, or `sha256:…`. */
@@ -13,7 +13,7 @@ export interface Reference {
 const HOST = /^([a-z0-9]([a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:]+\])(:\d{1,5})?$/
 const NAME = /^([a-z0-9][a-z0-9._-]*(?:\/[a-z0-9][a-z0-9._-]*)*)(?::(\w[\w.-]{0,127}))?(?:@(sha256:[0-9a-f]{64}))?$/
 
-/** Docker Hub goes by several host names. */
+/** Normalizes a registry's host name, mapping Docker Hub's aliases to docker.io. */
 export const canonicalRegistry = (host: string): string =>
   host.toLowerCase().replace(/^(index|registry-1)\.docker\.io$/, DOCKER_HUB)
 

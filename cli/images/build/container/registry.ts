@@ -24,7 +24,7 @@ export async function openRegistry(location: string, store: BlobStore, context: 
   const reference = parseReference(location)
   const pull = new Pull(reference, store, context)
   try {
-    // Never from the cache: a tag moves, and the registry decides who may have the image.
+    // Never read the root manifest from the cache: its tag may have moved, and the registry must authorize access.
     const root = await pull.manifest(reference.version, MAX_DOCUMENT_BYTES)
     return { root, has: () => true, fetch: (entry, kind) => pull.fetch(entry, kind), close: () => pull.close() }
   } catch (error) {
@@ -34,9 +34,9 @@ export async function openRegistry(location: string, store: BlobStore, context: 
 }
 
 const mismatch = (version: string): FleetError =>
-  new FleetError('corrupt', `what the registry sent for ${version} does not match its digest`)
+  new FleetError('corrupt', `the data that the registry sent for ${version} does not match its digest`)
 
-/** Gets the objects of one image, from the cache where it can. */
+/** Fetches the manifests and blobs of one image, using the cache where possible. */
 class Pull {
   private readonly closed = new AbortController()
   private readonly limit = pLimit(PARALLEL_DOWNLOADS)
@@ -71,7 +71,7 @@ class Pull {
     return fetching
   }
 
-  /** A manifest is small and its tag can move, so a retry starts it over. */
+  /** Downloads a manifest. Retries restart instead of resuming, because a manifest is small and its tag can move. */
   manifest(version: string, maxBytes: number): Promise<ContentBlob> {
     return retrying(async () => {
       const response = await this.session.get(`manifests/${version}`, { accept: MANIFEST_TYPES })
@@ -82,7 +82,7 @@ class Pull {
     }, this.retry)
   }
 
-  /** Ends what is still running, so that nothing writes to the store afterwards. */
+  /** Cancels the running downloads and waits for them, so that nothing writes to the store afterwards. */
   async close(): Promise<void> {
     this.closed.abort()
     await Promise.allSettled(this.fetches)
@@ -95,7 +95,8 @@ class Pull {
       this.store.get(digest) ??
       (await this.limit(() => this.cache.load(descriptor))) ??
       (await this.download(descriptor, kind))
-    if (blob.size !== size) throw new FleetError('corrupt', `${digest} does not have the size that the image states`)
+    if (blob.size !== size)
+      throw new FleetError('corrupt', `${digest} has ${blob.size} bytes, but the image states a size of ${size}`)
     return blob
   }
 
@@ -120,7 +121,7 @@ class Pull {
     const blob = await this.store.add(download.bytes(), size)
     if (digest === `sha256:${blob.digest}`) return blob
     if (!download.wasResumed || isSecondTry) throw mismatch(digest)
-    // The pieces did not fit together, which says nothing about the object itself.
+    // Resuming may have caused the digest mismatch, so download the blob once more from the start.
     this.advance(-blob.size)
     return this.blob(descriptor, true)
   }

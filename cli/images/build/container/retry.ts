@@ -1,5 +1,5 @@
-// When a request to a registry is repeated. undici's own retries cannot be interrupted while they wait, and can neither
-// renew a token or a signed URL nor resume from a server that ignores Range.
+// The retry policy for registry requests. undici's own retries cannot be aborted while they wait, cannot renew a token
+// or signed URL, and cannot resume from a server that ignores Range.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError } from '../../../../protocol/index.ts'
 import { span } from '../../../output/text.ts'
@@ -9,14 +9,14 @@ const FIRST_DELAY_MS = 500
 const MAX_RETRY_AFTER_MS = 60_000
 
 interface Advice {
-  /** What the user can do if it lasts. */
+  /** The advice to show to the user if all retries fail. */
   readonly remedy: string
   readonly retryAfterMs?: number | undefined
   readonly maxRetries?: number | undefined
   readonly cause?: unknown
 }
 
-/** A failure that may pass. */
+/** A temporary failure that is worth retrying. */
 export class TransientError extends Error {
   constructor(
     message: string,
@@ -36,7 +36,7 @@ export function retryAfterMs(header: string | undefined, now: number): number | 
   return Number.isFinite(ms) ? Math.max(0, ms) : undefined
 }
 
-/** How long to wait after the failure number `failures`, or the error to give up with. `random` is 0 to 1. */
+/** Returns the backoff after `failures` failed attempts, or the error to give up with. `random` (0 to 1) is jitter. */
 export function nextDelayMs(error: TransientError, failures: number, random: number): number | FleetError {
   const { remedy, retryAfterMs = 0, maxRetries = MAX_RETRIES } = error.advice
   const giveUp = (why: string): FleetError =>
@@ -57,7 +57,7 @@ export class Retries {
 
   constructor(private readonly options: RetryOptions) {}
 
-  /** Waits until the next attempt is due. Throws if there is to be none. */
+  /** Waits until the next attempt is due. Throws if the error is permanent or the retries are used up. */
   async after(error: unknown): Promise<void> {
     const { signal, onRetry } = this.options
     signal.throwIfAborted()

@@ -31,10 +31,10 @@ export class Session {
     this.http = new HttpClient(this.base, env, signal)
   }
 
-  /** One attempt. Throws `TransientError` if another may succeed. */
+  /** Sends a GET request without retrying. Throws `TransientError` if a retry may succeed. */
   async get(path: string, headers: Headers): Promise<Response> {
     let response = await (this.hasAnswered ? this.send(this.base, path, headers) : this.sendFirst(path, headers))
-    // Also for a token that expired during a long pull. A host that we were redirected to cannot ask for credentials.
+    // Authenticate on a 401, which also renews an expired token. Never answer the challenge of a redirect target.
     if (response.status === 401 && response.url.origin === this.base.origin) {
       response.discard()
       this.authorization = await this.authorize(response.header('www-authenticate') ?? '')
@@ -57,7 +57,10 @@ export class Session {
     return response
   }
 
-  /** A registry on loopback may speak plain HTTP. Its first answer settles that. */
+  /**
+   * Sends the first request over HTTPS, falling back to plain HTTP for a loopback registry. Later requests use the
+   * scheme that worked.
+   */
   private sendFirst(path: string, headers: Headers): Promise<Response> {
     return this.send(this.base, path, headers).catch((error: Error) => {
       const { code = '' } = (error.cause ?? {}) as NodeJS.ErrnoException
@@ -75,7 +78,8 @@ export class Session {
     const parameter = (name: string): string | undefined =>
       new RegExp(`[\\s,]${name}=(?:"([^"]*)"|([^\\s,]+))`, 'i').exec(challenge)?.slice(1).join('')
     const realm = parameter('realm') ?? ''
-    if (!URL.canParse(realm)) throw new FleetError('unavailable', 'the registry asks for a token and names no server')
+    if (!URL.canParse(realm))
+      throw new FleetError('unavailable', 'the registry requires a token, but gives no valid URL for its token server')
     const url = new URL(realm)
     const service = parameter('service')
     const query = { ...(service && { service }), scope: `repository:${this.reference.repository}:pull` }
@@ -101,7 +105,7 @@ export class Session {
     if (status === 404) return new FleetError('not-found', `${answer}; check the image's name and tag`)
     if (isTransientStatus(status))
       return new TransientError(answer, {
-        remedy: status === 429 ? `wait, or raise the limit with ${login}` : 'try again later',
+        remedy: status === 429 ? `wait, or raise the rate limit by logging in with ${login}` : 'try again later',
         retryAfterMs: retryAfterMs(response.header('retry-after'), Date.now()),
       })
     if (status !== 401 && status !== 403) return new FleetError('unavailable', `${answer}; try again later`)

@@ -5,7 +5,7 @@ import type { Content, ContentFields } from '../content.ts'
 import { measure } from '../measure.ts'
 import { openSource } from '../source.ts'
 
-/** The image that an earlier release built from `path` under the manifest's name and version, if the daemon has it. */
+/** Finds an image on the daemon that an older fleetd built from `path`, with the manifest's name and version. */
 export async function builtEarlier(context: Context, path: string, manifest: Manifest): Promise<Built | undefined> {
   const { client, signal } = context
   const { images } = await client.call('GET /v1/images')
@@ -23,7 +23,7 @@ export async function builtEarlier(context: Context, path: string, manifest: Man
   return { digest: earlier.digest, name, version, size, chunks, newChunks: 0, warnings: [earlier.warning] }
 }
 
-/** Measures content that is not to be uploaded, and closes it. It stays out of the build cache. */
+/** Computes the content's manifest fields and closes it, without uploading it or using the build cache. */
 export async function measureOnce(context: Context, content: Content): Promise<ContentFields> {
   try {
     return (await measure(context, content.kind === 'oci' ? content : { ...content, location: undefined })).fields

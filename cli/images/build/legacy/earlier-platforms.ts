@@ -1,5 +1,5 @@
-// Version 0.2 took the first image whose platform began with the wanted name, whatever its variant. A release that was
-// made that way is kept while it is deployed, so that an unchanged deploy file changes nothing.
+// Version 0.2 chose the first image whose platform started with the wanted name, ignoring variants. This module keeps
+// that choice while such a release is deployed, so that redeploying an unchanged file changes nothing.
 import { type Digest, type Platform, platformName } from '../../../../protocol/index.ts'
 
 interface Offer {
@@ -10,13 +10,13 @@ export interface EarlierChoice<T> {
   /** The images that 0.2 chose from. */
   readonly offered: readonly T[]
   readonly wanted: readonly string[] | undefined
-  /** What is chosen today. */
+  /** The images that the current selection rules choose. */
   readonly chosen: readonly T[]
   currentBlobs(): Promise<readonly Digest[]>
   configOf(offer: T): Promise<Digest>
 }
 
-/** What 0.2 chose, if that differs from today's choice and is what the app's current release holds. */
+/** Returns the images that 0.2 would choose, if they differ from `chosen` and match the app's current release. */
 export async function deployedPlatforms<T extends Offer>(search: EarlierChoice<T>): Promise<T[] | undefined> {
   const earlier = chosenBy02(search.offered, search.wanted)
   const added = search.chosen.filter(offer => !earlier.includes(offer))

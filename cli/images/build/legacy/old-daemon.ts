@@ -18,8 +18,8 @@ const LOSSY =
   'readable by all users, and bytecode is stale; upgrade fleetd on this host and build again'
 
 /**
- * Has a daemon that accepts no uploads read the path itself. Throws `refused` unless it is on this host and arrives at
- * the caller's content: even a unix socket may lead out of a container, to other files.
+ * Asks a daemon without upload support to build from `path` itself. Throws `refused` unless the daemon is local and
+ * reads the same content. Even behind a unix socket it may see different files, if fleetctl runs in a container.
  */
 export async function buildOnOldDaemon(context: Context, path: string, manifest: Manifest): Promise<Built> {
   const { client } = context
@@ -42,7 +42,7 @@ export async function buildOnOldDaemon(context: Context, path: string, manifest:
     return { ...built, warnings: [LOSSY] }
   throw refused(
     `to accept uploads, and it found other content at ${quote(path)}, so nothing was signed`,
-    'build where it sees the same files',
+    'run the build where fleetctl and the daemon see the same files',
   )
 }
 

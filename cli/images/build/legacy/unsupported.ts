@@ -1,6 +1,6 @@
 import { FleetError } from '../../../../protocol/index.ts'
 
-/** Whether the daemon is from before uploads existed. */
+/** Whether the error means that the daemon is too old to support uploads. */
 export const isUploadUnsupported = (error: unknown): boolean =>
   error instanceof FleetError && error.detail.uploads === false
 
