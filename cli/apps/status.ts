@@ -60,17 +60,22 @@ function detailsOf({ app, group, rollout, hosts }: AppView, most: number): strin
   const others = hosts.filter(({ standing }) => standing?.state === 'unselected').length
   const warnings = hosts.flatMap(({ name, warnings = [] }) => warnings.map(text => ({ name, text })))
   const line = ({ name, problem }: AppHost): string => `${app} on ${name}: ${problem}`
+  const limited = (lines: string[], noun: string): string[] =>
+    lines.length <= most
+      ? lines
+      : [
+          ...lines.slice(0, most),
+          `${app}: ${plural(lines.length - most, `more ${noun}`)}; see "fleetctl status ${app}"`,
+        ]
   return [
     ...(rollout === null || reasonsOf(rollout) === ''
       ? []
       : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
     ...(others === 0 ? [] : [`${app} in ${group}: the target does not select ${plural(others, 'other host')}`]),
-    ...byText(warnings)
-      .slice(0, most)
-      .map(text => `${app} on ${text}`),
-    ...withProblems.slice(0, most).map(line),
-    ...(withProblems.length > most
-      ? [`${app}: ${withProblems.length - most} more hosts have problems; see "fleetctl status ${app}"`]
-      : []),
+    ...limited(
+      byText(warnings).map(text => `${app} on ${text}`),
+      'warning',
+    ),
+    ...limited(withProblems.map(line), 'host problem'),
   ]
 }

@@ -286,7 +286,7 @@ export const OPTIONS = {
       key: 'ociKeep',
       flags: '--oci-keep <n>',
       kind: 'number',
-      help: 'Keep this many unused, untagged images in each registry repository, and delete older ones (default: all)',
+      help: 'Keep this many untagged images in each registry repository, and delete older ones that are not in use (default: all)',
     },
     {
       key: 'fleetlock',

@@ -53,10 +53,8 @@ test("preserves a newer release's unknown fields and rejects its unknown critica
   const allRun = (version: string) =>
     membersThat(ctl, 3, ({ layers, health }) => layers[0]?.version === `shop:${version}` && health === 'passing')
 
-  /**
-   * `asNewer` simulates a newer fleetctl: it runs a command with --sign, then edits and re-signs the saved statement.
-   */
   let saved = 0
+  /** Simulates a newer fleetctl: runs a command with --sign, then edits and re-signs the saved statement. */
   async function asNewer<T>(kind: StatementKind<T>, args: string[], change: (body: T) => object) {
     const file = join(box.dir, `${saved++}.signed`)
     await ctl.json(...args, '--sign', file)

@@ -188,7 +188,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
   test('warns when one of three voters is down, and reports a lost quorum when two are', async () => {
     expect(await one(n0, 'quorum')).toMatchObject({
       severity: 'warning',
-      what: 'n2 (failed), of the 3 voters of group default, cannot vote; one more failure loses the quorum and blocks rollouts',
+      what: 'group default has 3 voters, and n2 (failed) cannot vote; one more failure loses the quorum and blocks rollouts',
     })
     n1.kill('SIGKILL')
     const lost = await eventually(

@@ -47,7 +47,7 @@ describe('input that exceeds a limit', () => {
     truncateSync(file('export'), 3 * 2 ** 30)
     const result = await daemon.ctl('audit', 'verify', '--file', file('export'))
     expectExit(result, 1)
-    expect(result.stdout).toMatch(/line \d+ is longer than/)
+    expect(result.stdout).toMatch(/line \d+ is too long to be an audit log entry/)
   })
 
   test('rejects an overlong --reason before reading the deploy file', async () => {

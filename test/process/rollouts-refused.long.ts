@@ -154,7 +154,7 @@ test.each(CASES)(
     for (const daemon of honest) {
       const answer = await submit(daemon, bytes)
       expect(answer.detail, daemon.name).toMatch(reason)
-      expect([status, 403, 422, 409]).toContain(answer.status)
+      expect(answer.status, daemon.name).toBe(status)
       await eventually('an audit entry', () => refusals(daemon).some(text => reason.test(text)))
     }
     expect(await standing()).toEqual(before)

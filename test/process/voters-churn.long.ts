@@ -81,7 +81,7 @@ test(
     const voter = hosts.findLast(({ name }) => voters.includes(name))!
     await terminate(voter)
     await eventually('doctor to name the voter', async () =>
-      (await hosts[0]!.ctl('doctor')).stdout.includes(`${voter.name} (failed), of the 3 voters`),
+      (await hosts[0]!.ctl('doctor')).stdout.includes(`has 3 voters, and ${voter.name} (failed) cannot vote`),
     )
     expect(await (await voter.restart()).json('ledger', 'show', 'web')).toMatchObject({ epoch })
   },

@@ -20,7 +20,7 @@ test('a leaving founder transfers its vote in every group; the last member is to
   expect([await votersOf(other, 'web'), await votersOf(other, 'db')]).toEqual([['n1'], ['n1']])
   const last = await other.ctl('leave')
   expect(last.code).toBe(0)
-  expect(last.stdout).toContain('It was the last member')
+  expect(last.stdout).toContain('This node was the last member')
 }, 120_000)
 
 test('two of three voters that get SIGINT together hand the ledger over to the third', async () => {

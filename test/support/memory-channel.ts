@@ -75,7 +75,7 @@ function createEnd(self: NodeId, peer: NodeId, deliver: Deliver): End {
         if (frame.byteLength > LIMITS.channelFrame)
           throw new FleetError(
             'too-large',
-            `a channel frame has at most ${LIMITS.channelFrame} bytes, not ${frame.byteLength}`,
+            `a channel frame may have at most ${LIMITS.channelFrame} bytes, but this one has ${frame.byteLength}`,
           )
         while (underway >= WINDOW && !closed) await new Promise<void>(resolve => blocked.push(resolve))
         if (closed) throw new FleetError('unavailable', `the channel to ${peer} is closed`)

@@ -286,7 +286,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       if (message.byteLength === 0 || message.byteLength > LIMITS.gossip)
         throw new FleetError(
           'too-large',
-          `a gossiped message has 1 to ${LIMITS.gossip} bytes, not ${message.byteLength}`,
+          `a gossiped message must have 1 to ${LIMITS.gossip} bytes, but this one has ${message.byteLength}`,
         )
       const copy = Uint8Array.from(message)
       seen.add(sha256(copy))
@@ -294,7 +294,10 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
     },
     async request(wanted, service, body, given) {
       if (body.byteLength > LIMITS.rpcMessage)
-        throw new FleetError('too-large', `a request has at most ${LIMITS.rpcMessage} bytes, not ${body.byteLength}`)
+        throw new FleetError(
+          'too-large',
+          `a request may have at most ${LIMITS.rpcMessage} bytes, but this one has ${body.byteLength}`,
+        )
       const other = await meetForCall(wanted, given)
       return new Promise((resolve, reject) => {
         const gone = new AbortController()

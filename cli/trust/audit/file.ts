@@ -79,7 +79,7 @@ function headOf(line: string, file: string): z.output<typeof headSchema> {
   } catch {
     throw new FleetError(
       'bad-input',
-      `${file} is not an exported audit log; make one with: fleetctl audit export > ${file}`,
+      `${file} is not an exported audit log; make one with: fleetctl audit export > NEW-FILE`,
     )
   }
 }

@@ -155,7 +155,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
       server = createServer({ requestTimeout: 0, headersTimeout: 10_000, keepAliveTimeout: 60_000 }, app.routing)
       server.maxConnections = connectionLimit(MAX_CONNECTIONS)
       server.timeout = IDLE_TIMEOUT_MS
-      const bound = await listen(server, address)
+      const bound = await listen(server, address, { flag: '--oci' })
       server.on('error', error => log.error({ err: error }, `registry server on ${bound} failed`))
       return bound
     },

@@ -101,7 +101,10 @@ test.each([
   [withStaging(), 'deploy.yaml has no environment stagin; choose one of: staging'],
   [BASE, 'deploy.yaml has no environment stagin; add it under "environments"'],
   [`${BASE}environments: [stagin]\n`, 'deploy.yaml:9: environments: '],
-  [`${BASE}environments:\n  stagin: yes\n`, 'deploy.yaml:10: environments.stagin: expected the settings that differ'],
+  [
+    `${BASE}environments:\n  stagin: yes\n`,
+    'deploy.yaml:10: environments.stagin: expected a mapping of settings to override',
+  ],
 ])('rejects an environment that is missing or is not a mapping (%#)', async (content, problem) => {
   expect(await problemsIn(content, 'stagin')).toEqual([expect.stringContaining(problem)])
 })
@@ -144,10 +147,12 @@ test("deploys to the environment's group, or to a --group that no environment us
 })
 
 test('refuses to deploy to a group that belongs to another environment', async () => {
-  await expect(destination(withStaging(), undefined, 'staging')).rejects.toThrow('deploy to it with --env staging')
-  await expect(destination(withStaging(), 'staging', 'prod')).rejects.toThrow('deploy to it without --env')
+  await expect(destination(withStaging(), undefined, 'staging')).rejects.toThrow(
+    'deploy to that group with --env staging',
+  )
+  await expect(destination(withStaging(), 'staging', 'prod')).rejects.toThrow('deploy to that group without --env')
   const withoutGroup = withStaging().replace('group: prod\n', '')
-  await expect(destination(withoutGroup)).rejects.toThrow('deploy to it with --env staging')
+  await expect(destination(withoutGroup)).rejects.toThrow('deploy to that group with --env staging')
   await expect(destination(`${withoutGroup}  demo: {}\n`, 'demo')).rejects.toThrow('environment demo names no group')
 })
 

@@ -122,7 +122,7 @@ test('reports all errors at once, each with its line number', async () => {
 
 test.each([
   ['name: shop\nsource: .\n', 'deploy.yaml:1: run.command: it is required for a program'],
-  [`${CLEAN}  ports: ["80:80"]\n`, 'deploy.yaml:8: run.ports: only a container has them'],
+  [`${CLEAN}  ports: ["80:80"]\n`, 'deploy.yaml:8: run.ports: this setting is only for containers'],
   [`${CLEAN}  secrets: [PORT]\n`, 'deploy.yaml:8: run.secrets.0: PORT is in run.env too'],
   [
     CLEAN.replace('8080', '"${FLEET_ADRESS}"'),

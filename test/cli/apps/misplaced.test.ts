@@ -15,7 +15,7 @@ test('the missing-replica message says whether failover is automatic', () => {
   expect(missingReplicas(worker(60_000, true, false))).toBe(
     'worker in web has 1 of 2 replicas; a replica moves after its host is down for 1m, if another host can take it',
   )
-  expect(missingReplicas(worker(null, true, false))).toContain('a replica does not move by itself')
+  expect(missingReplicas(worker(null, true, false))).toContain('replicas are not moved automatically')
 })
 
 test.each([null, 60_000])('attributes an unassigned replica to too few matching hosts (failover %s)', failover => {
@@ -29,9 +29,9 @@ test('lists the hosts with too little memory for a replica', () => {
   const hosts = [{ name: 'n2', left: 100 * 2 ** 20 }]
   const memory = { needed: 512 * 2 ** 20, full: hosts, overcommitted: [] }
   expect(missingReplicas({ ...worker(60_000, true, false), assigned: 2, memory })).toBe(
-    'worker in web has 1 of 2 replicas; no other host has the 512 MiB of memory that one needs: n2 has 100 MiB left',
+    'worker in web has 1 of 2 replicas; no other host has the 512 MiB of memory that a replica needs: n2 has 100 MiB left',
   )
-  expect(missingReplicas({ ...worker(null, true, false), assigned: 2, memory })).toContain('failover never')
+  expect(missingReplicas({ ...worker(null, true, false), assigned: 2, memory })).toContain('failover is set to never')
   expect(overcommittedHosts({ ...worker(null), memory })).toBeUndefined()
   expect(overcommittedHosts({ ...worker(null), memory: { ...memory, overcommitted: hosts } })).toContain('n2 has 100')
 })

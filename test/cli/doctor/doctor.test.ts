@@ -106,12 +106,12 @@ test('reports no findings and a summary of each check for a healthy fleet', () =
     'taints: no member is tainted',
     'promises: none configured',
     'targets: no rollout has completed yet',
-    'holders: no host waits for an image that no live member has',
+    'holders: no host is waiting for an unavailable image',
     'releases: none is deployed',
-    'settings: no host reports run settings that wait for a restart',
+    'settings: no host needs a restart to apply changed run settings',
     'names: not checked on alpha',
     'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user',
-    'invites: this daemon is too old to list them',
+    'invites: this daemon is too old to list invites',
   ])
 })
 
@@ -326,7 +326,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       checkup: { peers: [peer(dead(BETA), { port: 'none', silence: 'gone', clock: null, back: null })] },
     }),
     [
-      /^members problem: beta has failed, and this daemon now has that address \|.*on alpha: fleetctl force-leave beta$/,
+      /^members problem: beta has failed, and this daemon now uses the same address \|.*on alpha: fleetctl force-leave beta$/,
     ],
   ],
   [
@@ -376,7 +376,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'warns about a live voter that cannot vote',
     facts({ voters: [asked([null, 'disk full', null], null)] }),
-    [/^quorum warning: beta \(disk full\), of the 3 voters .* cannot vote.*on beta: systemctl restart fleetd$/],
+    [/^quorum warning: group \S+ has 3 voters, and beta \(disk full\) cannot vote.*on beta: systemctl restart fleetd$/],
   ],
   [
     'suggests ledger recover when a majority of voters is gone',
@@ -400,7 +400,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'reports a ledger recovery whose signer was removed from the policy',
     facts({ voters: [{ ...asked([null, null, null], null), orphanedRecovery: true }] }),
-    [/^quorum problem: .*hosts that join cannot follow it.*fleetctl policy apply/],
+    [/^quorum problem: .*new hosts cannot verify the recovery or use the ledger.*fleetctl policy apply/],
   ],
   [
     'warns when the voters cannot be queried',
@@ -412,7 +412,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     facts({ members: [ALPHA, BETA, dead(GAMMA), DELTA], checkup: { peers: [] } }),
     [
       /^members problem: gamma has failed/,
-      /^quorum warning: gamma \(failed\), of the 3 voters of group web, cannot vote; one more failure loses the quorum/,
+      /^quorum warning: group web has 3 voters, and gamma \(failed\) cannot vote; one more failure loses the quorum/,
     ],
   ],
   [
@@ -469,7 +469,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'suggests fleetctl upgrade when the package is newer than the agent layer',
     facts({ fleetctl: '0.2.0', members: [UPGRADED, BETA, GAMMA, DELTA] }),
-    [/^versions warning: .*installing a package does not change \|.*\| on alpha: fleetctl upgrade$/],
+    [/^versions warning: .*installing a package does not replace it \|.*\| on alpha: fleetctl upgrade$/],
   ],
   [
     'warns when fleetctl is older than the upgraded daemon',
@@ -511,7 +511,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     'warns once for all hosts about apps that share a user',
     facts({ sharedUsers: [sharedOn(BETA), sharedOn(GAMMA)] }),
     [
-      /^isolation warning: on beta, gamma, they share \| To keep them apart, set run.user\. \| on alpha: fleetctl deploy/,
+      /^isolation warning: on beta, gamma, they share \| To isolate the apps from each other, set run.user\. \| on alpha: fleetctl deploy/,
     ],
   ],
   [
@@ -522,7 +522,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     "warns when the apps' users cannot be checked",
     facts({ sharedUsersError: 'timed out' }),
-    [/^isolation warning: .*could not be checked: timed out/],
+    [/^isolation warning: failed to check whether apps share an OS user: timed out/],
   ],
   [
     'reports hosts that reject a release, grouped by reason',

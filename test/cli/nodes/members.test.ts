@@ -253,7 +253,7 @@ test('leave asks the daemon to leave the fleet', async () => {
 test('leave does not refer the last member to another one', async () => {
   fake.handlers['POST /v1/leave'] = async () => ({ keptVotes: [{ group: 'web', reason: 'alone' }], lastMember: true })
   const { stdout } = await ctl.run(['leave'])
-  expect(stdout).toContain('It was the last member')
+  expect(stdout).toContain('This node was the last member')
   expect(stdout).not.toContain('another member')
 })
 

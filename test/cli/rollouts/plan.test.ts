@@ -204,7 +204,7 @@ test('taking all hosts down requires --strategy at-once and a budget that allows
   )
   expect(() => compose(3, { maxUnavailable: '100%' })).toThrow(/--strategy at-once/)
   expect(compose(3, { strategy: 'at-once' })).toMatchObject({ maxUnavailable: 3, maxFailed: 1 })
-  expect(() => compose(3, { strategy: 'at-once' }, '50%')).toThrow(/the policy allows 1 of group web/)
+  expect(() => compose(3, { strategy: 'at-once' }, '50%')).toThrow(/the policy allows 1 of the hosts in group web/)
   expect(() => compose(3, { strategy: 'at-once', maxUnavailable: 1 })).toThrow(/cannot be used with --max-unavailable/)
 })
 
@@ -295,7 +295,7 @@ test('warns when a rollback would move a host to an image that it does not run n
   const digests = [drafted.previous, image('c'), null]
   const roster = drafted.roster.map((one, at) => ({ ...one, digest: digests[at]!, version: `shop:${at}` }))
   expect(warnings(compose(3, {}), { ...drafted, roster })).toEqual([
-    'an undo brings every host to shop:0, and n1 runs something else now',
+    'an undo brings every host to shop:0, although n1 runs a different image now',
   ])
 })
 

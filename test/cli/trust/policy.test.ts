@@ -79,7 +79,10 @@ test("adding an operator with a threshold of two requires the new operator's sig
   })
   expect((await apply(file, '--sign', kept)).stderr).toMatch(/exists already/)
   const stranger = await ctl.run(['policy', 'approve', kept, '--key', third.file])
-  expect(stranger).toMatchObject({ code: 5, stderr: expect.stringContaining('neither of policy 1 nor of the next') })
+  expect(stranger).toMatchObject({
+    code: 5,
+    stderr: expect.stringContaining('neither of policy 1 nor of the new policy'),
+  })
   expect(policy().version).toBe(1)
   // A second signature from the same operator does not count.
   expect(await ctl.json('policy', 'approve', kept)).toMatchObject({ missing: { current: 0, own: 1 } })
@@ -117,7 +120,12 @@ test("re-signs a removed operator's revocations with a remaining operator's key"
 })
 
 test.each<[string, Record<string, unknown>, number, RegExp]>([
-  ['a threshold above the number of operators', { threshold: 2 }, 2, /2 signatures cannot come from 1 operator/],
+  [
+    'a threshold above the number of operators',
+    { threshold: 2 },
+    2,
+    /2 signatures are required, but the policy has only 1 operator/,
+  ],
   ['an unknown key', { operator: [] }, 2, /policy-\d+\.yaml:\d+: unknown key operator; did you mean operators/],
   ['an unknown key in a group', { groups: { web: { maxDown: 1 } } }, 2, /:\d+: unknown key groups\.web\.maxDown/],
   ['a budget of zero', { groups: { '*': { maxUnavailable: 0 } } }, 2, /groups\.\*\.maxUnavailable/],

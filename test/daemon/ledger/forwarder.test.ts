@@ -236,6 +236,6 @@ test('a non-voter retries voters that it previously skipped', async () => {
 })
 
 test('rejects a forwarded proposal for a group in which the node is not a voter', async () => {
-  expect((await peers[3]!.forward(genesis('db', VOTERS), grant, soon())).error).toMatch(/no voter of group db/)
+  expect((await peers[3]!.forward(genesis('db', VOTERS), grant, soon())).error).toMatch(/not a voter of group db/)
   expect(counts()).toEqual([0, 0, 0, 0])
 })

@@ -49,7 +49,7 @@ test('the founder creates no ledger once it starts handing over its role, even a
   await founder.stop()
   const restarted = await peers.start(0, founder.disk)
   expect(await begin(restarted, 'db')).toEqual(reply)
-  await expect(handOver(restarted, third)).rejects.toThrow('does not hold the seat')
+  await expect(handOver(restarted, third)).rejects.toThrow('is not the initial voter for new groups')
 })
 
 test('the founder creates no ledger if its handover file is unwritable or corrupt', async () => {

@@ -138,5 +138,5 @@ test('rejects a recovery before signing if it would leave the ledger no room for
   const silent = new Map(second.voters.slice(1).map(node => [node, 'gone'] as const))
   const found = { newest: second, silent, abstaining: new Set(), hasLostState: false }
   expect(draft(found).lost).toEqual([...silent.keys()])
-  expect(() => draft({ ...found, newest: { ...second, overflow } })).toThrow(/has no room for a permit/)
+  expect(() => draft({ ...found, newest: { ...second, overflow } })).toThrow(/would be too large with a permit/)
 })

@@ -139,7 +139,7 @@ describe.skipIf(lacks(...NEEDS))(
       await reclaimAfter('1m')
       expect(await here.ctl('node', 'drain', 'n2', '--reason', 'new disk')).toMatchObject({ code: 0 })
       await cutOff(victim, here)
-      const remedy = 'the voters go on without it once it has been gone for 1m'
+      const remedy = 'rollouts continue without this host once it has been gone for 1m'
       const { stdout } = await here.ctl('doctor')
       expect(stdout).toContain(remedy)
       expect(stdout).not.toMatch(/write-off|force-leave/)
@@ -280,7 +280,7 @@ describe.skipIf(lacks(...NEEDS))(
       await expectNoProblem(here)
       here.host.cable('eth0', 'down')
       const remedy = 'fleetctl members --status failed'
-      const diagnosis = { cause: 'this side may be the one that is cut off', remedy, about: here }
+      const diagnosis = { cause: 'this host may be on the minority side of a network partition', remedy, about: here }
       await expect.poll(async () => (await here.ctl(...remedy.split(' ').slice(1))).stdout, POLL).toMatch(/n1.*n2/s)
       const status = await expectEverywhere(here, { ...diagnosis, deploy: here.ctl(...release('v2')) })
       expect(status).not.toContain('ledger recover')

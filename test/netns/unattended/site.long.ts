@@ -62,7 +62,7 @@ describe.skipIf(lacks(...NAMESPACES, 'curl'))('a site with its own group', () =>
     await Promise.all([deploy(box, hq[1]!, 'hq', 'v1'), deploy(box, site[2]!, 'site', 'v1')])
     for (const command of [['status'], ['doctor'], ['rollout', 'status', '--group', 'hq']]) {
       const { stdout, stderr } = await site[0]!.ctl(...command)
-      expect(stdout + stderr).toContain('this side may be the one that is cut off')
+      expect(stdout + stderr).toContain('this host may be on the minority side of a network partition')
       expect(stdout + stderr).not.toContain('ledger recover')
     }
 

@@ -84,7 +84,7 @@ test('rejects an export that would bypass the budget of an active rollout', asyn
   await accepted(...args, '--detach')
   expect(await shore.ctl(...args, '--detach', '--export', bundle)).toMatchObject({
     code: 6,
-    stderr: expect.stringContaining('without the budget'),
+    stderr: expect.stringContaining('without the max-unavailable limit'),
   })
   expect(await historyOf(shore)).toEqual(['nav:v2 canary', 'nav:v1 done'])
 })
@@ -107,7 +107,7 @@ test('rejects an invalid export before deploying anything', async () => {
     [[...args, '--export', box.dir], 'is a directory'],
     [[...args, '--export', '-'], 'name a file'],
     [[...args, '--export', bundle, '--sign', join(box.dir, 'plan')], 'approved first'],
-    [[...args, '--export', bundle, '--detach'], 'share a budget'],
+    [[...args, '--export', bundle, '--detach'], 'share a max-unavailable budget'],
     [[...deployOf(box, 'nav', 'v2', { placement: { replicas: 1 } }), '--export', bundle], 'has a placement'],
   ])
     expect(await shore.ctl(...command)).toMatchObject({ code: 2, stderr: expect.stringContaining(cause) })

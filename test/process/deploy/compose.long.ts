@@ -116,7 +116,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project', { timeout: 300_000 }, () =
     const init = await fleetctl(['deploy', '--init', project], env)
     expectExit(init, 0)
     expect(init.stdout).not.toContain('Not carried over')
-    expect(init.stdout).toMatch(/db: other services reach it on port 6379 .* the whole network/)
+    expect(init.stdout).toMatch(/db: this service is published on port 6379 .* the whole network/)
     for (const file of (await readdir(project)).filter(name => name.startsWith('deploy.')))
       expect(init.stdout + (await readFile(join(project, file), 'utf8'))).not.toContain(PASSWORD)
 

@@ -60,7 +60,7 @@ test('reports a changed env setting as divergence until the next rollout or rest
   let host = await (await running('one')).restart({ layers: layers('two') })
   expect(await bodyAt(0, port)).toBe('one')
   await eventually('it to be diverged', async () => (await divergence(host)).includes('fleetctl restart app'))
-  expect((await host.ctl('status')).stdout).toContain('app on a: its configuration has other run settings')
+  expect((await host.ctl('status')).stdout).toContain('app on a: its configured run settings differ from those in use')
   expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }), 0)
   expect(await bodyAt(0, port)).toBe('two')
   await eventually('it to be in line', async () => !(await divergence(host)).includes('fleetctl restart app'))
@@ -106,7 +106,7 @@ test("the host's configuration overrides a release, and deploy reports it", LONG
   const result = await deploy(host, directory, file)
   expectExit(result, 0)
   expect(result.stderr).toContain(
-    "a: layer app is in its own configuration, which wins over the release's run settings",
+    "a: layer app is defined in the host's configuration, which overrides the release's run settings",
   )
   expect(await bodyAt(0, port)).toBe('of the host')
 })

@@ -106,7 +106,7 @@ test('rejects reusing a version with different files, or with different settings
   checkOut('one', 'error')
   expect(await productionPipeline('deploy', '--version', 'c1')).toMatchObject({
     code: 6,
-    stderr: expect.stringContaining('in group web it has another run.env.LEVEL'),
+    stderr: expect.stringContaining('in group web it was deployed with a different run.env.LEVEL'),
   })
 })
 
@@ -153,7 +153,7 @@ test('an ambiguous image name requires a digest, and removing a release keeps sh
   const bundle = join(box.dir, 'shop.bundle')
   expect(await operator('image', 'export', 'shop:c1', '--output', bundle)).toMatchObject({
     code: 6,
-    stderr: expect.stringContaining('releases of the same files with other settings or secrets'),
+    stderr: expect.stringContaining('releases of the same files with different settings or secrets'),
   })
   const { images } = await fleet.daemons[STAGING]!.json<{ images: ImageView[] }>('image', 'list')
   const unused = images.find(({ version, kept }) => version === 'c1' && kept.length === 0)!

@@ -93,7 +93,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))(
 
       const none = await deploy({ name: 'a', source: 'none:v1' }, { DOCKER_HOST: `unix://${box.dir}/stopped.sock` })
       expectExit(none, 2)
-      expect(none.stdout + none.stderr).toMatch(/podman does not have it; .*docker info.*docker:\/\/none:v1/)
+      expect(none.stdout + none.stderr).toMatch(/podman does not have the image; .*docker info.*docker:\/\/none:v1/)
     })
 
     test('prefers a directory to an image of the same name', async () => {

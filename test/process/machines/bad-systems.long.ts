@@ -89,8 +89,8 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
     withMachine('systemd-boot', async ({ machines: [machine], build, start, status }) => {
       const images = {
         'has room for': { 'root.img': rootOf({ name: 'large' }, 2 * SLOT_BYTES) },
-        [`its kernel is for ${OTHER_ARCHITECTURE}`]: { vmlinuz: kernelOf('foreign', OTHER_ARCHITECTURE) },
-        'it has no kernel': { vmlinuz: null },
+        [`the image's kernel is for ${OTHER_ARCHITECTURE}`]: { vmlinuz: kernelOf('foreign', OTHER_ARCHITECTURE) },
+        'the image has no kernel': { vmlinuz: null },
       }
       for (const [index, [reason, parts]] of Object.entries(images).entries()) {
         await build(`v${index}`, undefined, parts)

@@ -44,7 +44,7 @@ test('leaves a replica unplaced, with a reason, until a host has enough memory',
   hosts[2]!.kill('SIGKILL')
   await hosts[2]!.exited()
   process.kill(pid, 'SIGKILL')
-  const reason = /1 of 2 replicas; no other host has the .* of memory that one needs: n0 has .* left/
+  const reason = /1 of 2 replicas; no other host has the .* of memory that a replica needs: n0 has .* left/
   const printed = (command: string) => async () => (await hosts[0].ctl(command)).stdout.replaceAll(/\s+/g, ' ')
   await expect.poll(printed('status'), SOON).toMatch(reason)
   await expect.poll(printed('doctor'), SOON).toMatch(reason)

@@ -160,7 +160,7 @@ describe('a certificate', () => {
       foreign.inviteKey,
     ])
     expect(thrown(() => checkCertificate(home.authority, smuggled.bytes, NOW))).toEqual(
-      unauthorized(/invite\/1: belongs to another fleet/),
+      unauthorized(/invite\/1: the statement belongs to another fleet/),
     )
   })
 

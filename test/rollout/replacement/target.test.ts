@@ -98,8 +98,8 @@ describe('conditions that block convergence', () => {
 
   test('a fleetd 0.1 plan does not apply to hosts outside its roster', () => {
     const ledger = group().roll('v1', { select: undefined }).roll('v2', { select: undefined })
-    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/plan 2 binds only the hosts of its roster/))
-    expect(moveOf(ledger.order('undo').finish(), 'v2')).toMatchObject(stays(/plan 1 binds only/))
+    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/plan 2 applies only to the hosts of its roster/))
+    expect(moveOf(ledger.order('undo').finish(), 'v2')).toMatchObject(stays(/plan 1 applies only to/))
   })
 
   test("an abort blocks convergence until the layer's next plan or an undo", () => {

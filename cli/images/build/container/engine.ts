@@ -96,7 +96,9 @@ export async function problemOf(caller: Caller, engine: Engine): Promise<string 
     return (await query(caller, engine, ['info', `--format=${format}`])) ? undefined : `${engine} does not answer`
   } catch (error) {
     caller.signal.throwIfAborted()
-    return (error as Error).message
+    const { message } = error as Error
+    // Some Docker clients fail on the template instead.
+    return message.includes('nil pointer') ? `${engine} does not answer` : message
   }
 }
 

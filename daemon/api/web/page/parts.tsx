@@ -180,7 +180,7 @@ export function Answered<T>({
   answer: RequestState<T>
   children: (value: T) => ComponentChildren
 }) {
-  if (answer.state === 'asking') return <p class="quiet">Asking …</p>
+  if (answer.state === 'asking') return <p class="quiet">Loading …</p>
   if (answer.state === 'refused') return <p class="problem">{answer.reason}</p>
   return <>{children(answer.value)}</>
 }

@@ -42,7 +42,9 @@ export function call(
       if (error === null) return resolve(stdout)
       if (signal?.aborted) return reject(signal.reason)
       const said = stderr.toString().trim().split('\n').slice(-3).join(' ').slice(-1000)
-      const why = error.killed ? `no answer within ${timeoutMs / 1000} s` : said || `it exited with code ${error.code}`
+      const why = error.killed
+        ? `no answer within ${timeoutMs / 1000} s`
+        : said || `it exited with ${error.signal ?? `code ${error.code}`}`
       reject(new FleetError('unavailable', `"${engine.name} ${args[0]}" failed: ${why}`, { cause: error }))
     })
     // Ignore pipe errors: if the input is cut short, the engine's client fails with its own error.

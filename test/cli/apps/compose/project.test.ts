@@ -144,19 +144,19 @@ test('reports every dropped key with its line number', async () => {
 })
 
 test.each([
-  ['', 'compose.yaml:1: it has no services'],
+  ['', 'compose.yaml:1: the Compose file has no services'],
   ['services: [web]', 'compose.yaml:1: services: expected a mapping'],
-  ['services:\n  web:\n    user: a', 'compose.yaml:2: services.web: it has neither image nor build'],
+  ['services:\n  web:\n    user: a', 'compose.yaml:2: services.web: the service has neither image nor build'],
   ['services:\n  ../web: { image: a }', 'expected a name of letters'],
   ['services:\n\tweb:', 'compose.yaml:2: not valid YAML'],
   [web('ports: "80:80"'), 'compose.yaml:4: services.web.ports: expected a list'],
   [web('user: ${A'), 'compose.yaml:4: expected ${NAME}'],
   [web('user: "a\\0"'), 'compose.yaml:4: the value has a NUL'],
   [web(`command: echo "a`), 'a quote is never closed'],
-  [web('extends: web'), 'the services extend each other in a circle'],
+  [web('extends: web'), 'the services extend each other in a cycle'],
   [web('extends: base'), 'there is no service base'],
   [web('extends: { file: gone.yaml, service: a }'), 'compose.yaml:4: extends: there is no file'],
-  [web('depends_on: [web]'), 'depends_on goes in a circle'],
+  [web('depends_on: [web]'), 'depends_on has a cycle'],
   [web('env_file: vars'), 'vars:2: expected NAME=VALUE'],
 ])('rejects the Compose file %j with a specific error', async (compose, message) => {
   await expect(convert(compose, { files: { vars: 'A=1\nnot a variable' } })).rejects.toMatchObject({

@@ -48,7 +48,7 @@ test.each([
   ['tar -cf other.tar root/usr/bin', 'other.tar', /holds no fleetd.js/],
   ['head -c 300 fleetd.deb > cut.deb', 'cut.deb', /no complete data archive; download or build it again/],
   ['head -c 100 fleetd.tar.gz > cut.tgz', 'cut.tgz', /download or build it again/],
-  [`echo {} > ${PROGRAMS}/package.json`, PROGRAMS, /no package.json .* gives the version/],
+  [`echo {} > ${PROGRAMS}/package.json`, PROGRAMS, /no package.json with a version/],
   [`chmod -x ${PROGRAMS}/fleetd.js`, PROGRAMS, /is not executable/],
 ])('after "%s", rejects the package %s with a specific error', async (script, name, message) => {
   const dir = packages()

@@ -40,7 +40,7 @@ test.each<[string, Partial<Host>, Verdict, Verdict]>([
 test('groups hosts that cannot be upgraded for the same reason on one line', () => {
   const hosts = [host({ name: 'b', features: [] }), host({ features: [] }), host({ name: 'c', features: ARM })]
   expect(describeObstacles(hosts, target, false)).toEqual([
-    expect.stringMatching(/^a, b: no agent layer; install the package there/),
+    expect.stringMatching(/^a, b: the host has no agent layer, so it cannot self-upgrade; install the package there/),
     expect.stringMatching(/^c: the host is arm64 and the package is for x64; upgrade group web/),
   ])
 })

@@ -53,9 +53,9 @@ with zipfile.ZipFile('release', 'w') as z:
   })
 
   test.each([
-    ['tar -cPf release ../"$(basename "$PWD")"/f', /"\.\.\/.*\/f" leads out of the archive/],
-    ['tar -cPf release "$PWD/f"', /\/f" leads out of the archive/],
-    ['mkdir d; cd d; zip -q ../r.zip ../f; mv ../r.zip ../release', /"\.\.\/f" leads out of the archive/],
+    ['tar -cPf release ../"$(basename "$PWD")"/f', /"\.\.\/.*\/f" points outside the archive/],
+    ['tar -cPf release "$PWD/f"', /\/f" points outside the archive/],
+    ['mkdir d; cd d; zip -q ../r.zip ../f; mv ../r.zip ../release', /"\.\.\/f" points outside the archive/],
     ['ln -s . link; tar -cf release link link/f', /"link\/f" lies below "link", which is not a directory/],
     ['tar -cf release -C / dev/null', /"dev\/null" is a device/],
     ['mkfifo p; tar -cf release p', /"p" is a named pipe/],

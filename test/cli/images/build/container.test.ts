@@ -168,7 +168,7 @@ describe('image layers', () => {
     await expect(digestsOf(cut)).rejects.toThrow(`layer ${layerOf(cut)} cannot be decompressed`)
     const [a, b] = manifestOf(image).layers
     await expect(digestsOf(edited({ layers: [a, b, b] }))).rejects.toThrow(`${b.digest} does not match its diff_id`)
-    await expect(digestsOf(edited({ layers: [a, b] }))).rejects.toThrow(/has 2 layers and its configuration 3/)
+    await expect(digestsOf(edited({ layers: [a, b] }))).rejects.toThrow(/has 2 layers, but its configuration lists 3/)
   })
 
   it('rejects layers whose total uncompressed size exceeds the limit', async () => {

@@ -264,7 +264,9 @@ describe('HTTP proxies', () => {
       const env = { [name]: address, NO_PROXY: 'other.invalid' }
       await pull({ env })
       expect(seen).toEqual([])
-      await expect(openImage(dir, 'docker://registry.invalid/a', { env })).rejects.toThrow(`(407); put it into ${name}`)
+      await expect(openImage(dir, 'docker://registry.invalid/a', { env })).rejects.toThrow(
+        `(407); add USER:PASSWORD@ to the URL in ${name}`,
+      )
     },
   )
 

@@ -66,8 +66,12 @@ describe('layer configuration', () => {
     ],
     ['an unknown driver', { driver: 'docker' }, 'driver: expected one of process, '],
     ['an empty command', { command: [] }, 'command: '],
-    ['a check without a type', { checks: [{ name: 'a' }] }, 'checks.0: a check has one of http, tcp and exec'],
-    ['a check with two types', { checks: [{ name: 'a', tcp: 'h:1', exec: 'x' }] }, 'a check has one of'],
+    [
+      'a check without a type',
+      { checks: [{ name: 'a' }] },
+      'checks.0: a check must have exactly one of http, tcp and exec',
+    ],
+    ['a check with two types', { checks: [{ name: 'a', tcp: 'h:1', exec: 'x' }] }, 'a check must have exactly one of'],
     [
       'duplicate check names',
       { checks: [1, 2].map(() => ({ name: 'a', exec: 'x' })) },

@@ -142,7 +142,7 @@ describe('secret sync between hosts', () => {
     await published('second-value', { keep: [first.statement.id] })
     await site.start(b)
     await eventually('b to catch up', async () => (await holds(b, 'second-value')) && !(await holds(b, 'first-value')))
-    await expect(a.secrets.publish(first, never)).rejects.toThrow(/has removed/)
+    await expect(a.secrets.publish(first, never)).rejects.toThrow(/was removed with a later timestamp/)
     for (const host of [a, b]) await expect(resolved(host, first)).rejects.toEqual(refusal('not-found', /was removed/))
     expect(a.secrets.redact('was first-value')).toBe('was [redacted]')
   })

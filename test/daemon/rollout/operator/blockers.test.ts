@@ -99,6 +99,6 @@ test('suggests no rollout command when a failed host causes the stall', () => {
 test('reports a host that is booting a new system as rebooting, not down', () => {
   const layers = [{ layer: 'app', state: 'starting', wholeHost: true }]
   expect(rollout({ 0: { ...FAILED, layers } }, [grant(0)]).message).toContain(
-    'n0 is rebooting into another system, under permit 1 (it should return by itself;',
+    'n0 is rebooting into another system image and holds permit 1 (it should return by itself;',
   )
 })

@@ -158,7 +158,7 @@ test('drains only with a persisted intent and runs one step at a time, for any i
   const answers: Record<string, readonly DrainInput['type'][]> = {
     leave: ['left'],
     return: ['returned'],
-    look: ['looked'],
+    'check-health': ['looked'],
     release: ['released'],
     'ask-permit': ['granted', 'not-granted'],
   }

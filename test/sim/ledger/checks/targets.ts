@@ -88,8 +88,8 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
   const hasFailures = newest?.failed.some(bits => bits !== 0) === true
   const reasons: [boolean, RegExp][] = [
     [value.fenced.includes(host.node), /written off/],
-    [isHeldByAbort(rollouts, host, layer), /aborted|does not select|binds only/],
-    [!isBound, /does not select|binds only|no longer says/],
+    [isHeldByAbort(rollouts, host, layer), /aborted|does not select|applies only to/],
+    [!isBound, /does not select|applies only to|no longer says/],
     [value.denied.includes(image!) || hasFailures, /has failed in this group|failure limit/],
     [hasFailures && world.checks.targets.wasStoodInFor(host, newest!), /a stand-in for it/],
     [layer.wasUnwellIn === newest?.generation && hasFailures, /became unhealthy afterwards/],

@@ -20,7 +20,7 @@ export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self:
     <>
       <h1>Audit log of {name}</h1>
       <p class="quiet">
-        What <a href={memberLink(node)}>{self ? 'this daemon' : name}</a> did, refused and was ordered.
+        What <a href={memberLink(node)}>{self ? 'this daemon' : name}</a> did, refused and was ordered to do.
         {self && " Each member's page links to that member's audit log."}
       </p>
       <form class="filter" onSubmit={event => event.preventDefault()}>
@@ -63,7 +63,7 @@ const matches = ({ kind, subject, by, text }: Entry, wanted: string): boolean =>
   [kind, subject, by, text].some(part => part.toLowerCase().includes(wanted))
 
 function Entries({ entries }: { entries: readonly Entry[] }) {
-  if (entries.length === 0) return <p class="quiet">No such entry.</p>
+  if (entries.length === 0) return <p class="quiet">No entry matches.</p>
   return (
     <table class="plain stacked">
       <thead>

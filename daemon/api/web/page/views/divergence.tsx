@@ -71,7 +71,7 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers, who
           'No rollout has set a target yet.'
         ) : (
           <>
-            Wanted is <a href={imageLink(wanted.digest)}>{wanted.version ?? short(wanted.digest)}</a>
+            The target is <a href={imageLink(wanted.digest)}>{wanted.version ?? short(wanted.digest)}</a>
           </>
         )}
       </p>
@@ -185,7 +185,7 @@ function HotfixTable({ hotfixes, silent }: Hotfixes) {
       )}
       {silent.map(({ node, name }) => (
         <p key={node}>
-          <a href={memberLink(node)}>{name}</a> has one and does not answer.
+          <a href={memberLink(node)}>{name}</a> has a hotfix, but does not answer.
         </p>
       ))}
     </>

@@ -125,7 +125,13 @@ export function Image({ fleet, digest }: { fleet: Fleet; digest: string }) {
                       <td class="number">{bytesOf(bytes)}</td>
                       <td class="number">{bytesOf(sent)}</td>
                       <td>
-                        {banned ? <span class="problem">sent bad bytes, banned</span> : offers ? 'offers it' : ''}
+                        {banned ? (
+                          <span class="problem">banned for sending corrupt data</span>
+                        ) : offers ? (
+                          'offers it'
+                        ) : (
+                          ''
+                        )}
                       </td>
                     </tr>
                   ))}

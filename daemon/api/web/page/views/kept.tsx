@@ -122,7 +122,7 @@ function Evidence({ evidence }: EvidenceList) {
         <thead>
           <tr>
             <th scope="col">Ran</th>
-            <th scope="col">Given up</th>
+            <th scope="col">Replaced</th>
             <th scope="col">Because</th>
             <th scope="col">To read it</th>
           </tr>

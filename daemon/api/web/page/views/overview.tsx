@@ -28,7 +28,7 @@ export function Overview({ fleet }: { fleet: Fleet }) {
       <Tainted fleet={fleet} />
       {fleet.members.size === 1 && (
         <p class="why">
-          This is the only member. <code>fleetctl invite</code> prints a token; on the next host,{' '}
+          This is the only member. <code>fleetctl invite --group GROUP</code> prints a token; on the next host,{' '}
           <code>fleetd --join TOKEN</code> brings it in.
         </p>
       )}
@@ -84,7 +84,7 @@ function Layers({ fleet }: { fleet: Fleet }) {
   const layers = useMemo(() => divergenceOf(fleet), [fleet])
   if (layers.length === 0) return null
   return (
-    <Section title="What runs" aside={<a href="#/divergence">and what should</a>}>
+    <Section title="What runs" aside={<a href="#/divergence">compare with the targets</a>}>
       {layers.map(({ layer, members, images }) => (
         <div key={layer} class="layer">
           <h3>

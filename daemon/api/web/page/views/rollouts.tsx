@@ -31,7 +31,7 @@ export function Rollouts({ fleet }: { fleet: Fleet }) {
         {list =>
           list.rollouts.length === 0 ? (
             <p class="quiet">
-              No group has had one yet. <code>fleetctl rollout start</code> starts one.
+              No group has had a rollout yet. <code>fleetctl rollout start</code> starts one.
             </p>
           ) : (
             <ul class="cards">

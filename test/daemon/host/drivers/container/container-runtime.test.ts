@@ -226,7 +226,7 @@ describe('container runtime with a fake docker', () => {
     await describeEngine({ MemoryLimit: false })
     const instance = instanceOf({ resources: { memory: '64M', cpus: 16 } })
     expect(await runtimeOf().limitProblem(instance.run)).toBe(
-      'docker has no memory cgroup controller; enable that in the kernel',
+      'docker has no memory cgroup controller; enable the controller in the kernel',
     )
     expect((await commandOf(instance)).filter(flag => /^--(memory|cpus)/.test(flag))).toEqual(['--cpus=4'])
     expect(await runtimeOf().limitProblem(instanceOf({ resources: { cpus: 1 } }).run)).toBeUndefined()

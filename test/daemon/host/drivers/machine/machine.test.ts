@@ -173,10 +173,10 @@ test('an update after a fallback overwrites the abandoned slot, not the running 
 
 test('refuses to stage an image during a trial boot, even if the state file is lost', async () => {
   await tryOut('v1')
-  await expect(stage('v2')).rejects.toThrow('the other slot is the only good one')
+  await expect(stage('v2')).rejects.toThrow('the other slot holds the only known-good system')
   rmSync(join(place.directory, 'layer/machine.json'))
   await restart()
-  await expect(stage('v2')).rejects.toThrow('the other slot is the only good one')
+  await expect(stage('v2')).rejects.toThrow('the other slot holds the only known-good system')
   expect(disk.systemIn('a').name).toBe('installed')
 })
 

@@ -25,14 +25,14 @@ test.each([
 })
 
 test.each([
-  ['it has no root file system', { vmlinuz: kernel }],
-  ['it has no kernel', { 'root.img': root, vmlinuz: Buffer.alloc(0) }],
+  ['the image has no root file system', { vmlinuz: kernel }],
+  ['the image has no kernel', { 'root.img': root, vmlinuz: Buffer.alloc(0) }],
   ['more than one kernel', { 'root.img': root, vmlinuz: kernel, 'vmlinuz.old': kernel }],
   ['is compressed with gzip', { 'root.img': gzipSync(root), vmlinuz: kernel }],
   ['is a whole disk', { 'root.img': withAt(512, 'EFI PART'), vmlinuz: kernel }],
   ['is not a kernel that UEFI can start', { 'root.img': root, vmlinuz: Buffer.from('MZ') }],
   ['is cut short', { 'root.img': root, vmlinuz: kernel.subarray(0, 5000) }],
-  ['is for arm64, and this host is x64', { 'root.img': root, vmlinuz: kernelOf('v1', 'arm64') }],
+  ['is for arm64, but this host is x64', { 'root.img': root, vmlinuz: kernelOf('v1', 'arm64') }],
 ])('refuses an image: %s', (reason, files) => {
   expect(() => partsOf(files)).toThrow(reason)
 })
