@@ -110,12 +110,12 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   const { traffic } = cluster.network
   counter(
     'fleet_network_sent_bytes_total',
-    'Bytes sent to peers, without image chunks on connections of their own.',
+    'Bytes sent to peers, excluding image chunks on dedicated connections.',
     () => traffic().sentBytes,
   )
   counter(
     'fleet_network_received_bytes_total',
-    'Bytes received from peers, without image chunks on connections of their own.',
+    'Bytes received from peers, excluding image chunks on dedicated connections.',
     () => traffic().receivedBytes,
   )
   counter('fleet_connections_total', 'Connections to and from peers.', () => traffic().connections)

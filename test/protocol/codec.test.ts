@@ -251,7 +251,7 @@ describe('extension types', () => {
     }
   })
 
-  it('a rejected record definition does not affect the next message', () => {
+  it('decodes the next message correctly after rejecting a msgpackr record extension', () => {
     refused(hex('d4724091a16101'))
     expect(decode(encode([64, 65, 'x']), LIMIT)).toEqual([64, 65, 'x'])
   })

@@ -115,7 +115,7 @@ test("a write always includes the proposer's local voter, even if that voter ans
   expect(busyLedger({ self: VOTERS[4]! }).write(grantTo(5)).asked).toEqual([4, 0, 1])
 })
 
-test('while many permits are held, reads only from the majority that accepted the last write', () => {
+test('while many permits are held, a ledger read contacts only the voters that accepted the last write', () => {
   expect(busyLedger().read()).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 

@@ -22,7 +22,7 @@ import type { Group } from '../../rollout/ledger/group.ts'
 import type { Hardware } from './hardware.ts'
 import { behaviourOf, nameOf } from './world.ts'
 
-// Runs the real replacement machine and boot steps, and performs their effects as the `machine` driver does.
+// Simulates a daemon: runs the real replacement state machine and boot steps, and applies their effects.
 
 export const LAYER = 'os'
 const PASSING = { health: 'passing', reason: '' } as const

@@ -55,7 +55,7 @@ describeInBrowser('every web UI view, with 5 and with 600 members', () => {
         const [image] = served.fake.images.keys()
         await page.goto(`${served.url}${part.replace('MEMBER', served.fake.members[3]!.id).replace('IMAGE', image!)}`)
         await page.locator('h1').waitFor()
-        await eventually('every answer', async () => (await page.getByText('Asking …').count()) === 0)
+        await eventually('every answer', async () => (await page.getByText('Loading …').count()) === 0)
         expect(await seriousIn(page), part).toEqual([])
         expect(
           await page.evaluate('document.documentElement.scrollWidth - document.documentElement.clientWidth'),
