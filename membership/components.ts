@@ -20,7 +20,7 @@ import { createMerger, type Merger } from './sync/merge.ts'
 import { createResponder, type Responder } from './sync/responder.ts'
 import { createSyncScheduler, type SyncScheduler } from './sync/scheduler.ts'
 
-/** The components of one membership machine. */
+/** The components of one membership state machine. */
 export interface Components {
   readonly self: NodeId
   readonly output: Output
@@ -95,7 +95,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
     leadMs,
     notify: (event, member) => emit({ type: 'event', event, member }),
     failed(node) {
-      // Any remaining connection to a failed member is dead but would look usable.
+      // Disconnect, because any remaining connection to a failed member is dead but would look usable.
       emit({ type: 'disconnect', peer: node })
       // Sync with a neighbour soon, in case the member refuted the suspicion and gossip dropped the refutation.
       sync.syncSoon(output.now)

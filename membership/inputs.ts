@@ -99,7 +99,7 @@ export function createInputHandler(components: Components): (now: Millis, input:
       case 'policy':
         return sync.reconsider(now)
       case 'revoked':
-        // This node's own revocation is enforced by the other members.
+        // Ignore this node's own revocation, which the other members enforce.
         if (input.node === self) return
         revoked.add(input.node)
         tracker.expel(now, input.node)

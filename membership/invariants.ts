@@ -13,10 +13,11 @@ interface Parts {
   readonly revoked: ReadonlySet<NodeId>
 }
 
-/** Checks that the parts of a membership machine agree. Returns one message per violation. */
+/** Checks that the parts of the membership state machine are consistent. Returns one message per violation. */
 export function brokenInvariants({ self, leaving, table, tracker, overlay, revoked }: Parts): string[] {
   const broken: string[] = []
-  if (tracker.members.size !== table.entries.size) broken.push('the table and the member list differ in size')
+  if (tracker.members.size !== table.entries.size)
+    broken.push('the membership table and the member list differ in size')
   for (const { id, entry, status } of tracker.members.values()) {
     const { class: kind, presence } = entry.record.body
     const steady = kind !== 'intermittent' && (status === 'alive' || status === 'suspect')
@@ -25,12 +26,13 @@ export function brokenInvariants({ self, leaving, table, tracker, overlay, revok
     if ((status === 'suspect' || status === 'failed') && !entry.suspected)
       broken.push(`${id} is ${status} but has no current suspicion`)
     if (kind === 'intermittent' && (status === 'failed' || status === 'suspect'))
-      broken.push(`${id} is intermittent and ${status}`)
+      broken.push(`${id} is ${status}, which is not a valid status for an intermittent member`)
     const dismissed = dismissalOf(entry.record, entry.dismissals) !== undefined
     if (presence === 'left' ? status !== 'left' : status === 'left' && !dismissed)
       broken.push(`${id} is ${status} but its record has presence ${presence}`)
   }
   const status = tracker.members.get(self)?.status
-  if (status !== (leaving ? 'left' : 'alive')) broken.push(`this node lists itself as ${status}`)
+  if (status !== (leaving ? 'left' : 'alive'))
+    broken.push(`this node lists itself as ${status}, but should be ${leaving ? 'left' : 'alive'}`)
   return broken
 }

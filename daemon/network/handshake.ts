@@ -143,7 +143,7 @@ function proof(fleet: string, parts: readonly (string | Uint8Array)[]): Uint8Arr
 
 function assertProof(given: Uint8Array, expected: Uint8Array): void {
   if (given.byteLength !== expected.byteLength || !timingSafeEqual(given, expected))
-    throw new FleetError('unauthorized', 'the peer belongs to another fleet, or to none')
+    throw new FleetError('unauthorized', 'the peer could not prove that it belongs to this fleet')
 }
 
 async function read(over: Frames, signal: AbortSignal): Promise<Uint8Array> {

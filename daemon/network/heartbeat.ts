@@ -3,7 +3,9 @@ import type { Uint8ArrayList } from 'uint8arraylist'
 /** The heartbeat: a yamux ping with a reserved id that gets no reply. Heartbeats are most of an idle fleet's traffic. */
 export const BEAT: Uint8Array = Uint8Array.of(0, 2, 0, 1, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff)
 
-/** The encryption layer preserves write boundaries, so a heartbeat always arrives as its own piece. */
+/**
+ * Whether a received chunk is a heartbeat. Encryption preserves write boundaries, so a heartbeat always arrives alone.
+ */
 export function isBeat(piece: Uint8Array | Uint8ArrayList): boolean {
   if (piece.byteLength !== BEAT.byteLength) return false
   const bytes = piece instanceof Uint8Array ? piece : piece.subarray()

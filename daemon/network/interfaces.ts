@@ -4,7 +4,7 @@ import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import { everySeconds } from '../base/every.ts'
 import { isLoopback, isWildcard } from './address.ts'
 
-/** Interfaces are polled because Node.js has no change notification. */
+/** How often the network interfaces are polled, because Node.js has no change notification. */
 const POLL_SECONDS = 3
 /**
  * The routes are read only once in this many polls. Reading them each time would be a tenth of an idle daemon's work.
@@ -29,7 +29,8 @@ export function interfaceAddresses(
   all: NodeJS.Dict<NetworkInterfaceInfo[]> = networkInterfaces(),
 ): readonly InterfaceAddress[] {
   return Object.entries(all).flatMap(([iface, list = []]) => {
-    // Only the link-local address exposes the interface index, which with the MAC identifies a replaced card.
+    // The interface index and MAC address reveal a replaced network card. Only the link-local address exposes the
+    // index.
     const index = list.find(info => info.family === 'IPv6' && info.scopeid !== 0)
     return list.map(info => ({
       iface,

@@ -40,7 +40,7 @@ export interface Libp2pNetworkOptions extends AdvertiseSettings {
   readonly lanOnly: boolean
   /** Relay for other members, and use relays when this node cannot be dialled. Ignored with `lanOnly`. */
   readonly relay: boolean
-  /** The addresses in a member's record, from which relays are learnt. */
+  /** Returns the addresses in a member's record. They are used to discover relays. */
   readonly addressesOf?: (node: NodeId) => readonly Address[]
   readonly admission: Admission
   readonly log: Logger
@@ -52,7 +52,7 @@ const HEARD_INTERVAL_MS = 200
 /** The maximum number of DNS records used per name. */
 const MAX_RECORDS = 256
 
-/** Everything that exists between `start` and `stop`. */
+/** The network's components, which exist only between `start` and `stop`. */
 interface Running {
   readonly node: Libp2pNode
   readonly own: OwnAddresses

@@ -11,7 +11,7 @@ export const LINK_PROTOCOL = '/fleetd/link/1'
 
 /** Bytes queued on a link before frames are dropped, which bounds the cost of a slow peer. */
 const MAX_QUEUED_BYTES = 4 * LIMITS.linkFrame
-/** Opening a link takes one round trip; this timeout catches a connection that has died silently. */
+/** The timeout for opening a link. That takes one round trip, so a timeout indicates a dead connection. */
 const OPEN_TIMEOUT_MS = 3_000
 /** The maximum number of dead link ids in an open request: more than can fail before TCP drops a dead connection. */
 const MAX_KNOWN = 64
@@ -98,7 +98,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
         if (up.has(peer)) return
         throw error instanceof FleetError
           ? error
-          : new FleetError('unavailable', `no link to ${peer}: ${String(error)}`, { cause: error })
+          : new FleetError('unavailable', `failed to open a link to ${peer}: ${String(error)}`, { cause: error })
       })
       .finally(() => openings.delete(peer))
     openings.set(peer, Object.assign(opening, { outcome }))
@@ -118,12 +118,13 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     await over.send(encode([id, dead]))
     const accepted = parseAnswer(await nextFrame(over, timeLimit(OPEN_TIMEOUT_MS)))
     const current = up.get(peer)
-    // If the peer accepts our link after we accepted its own, it has dropped its own (unless it restarted).
+    // Prefer our link even if we already accepted the peer's: by accepting ours, the peer has dropped its link. This
+    // does not hold if the peer restarted in between.
     if (accepted && !opening.cancelled && (current === undefined || current.session.boot === session.boot)) {
       establish({ id, session, over })
       return
     }
-    over.abort(new Error('another link to this peer is open'))
+    over.abort(new Error('closing a duplicate link to this peer'))
     if (!up.has(peer)) await untilUp(peer)
   }
 
@@ -197,7 +198,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
       session.close()
       return
     }
-    const reason = broken instanceof Error ? broken : new Error('the link was cut')
+    const reason = broken instanceof Error ? broken : new Error('the link to the peer ended unexpectedly')
     over.abort(reason)
     session.abort(reason)
   }
@@ -206,7 +207,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
   function supersede({ session, over }: Link, successor: Session): void {
     up.delete(session.peer)
     events.down(session, 'reset')
-    const reason = new Error('the peer opened a new link')
+    const reason = new Error('the peer replaced this link with a new one')
     over.abort(reason)
     if (session !== successor) session.abort(reason)
   }

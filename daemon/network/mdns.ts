@@ -14,7 +14,7 @@ import { multicastOnAllInterfaces, pacedSocket } from './multicast.ts'
 import type { Libp2pNode } from './node.ts'
 import { silentLogger } from './silent-logger.ts'
 
-/** A new daemon queries at once, so this interval only matters after packet loss. */
+/** The interval between mDNS queries. It matters only after packet loss, since a new daemon queries immediately. */
 const QUERY_INTERVAL_MS = 10_000
 /**
  * A connected node's query interval is this value times the number of hosts seen, giving one query a second per LAN.

@@ -52,7 +52,10 @@ export async function resolveOnLan(name: string, files: NameFiles): Promise<read
     const hosts = answers.flatMap(answer => (answer.status === 'fulfilled' ? answer.value : []))
     if (hosts.length > 0) return hosts
   }
-  throw new FleetError('unavailable', `cannot resolve ${name}: ${servers.join(', ')} gave no address for it`)
+  throw new FleetError(
+    'unavailable',
+    `cannot resolve ${name}: the name servers (${servers.join(', ')}) returned no address`,
+  )
 }
 
 /** Returns the name servers that --lan-only allows. If there are none, rejects with the reason for each server. */
@@ -69,7 +72,7 @@ async function lanServers(name: string, settings: readonly string[][]): Promise<
 
 async function reasonToRefuse(server: string): Promise<string | undefined> {
   const host = server.replace(/%.*$/, '')
-  // A private address is not enough: it may be behind a router.
+  // Require a directly attached network, because a private address may still be behind a router.
   if (!isLocalHost(host) || !(isOnLink(host) || (await leadsToThisHost(host))))
     return `the resolver ${host} is not on the LAN`
   if (await leadsToThisHost(host))

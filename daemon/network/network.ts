@@ -61,7 +61,7 @@ export interface Channel {
 export interface NetworkEvents {
   /** An admitted peer can now be sent frames. */
   linkUp(peer: NodeId): void
-  /** `reset` means that the connection ended without a goodbye, as when the peer's process dies. */
+  /** A link went down. `reset` means that it ended without a goodbye frame, as when the peer's process dies. */
   linkDown(peer: NodeId, cause: 'closed' | 'reset'): void
   /** A frame came over a link. */
   frame(peer: NodeId, frame: Uint8Array): void

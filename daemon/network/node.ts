@@ -130,7 +130,10 @@ export async function listen(
       const noFamily = host.includes(':') && (code === 'EAFNOSUPPORT' || code === 'EADDRNOTAVAIL' || code === 'EINVAL')
       failure = cannotListen({ host, port }, code, cause)
       if (!noFamily) throw failure
-      log.info({ address: text({ host, port }), code }, 'this host has no such IPv6 address; listening without it')
+      log.info(
+        { address: text({ host, port }), code },
+        'skipping an IPv6 listen address that is not available on this host',
+      )
     }
   }
   if (bound.length === 0 && failure !== undefined) throw failure
@@ -147,9 +150,10 @@ function boundPort(node: Libp2pNode): number {
 function cannotListen(endpoint: Endpoint, code: string, cause: unknown): FleetError {
   const what = `cannot listen on ${text(endpoint)}`
   const why: Record<string, string> = {
-    EADDRINUSE: 'the port is taken; stop what uses it, or choose another with --listen HOST:PORT (port 0 picks one)',
+    EADDRINUSE:
+      'the port is taken; stop the process that uses it, or choose a different port with --listen HOST:PORT (port 0 picks a free port)',
     EACCES: 'permission denied; choose a port above 1023 with --listen HOST:PORT',
-    EADDRNOTAVAIL: 'this host has no such address; give one of its own with --listen HOST:PORT',
+    EADDRNOTAVAIL: "this host has no such address; pass one of the host's addresses with --listen HOST:PORT",
   }
   return new FleetError('unavailable', `${what}: ${why[code] ?? code}`, { cause, detail: { code } })
 }

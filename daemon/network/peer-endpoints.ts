@@ -20,7 +20,7 @@ export interface PeerEndpoints {
    * Endpoints that lead to this host although the peer seems remote. Only a handshake can show that the peer is there.
    */
   readonly local: readonly Endpoint[]
-  /** Whether one of the addresses was left out because it is this daemon's. */
+  /** Whether an address was skipped because it is this daemon's own listen address. */
   readonly includedSelf: boolean
   /** Why addresses were left out. */
   readonly skipped: readonly string[]
@@ -52,7 +52,7 @@ export async function findEndpoints(
   const here = resolved.filter((_, index) => isHere[index])
   const local = here.filter(endpoint => !bound.some(listener => accepts(listener, endpoint)))
   const includedSelf = local.length < here.length
-  if (includedSelf) skipped.push("this daemon's own address is not dialled")
+  if (includedSelf) skipped.push("skipped this daemon's own address")
   // A peer with no address elsewhere is another daemon on this host.
   if (elsewhere.length === 0) return { certain: local, bridges: [], local: [], includedSelf, skipped }
   const usual = elsewhere.filter(({ host }) => USUAL_BRIDGE.test(host) && !isOnLink(host))
@@ -77,7 +77,7 @@ async function resolveAll(addresses: readonly Address[], lanOnly: boolean, skipp
   return allowed
 }
 
-/** Whether a listener gets the connections to an endpoint on this host. */
+/** Whether `listener` would receive connections made to the given endpoint on this host. */
 const accepts = (listener: Endpoint, { host, port }: Endpoint): boolean =>
   listener.port === port &&
   (listener.host === host || (isWildcard(listener.host) && isIPv4(listener.host) === isIPv4(host)))
@@ -97,7 +97,7 @@ export function bridgesLast(
 ): readonly Address[] {
   const penaltyOf = (address: Address): number => {
     const host = primaryEndpoint([address])?.host
-    // Relayed addresses stay behind all direct ones.
+    // Sort relayed addresses after all direct addresses.
     return host === undefined ? 3 : Number(own.has(host)) + Number(USUAL_BRIDGE.test(host))
   }
   return [...addresses].sort((a, b) => penaltyOf(a) - penaltyOf(b))

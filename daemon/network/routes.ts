@@ -12,7 +12,9 @@ export interface DefaultRoute {
   readonly iface: string
   readonly family: 'IPv4' | 'IPv6'
   readonly metric: number
-  /** Known for IPv4 only. IPv6 gateways are link-local, which says nothing about the address to use. */
+  /**
+   * The gateway address, for IPv4 only. IPv6 gateways are link-local, so they do not help to choose a local address.
+   */
   readonly gateway?: string
 }
 

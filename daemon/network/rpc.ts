@@ -12,7 +12,10 @@ import {
 import { KEEP_ALIVE_MS, RPC_PROTOCOL, type RpcStream, returnStream, takeStream } from './rpc-streams.ts'
 import type { Session, Sessions } from './sessions.ts'
 
-/** Concurrent requests per peer. The outbound limit is half, because a closing stream still counts. */
+/**
+ * The limits on concurrent requests per peer. The outbound limit is lower because the receiver still counts streams
+ * that are closing.
+ */
 const MAX_INBOUND = 128
 const MAX_OUTBOUND = 64
 /** Time allowed for a peer to send its request. */
@@ -47,13 +50,18 @@ export function serveRequests(
     // If our side ends before we have responded, the caller has gone, so cancel the handler.
     void over.over.then(() => gone?.abort())
     for (let waitMs = REQUEST_TIMEOUT_MS; ; waitMs = IDLE_TIMEOUT_MS) {
-      const { value: request } = await within(waitMs, over, 'no request came in time', over.incoming.next())
+      const { value: request } = await within(
+        waitMs,
+        over,
+        'timed out waiting for the peer to send a request',
+        over.incoming.next(),
+      )
       if (request === undefined) return over.end()
       gone = new AbortController()
       serving.set(session, (serving.get(session) ?? 0) + 1)
       try {
         const response = await answer(session, request, handlers, gone.signal)
-        await within(responseTimeout, over, 'the response was not read in time', over.send(response))
+        await within(responseTimeout, over, 'timed out waiting for the peer to read the response', over.send(response))
       } finally {
         serving.set(session, serving.get(session)! - 1)
         gone.abort(ANSWERED)
@@ -84,12 +92,13 @@ async function answer(
   const { service, body } = decodeRequest(request)
   try {
     const handler = handlers.get(service)
-    if (handler === undefined) throw new FleetError('not-found', `this daemon has no service ${service.slice(0, 64)}`)
+    if (handler === undefined)
+      throw new FleetError('not-found', `this daemon has no service named ${service.slice(0, 64)}`)
     const response = await handler(session.peer, body, gone, session)
     if (response.byteLength > LIMITS.rpcMessage)
       throw new FleetError(
         'too-large',
-        `the response of ${service} has ${response.byteLength} bytes, but the limit is ${LIMITS.rpcMessage}`,
+        `the response to the ${service} request is ${response.byteLength} bytes, but the limit is ${LIMITS.rpcMessage}`,
       )
     return encodeResponse(response)
   } catch (error) {
@@ -141,10 +150,10 @@ export async function ask(
 
 function unanswered(peer: NodeId, service: string, signal: AbortSignal, error: unknown): FleetError {
   if (signal.aborted)
-    return new FleetError('timeout', `${peer} did not answer the request ${service} in time`, { cause: error })
+    return new FleetError('timeout', `${peer} did not answer the ${service} request in time`, { cause: error })
   if (error instanceof FleetError) return error
   const reason = error instanceof Error ? error.message : String(error)
-  return new FleetError('unavailable', `the request ${service} to ${peer} failed: ${reason}`, { cause: error })
+  return new FleetError('unavailable', `the ${service} request to ${peer} failed: ${reason}`, { cause: error })
 }
 
 interface Turns {
@@ -170,7 +179,12 @@ async function acquire(session: Session, signal: AbortSignal): Promise<() => voi
       }
       const abort = () => {
         state.waiting.splice(state.waiting.indexOf(go), 1)
-        reject(new FleetError('timeout', `too many requests to ${session.peer} are running`))
+        reject(
+          new FleetError(
+            'timeout',
+            `timed out waiting to send a request: too many requests to ${session.peer} are in progress`,
+          ),
+        )
       }
       state.waiting.push(go)
       signal.addEventListener('abort', abort, { once: true })

@@ -32,7 +32,7 @@ export interface Session extends PeerCredentials {
   heardAt(): number
   /** Sends a heartbeat at the muxer level. */
   beat(): void
-  /** Takes the connection out of use for anything new; it is about to be closed. */
+  /** Stops new requests and links from using the connection, because it is about to be closed. */
   retire(): void
   /** Closes the connection gracefully, within half a second. */
   close(): void
@@ -132,7 +132,8 @@ export async function createSessions(options: Options): Promise<Sessions> {
           try {
             const entry = entries.get(connection.id)
             if (entry === undefined) throw new Error('the connection is closed')
-            // The peer may finish admission one message before we do. The muxer limits how many streams wait here.
+            // Wait for admission, which the peer may finish one message before we do. The muxer limits the waiting
+            // streams.
             await handler(entry.session ?? (await entry.settled), stream)
           } catch (error) {
             stream.abort(error instanceof Error ? error : new Error(String(error)))
@@ -221,7 +222,10 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
   const waiting = new Set<Entry>()
 
   function begin(entry: Entry): void {
-    const timer = setTimeout(() => refuse(entry, new Error('the peer sent no certificate in time')), LIMITS.admission)
+    const timer = setTimeout(
+      () => refuse(entry, new Error('timed out waiting for the peer to send its certificate')),
+      LIMITS.admission,
+    )
     entry.settled
       .catch(() => {})
       .finally(() => {
@@ -274,7 +278,11 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
   async function accept(entry: Entry | undefined, stream: Stream): Promise<void> {
     const us = introduction()
     if (entry === undefined || us === undefined || entry.begun) {
-      stream.abort(new Error('admission is not possible on this connection'))
+      stream.abort(
+        new Error(
+          'cannot start admission: the connection is closed, admission has already begun, or this node is not in a fleet',
+        ),
+      )
       return
     }
     entry.begun = true
@@ -335,7 +343,10 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
     const { peer, certificate } = entry.session
     const verdict = introduction() && admission.judge(peer, certificate, entry.connection.direction === 'outbound')
     if (verdict?.admitted === true) return
-    log.info({ peer, reason: verdict?.reason ?? 'we left the fleet' }, 'peer no longer admitted')
+    log.info(
+      { peer, reason: verdict?.reason ?? 'this node has left the fleet' },
+      'disconnecting a peer that is no longer admitted to the fleet',
+    )
     entry.session.abort(new Error('no longer admitted'))
   }
 

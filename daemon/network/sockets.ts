@@ -16,7 +16,9 @@ export interface Sockets {
   close(): void
 }
 
-/** Tracks sockets opened from now on, through Node.js's diagnostics channels because libp2p hides its own. */
+/**
+ * Tracks sockets opened from now on. Uses Node.js's diagnostics channels, because libp2p does not expose its sockets.
+ */
 export function followSockets(log: Logger): Sockets {
   // Hold sockets weakly: a closed one would retain its whole libp2p connection.
   const followed = new Set<WeakRef<Socket>>()

@@ -71,7 +71,7 @@ export function metered(input: AsyncIterable<Piece>, maxBytes: number, abort: (r
     if (bytes.byteLength > STEP_BYTES) rest = bytes.subarray(STEP_BYTES)
     return { value: bytes.subarray(0, STEP_BYTES) }
   }
-  // Not a generator, which would add promises to every read of an admitted connection.
+  // Implement the iterator by hand, because a generator would add promises to every read after admission.
   const source: Metered['source'] = {
     [Symbol.asyncIterator]: () => source,
     next: () => (lifted && rest === undefined ? pieces.next() : step()),

@@ -8,7 +8,7 @@ export const RESTART = ' '
 
 const REASONS = new Map([
   [HOST, 'the host is drained'],
-  [RESTART, 'the host restarts'],
+  [RESTART, 'the host is rebooting'],
 ])
 
 /** How a layer holds the host lock. `system` is like `exclusive`, but also takes the other layers out of service. */
@@ -33,7 +33,7 @@ export interface HostLock {
 
 export function createHostLock(): HostLock {
   const held = new Map<string, LockMode>()
-  const reasonOf = (holder: string): string => REASONS.get(holder) ?? `layer ${holder} of this host is replaced first`
+  const reasonOf = (holder: string): string => REASONS.get(holder) ?? `layer ${holder} of this host is being replaced`
   return {
     take(layer, mode = 'exclusive') {
       for (const [other, its] of held)

@@ -85,11 +85,15 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   const createLocalTimers = (layer: string): RolloutTimers =>
     createRolloutTimers({
       groups: {
-        // If the group's ledger has taken over, it must not get an action that is meant for the local one.
+        // Drop the action if the layer now follows the group's ledger, because the action is meant for the local
+        // ledger.
         propose: async (_group, action, signal) =>
           host.localKeyOf(layer) === layer
             ? host.of(layer).propose(action, signal)
-            : { type: 'no-quorum', reason: "this layer follows its group's ledger" },
+            : {
+                type: 'no-quorum',
+                reason: "the local rollout cannot be changed, because this layer now follows its group's ledger",
+              },
       },
       ...{ members, now: latest, random, log },
     })

@@ -27,7 +27,7 @@ export interface Incoming {
   readonly permitted: readonly string[]
   /** The layers that peers already expect on this host, even if new, because an active rollout includes the host. */
   readonly expected: readonly string[]
-  /** The images that need no announcement yet. */
+  /** The incoming images that do not need to be announced to peers yet. */
   readonly images: readonly Digest[]
 }
 

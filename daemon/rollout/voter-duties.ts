@@ -88,10 +88,10 @@ export function createVoterDuties(
         if (type === 'committed')
           log.info(
             { group, generation, nodes: names },
-            `generation ${generation} no longer waits for hosts that are gone`,
+            `rollout generation ${generation} skipped hosts that are gone, instead of waiting for them`,
           )
       })
-      .catch(error => log.debug({ group, err: error }, 'failed to skip hosts that are gone; will retry'))
+      .catch(error => log.debug({ group, err: error }, 'failed to skip absent hosts in a rollout; will retry'))
       .finally(() => skipping.delete(plan))
   }
 

@@ -6,7 +6,7 @@ const FIRST_DELAY_MS = 10_000
 /** The minimum interval grows by this factor after each publication, up to an hour, so that a stable fleet is quiet. */
 const BACKOFF_FACTOR = 6
 const MAX_DELAY_MS = 3_600_000
-/** The minimum interval after a jump, such as a move to another network. */
+/** The minimum interval between publications when the coordinate changes sharply, as after a move to a new network. */
 const JUMP_DELAY_MS = 60_000
 /**
  * The minimum interval between publications, per fleet member, since every member processes each one. On busy hosts all

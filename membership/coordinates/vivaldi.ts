@@ -21,7 +21,8 @@ const FILTER_SAMPLES = 3
 /** Samples over which the adjustment is averaged. */
 const ADJUSTMENT_SAMPLES = 20
 /**
- * Each sample pulls towards the origin by (distance / rho)^2, so that the fleet as a whole does not drift. In seconds.
+ * The gravity constant, in seconds. Each sample pulls the coordinate towards the origin by (distance / rho)^2, which
+ * keeps the fleet's coordinates from drifting.
  */
 const GRAVITY_RHO = 150
 /** Positions closer than this are treated as equal. */

@@ -43,7 +43,7 @@ export function createIndirectProbes(profile: Profile): IndirectProbes {
     },
     expired(now) {
       const late: Relayed[] = []
-      // Insertion order is deadline order.
+      // Stop at the first unexpired probe, because probes are inserted in deadline order.
       for (const [serial, relay] of relays) {
         if (now < relay.until) break
         relays.delete(serial)

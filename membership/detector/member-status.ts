@@ -220,12 +220,12 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
       }
       const before = known.status
       const status = statusOf(now, known)
-      // A newer record lists a pruned member again, even if the record says that it left.
+      // List a pruned member again when it publishes a newer record, even if that record says that it left.
       const relisted = before === 'left' && known.reaped && change.record
       if (before !== status || relisted) setStatus(now, known, status)
       else if (isGone(known)) timers.cancel(known)
       if (before !== status || change.record) place(known)
-      // A suspect that refutes never left, so it gets no join event.
+      // Emit no join event for a suspect that refutes the suspicion, because it never left.
       if ((before !== status || relisted) && !(before === 'suspect' && status === 'alive'))
         notify(EVENT_OF[status], known)
       else if (change.record || change.vitals) notify('update', known)

@@ -101,8 +101,8 @@ export function createSuspicionTimers(
     return Math.max(1, Math.min(UNREACHABLE_QUORUM, able))
   }
   /**
-   * When the suspect fails. Counting observers is expensive and is skipped if it cannot matter before `horizon`, so a
-   * result beyond `horizon` may be too early.
+   * Computes when a suspect is declared failed. The expensive observer count is skipped if it cannot matter before
+   * `horizon`, so a result after `horizon` is only a lower bound.
    */
   const deadline = (now: Millis, index: number, horizon = Number.POSITIVE_INFINITY): number => {
     const { since, observers, silentSince, refusedAt, unreachableAt } = deadlines.sets[index]!

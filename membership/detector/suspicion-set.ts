@@ -16,7 +16,7 @@ export interface HeldSuspicion {
 }
 
 /**
- * All suspicions of one member, with the values that its deadline depends on. Immutable, so that the machines of a
+ * All suspicions of one member, with the values that its deadline depends on. Immutable, so that the nodes of a
  * simulated fleet can share it: per-node copies would dominate the simulator's memory.
  */
 export interface SuspicionSet {

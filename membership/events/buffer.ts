@@ -50,7 +50,10 @@ export interface EventBuffer {
   from(node: NodeId, upTo: number): number
   /** Each author's lowest seq among the events after `cursor`. */
   firstSince(cursor: number): Map<NodeId, number>
-  /** The buffered events in these ranges, in order, up to `bytes` and `count`. `more`: some did not fit. */
+  /**
+   * Returns the buffered events in these ranges, in order, up to `bytes` and `count`. `more` is set if some did not
+   * fit.
+   */
   pick(ranges: readonly Range[], bytes: number, count: number): { items: Uint8Array[]; more: boolean }
   size(): { readonly count: number; readonly bytes: number }
 }
@@ -122,7 +125,9 @@ export function createBuffer(bounds: BufferBounds): EventBuffer {
   }
 }
 
-/** Binary search. An author's events are buffered in seq order, because they are delivered in that order. */
+/**
+ * Finds the index of the first event at or after `seq` by binary search. An author's events are buffered in seq order.
+ */
 function firstAtLeast(own: readonly BufferedEvent[], seq: number): number {
   let [low, high] = [0, own.length]
   while (low < high) {

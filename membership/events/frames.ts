@@ -101,12 +101,13 @@ function fieldsOf(frame: EventFrame): readonly unknown[] {
   }
 }
 
-/** Throws `corrupt` or `too-large` for an invalid frame. The caller then closes the link. */
+/** Decodes an event frame. Throws `corrupt` or `too-large` if it is invalid, and the caller then closes the link. */
 export function decodeEventFrame(frame: Uint8Array): EventFrame {
-  if (!isEventFrame(frame)) throw new FleetError('corrupt', 'not an event frame')
+  if (!isEventFrame(frame)) throw new FleetError('corrupt', 'the received data is not an event frame')
   const raw = decode(frame.subarray(1), LIMITS.linkFrame)
   const type: unknown = Array.isArray(raw) ? raw[0] : undefined
-  if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type)) throw new FleetError('corrupt', 'not an event frame')
+  if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type))
+    throw new FleetError('corrupt', 'the received data is not an event frame of a known type')
   const parsed = check<EventFrame>(SCHEMAS[type as EventFrame['type']], raw)
   if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} event frame: ${issueText(parsed.issue)}`)
   return parsed.data

@@ -30,7 +30,7 @@ export function createEventLog(init: EventsMachineInit, emit: (effect: EventsEff
   return { order, buffer, revoked: new Set(), cursor: () => cursor }
 }
 
-/** Rebuilds the machine's state from a snapshot and the journal records written after it. */
+/** Rebuilds the event state from a snapshot and the journal records written after it. */
 export function restore(self: NodeId, state: EventsState, since: readonly JournaledEffect[]): EventsState {
   const nothing = (): void => undefined
   const order = createCausalOrder(self, state, { deliver: nothing, lost: nothing, without: nothing })

@@ -115,7 +115,7 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
     const { node, seq } = event.body
     const floor = vector.floor(node)
     if (seq <= floor) return
-    // The author's signature on this seq proves that the earlier events exist.
+    // Report the skipped events as lost. The author's signature on this seq proves that they exist.
     if (seq > floor + 1) hooks.lost(node, floor + 1, seq - 1)
     for (const [cause, at] of unmet(event)) {
       // Skip a dependency's seq only if its author is known to have signed that seq or a later one. Otherwise a forged

@@ -2,7 +2,7 @@ import type { FleetEvent, Millis, NodeId, Random, Statement, StatementKind } fro
 import type { BufferBounds, BufferedEvent, Delivered } from './buffer.ts'
 import type { OrderState } from './order.ts'
 
-/** The machine's persistent state, apart from the buffered events. */
+/** The state machine's persistent state, apart from the buffered events. */
 export interface EventsState extends OrderState {
   /** The cursor of the newest event. */
   readonly cursor: number

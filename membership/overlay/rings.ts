@@ -53,7 +53,7 @@ export function createRings(nodeIndex: NodeIndex, initial = new Uint8Array(0)): 
     },
     put(node, role) {
       const indexed = nodeIndex.hold(node)
-      // Keep exactly one reference for as long as the node has a role.
+      // Release the extra reference, so that the rings hold exactly one while the node has a role.
       if (roleAt(indexed) !== 0) nodeIndex.release(indexed)
       roles = grownTo(roles, indexed.row)
       roles[indexed.row] = ROLES.indexOf(role)
@@ -80,7 +80,7 @@ export function createRings(nodeIndex: NodeIndex, initial = new Uint8Array(0)): 
       return undefined
     },
     isNear(from, to, limit) {
-      // Fast path: counting nodes of any role decides most cases.
+      // Fast path: if fewer than `limit` nodes of any role lie between them, there is no need to count the live nodes.
       for (let ring = 0; ring < RINGS; ring++) if (nodesBetween(from, to, ring) < limit) return true
       return nodeIndex.rings.some((order, ring) => {
         const end = nodeIndex.find(ring, to)

@@ -24,7 +24,7 @@ const MAX_RELAYED_BYTES = 1024 * 1024
 /** Rate limit on gossiped answers across all of one author's queries, since each reaches every member. */
 const RELAYED = { perSecond: 100, burst: 2 * MAX_RELAYED }
 
-/** Only `take` accepts the query. The others drop it as a duplicate, as expired or as over the rate limit. */
+/** The decision on a received query: accept it (`take`), or drop it as a duplicate, expired or over the rate limit. */
 export type QueryVerdict = 'take' | 'seen' | 'late' | 'too-often'
 
 /** Where a query came from, and the deadline for its answers. */

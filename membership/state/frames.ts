@@ -148,10 +148,7 @@ const SCHEMAS: { readonly [K in Frame['type']]: z.ZodType<Extract<Frame, { type:
     .transform(([type, n, alive]) => ({ type, serial: n, alive })),
   digest: z.tuple([z.literal('digest'), sums]).transform(([type, digests]) => ({ type, digests })),
   parts: z
-    .tuple([
-      z.literal('parts'),
-      listOf<[number, Uint8Array]>(BUCKETS, 'buckets with the digests of their parts', isParts),
-    ])
+    .tuple([z.literal('parts'), listOf<[number, Uint8Array]>(BUCKETS, '[bucket, sub-bucket digests] pairs', isParts)])
     .transform(([type, buckets]) => ({ type, buckets })),
   keys: z
     .tuple([z.literal('keys'), bucketNumbers, members, documents])
@@ -163,7 +160,7 @@ const SCHEMAS: { readonly [K in Frame['type']]: z.ZodType<Extract<Frame, { type:
     .tuple([z.literal('want'), listOf<NodeId>(MAX_WANTED, 'ids of nodes', isNode), z.array(digest).max(MAX_WANTED)])
     .transform(([type, nodes, ids]) => ({ type, members: nodes, documents: ids })),
   items: z
-    .tuple([z.literal('items'), listOf<Item>(MAX_ITEMS, 'statements with their kinds', isItem), z.boolean()])
+    .tuple([z.literal('items'), listOf<Item>(MAX_ITEMS, '[kind, statement] pairs', isItem), z.boolean()])
     .transform(([type, items, last]) => ({ type, items: items.filter(isKnown), last })),
 }
 
@@ -196,7 +193,9 @@ export function encodeFrame(frame: Frame): Uint8Array {
   }
 }
 
-/** Throws `corrupt` or `too-large` for an invalid frame. The caller then closes the link. */
+/**
+ * Decodes a membership frame. Throws `corrupt` or `too-large` if it is invalid, and the caller then closes the link.
+ */
 export function decodeFrame(frame: Uint8Array): Frame {
   const raw = decode(frame, LIMITS.linkFrame)
   const type: unknown = Array.isArray(raw) ? raw[0] : undefined

@@ -19,7 +19,7 @@ import type { IndexedNode, NodeIndex } from './node-index.ts'
 import { grownTo } from './node-index.ts'
 import type { MemberEntry, MemberTable } from './table.ts'
 
-/** Only intermittent members are `away` or `overdue`, and they are never `failed`. */
+/** A member's status. Only intermittent members can be `away` or `overdue`, and they are never `failed`. */
 export type Status = 'alive' | 'suspect' | 'failed' | 'left' | 'away' | 'overdue'
 
 /** This node's view of one member: `entry` holds the signed statements, and the rest is derived locally. */
@@ -306,7 +306,7 @@ export interface MemberSnapshot {
   readonly since: Millis
   /** For an intermittent member: when it was last heard on a link or signed something new. */
   readonly heardAt?: Millis
-  /** The CERTIFICATE envelope. */
+  /** The member's signed certificate, as an encoded CERTIFICATE statement. */
   readonly certificate: Uint8Array
 }
 

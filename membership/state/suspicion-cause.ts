@@ -6,7 +6,7 @@ export type SuspicionCause = Suspicion['evidence']
 /** The causes of a suspicion, ordered from the weakest evidence to the strongest. */
 const STRENGTH: readonly SuspicionCause[] = ['silence', 'unreachable', 'refused']
 
-/** Higher for a stronger cause. An observer's stronger suspicion replaces its weaker one, never the reverse. */
+/** Ranks a cause by strength. An observer's stronger suspicion replaces its weaker one, never the reverse. */
 export const strength = (cause: SuspicionCause): number => STRENGTH.indexOf(cause)
 
 /**

@@ -30,7 +30,7 @@ export interface MemberEntry extends Sum {
   readonly vitals: Statement<Vitals> | undefined
   /** Suspicions keyed by observer. None is older than the record, and only those of its incarnation take effect. */
   readonly suspicions: ReadonlyMap<NodeId, Statement<Suspicion>>
-  /** At least one suspicion is of the record's incarnation. */
+  /** True if at least one suspicion applies to the member's current incarnation. */
   readonly suspected: boolean
   /**
    * The member's force-leaves: at most one per incarnation, none older than the record. Only the dismissal of the

@@ -17,7 +17,7 @@ import type { MemberSnapshot, Status } from './members.ts'
 import type { NodeIndex } from './node-index.ts'
 import type { TcpProbeResult } from './suspicion-cause.ts'
 
-/** This node's record, without the fields that the machine adds. */
+/** This node's record, without the fields that the state machine adds. */
 export type SelfRecord = Pick<
   NodeRecord,
   'name' | 'addresses' | 'class' | 'zone' | 'group' | 'tags' | 'version' | 'certificate'
@@ -62,12 +62,12 @@ export interface MembershipInit {
   readonly open: (kind: GossipKind, bytes: Uint8Array) => VerifiedStatement | undefined
   /** Peer addresses saved by an earlier run, used to rejoin the fleet. */
   readonly peers: readonly (readonly [NodeId, readonly Address[]])[]
-  /** An index shared with other machines in this process. By default the machine creates its own. */
+  /** A node index shared with other state machines in this process. By default, a new index is created. */
   readonly nodeIndex?: NodeIndex
 }
 
 export type MembershipInput =
-  /** `late`: the longest event loop stall since the previous wake, in milliseconds. */
+  /** The wake timer fired. `late` is the longest event loop stall since the previous wake, in milliseconds. */
   | { readonly type: 'wake'; readonly late: number }
   /** A link to a peer is up. This input may be repeated for the same link. */
   | { readonly type: 'linkUp'; readonly peer: NodeId }

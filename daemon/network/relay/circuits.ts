@@ -45,7 +45,11 @@ export function createCircuits(ground: RelayContext, uses: (relay: NodeId) => bo
           sessions.handle(
             protocol,
             async ({ peer, connection }, stream) => {
-              if (!uses(peer)) throw new FleetError('refused', 'this node has no reservation at that relay')
+              if (!uses(peer))
+                throw new FleetError(
+                  'refused',
+                  'refused a relayed connection: this node has no reservation at the relay',
+                )
               await handler({ connection, stream })
             },
             { maxInboundStreams: MAX_CONNECTIONS_PER_RELAY, maxOutboundStreams: MAX_CONNECTIONS_PER_RELAY },
@@ -69,7 +73,8 @@ export function createCircuits(ground: RelayContext, uses: (relay: NodeId) => bo
     async reserve({ peer, connection }) {
       const { reservationStore } = await transport()
       const { details } = await reservationStore.addRelay(connection.remotePeer, 'configured')
-      // The library forgets a reservation while it renews it (js-libp2p#3582), so reservations.ts keeps and renews them.
+      // Clear the library's copy: it loses a reservation during renewal (js-libp2p#3582), so reservations.ts tracks and
+      // renews reservations instead.
       reservationStore.cancelReservations()
       const found = details.reservation.addrs.flatMap(bytes => {
         const via = parseRelayed(`${multiaddr(bytes)}/p2p-circuit` as Address)

@@ -45,7 +45,8 @@ export function componentsFor(
       getConnections: connections,
       async openConnection(peer: PeerId) {
         const [connection] = connections(peer)
-        if (connection === undefined) throw new FleetError('unavailable', `${peer} is not connected directly`)
+        if (connection === undefined)
+          throw new FleetError('unavailable', `relaying requires a direct connection to ${peer}, but none is open`)
         return connection
       },
     },

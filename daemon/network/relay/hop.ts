@@ -56,7 +56,7 @@ export async function startRelayServer(
     HOP_PROTOCOL,
     async ({ connection }, stream) => {
       if (carried.size >= MAX_RELAYED)
-        throw new FleetError('unavailable', `this node is already relaying ${MAX_RELAYED} connections`)
+        throw new FleetError('unavailable', `this node is already relaying the maximum of ${MAX_RELAYED} connections`)
       carried.add(stream)
       sweepTimer ??= setTimeout(endAnswered, LINGER_MS).unref()
       onStreamEnd(stream, () => void carried.delete(stream))

@@ -28,7 +28,9 @@ export interface Reachability {
 }
 
 export interface ReachabilityInit {
-  /** Peers that we dialled. A peer that dialled us has already shown that it can. */
+  /**
+   * Returns the peers to ask: those that we dialled. A peer that dialled us has already proved that it can reach us.
+   */
   readonly peers: () => readonly NodeId[]
   /** Asks a peer to dial us back. Rejects if it does not answer. */
   readonly ask: (peer: NodeId, signal: AbortSignal) => Promise<boolean>

@@ -36,7 +36,7 @@ export interface ReservationsInit {
   readonly log: Logger
 }
 
-/** Keeps reservations at a few peers while they are needed. Each ends with the connection that made it. */
+/** Holds reservations at a few relays while this node needs them. A reservation ends when its connection closes. */
 export function createReservations({ self, circuits, candidates, changed, log }: ReservationsInit): Reservations {
   const held = new Map<Session, readonly Address[]>()
   /** When to renew or retry the reservation on each connection. A new connection is tried at once. */
@@ -50,8 +50,8 @@ export function createReservations({ self, circuits, candidates, changed, log }:
     const relay = session.peer
     try {
       const addresses = await circuits.reserve(session)
-      if (addresses.length === 0) throw new Error('the relay gave no address')
-      if (!held.has(session)) log.info({ relay, addresses }, `this node can be reached through ${relay}`)
+      if (addresses.length === 0) throw new Error('the relay granted a reservation without a usable address')
+      if (!held.has(session)) log.info({ relay, addresses }, `this node can be reached through relay ${relay}`)
       held.set(session, addresses)
       next.set(session, { at: performance.now() + RENEW_MS, failures: 0 })
     } catch (error) {

@@ -1,7 +1,9 @@
 import type { Address, NodeId } from '../../../protocol/index.ts'
 import { parseRelayed, type RelayedAddress } from './address.ts'
 
-/** The delay after a failed dial, or while this node needs a relay. It doubles up to the routine interval. */
+/**
+ * The retry delay after a failed dial, or while this node has no relay but needs one. Doubles up to ROUTINE_RETRY_MS.
+ */
 const RETRY_MS = 5_000
 const ROUTINE_RETRY_MS = 10 * 60_000
 const MAX_REMEMBERED = 256

@@ -6,7 +6,7 @@ import type { NodeId } from '../../../protocol/index.ts'
 const RESERVATIONS = 64
 /** How long a reservation lasts without renewal. A departed member's reservation is freed only when it expires. */
 export const RESERVATION_TTL_MS = 60 * 60_000
-/** Limits on one relayed connection, in bytes and milliseconds, after which its ends reconnect. */
+/** The byte and time (ms) limits of one relayed connection. When either is reached, the two peers must reconnect. */
 const LIMIT = { data: 64n * 1024n ** 3n, duration: 12 * 60 * 60_000 } as const
 
 type Peer = PeerId | NodeId

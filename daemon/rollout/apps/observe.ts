@@ -65,7 +65,7 @@ export async function observeLayer(
   const plan = value.plan === null ? undefined : group.plan(value.plan)?.body
   const target = value.target?.image
   const expected = target ?? (value.plan === null ? undefined : value.history.at(-1)?.image)
-  // Until its first rollout is done, only the plan says where an app belongs.
+  // Use the plan's placement during an app's first rollout, because the ledger has no placement for the app yet.
   const placed = target === undefined && plan !== undefined ? placementAfter(value, plan) : value
   await compileSelectors([...selectorsOf(value), placed.placement?.tags ?? []])
   const manifest = expected && (await peers.manifest(expected, signal))
@@ -76,7 +76,7 @@ export async function observeLayer(
   const isWanted = (member: MemberSnapshot): boolean => selects(member.tags) && belongs(member)
 
   const observe = (member: MemberSnapshot): Observed | undefined => {
-    // The last report of a host that is down may list a replica that has moved since.
+    // Skip a down host that is outside the placement: its last report may list a replica that has since moved.
     if (!isReachable(member) && !belongs(member)) return undefined
     const layer = member.layers.find(each => each.layer === name)
     return layer !== undefined || isWanted(member) ? { member, layer } : undefined

@@ -29,7 +29,8 @@ export async function portConflict(
     if (digest === null || health !== 'passing') continue
     const other = workloadOf(configured[layer], host.manifestOf(digest))
     const port = other && sharedPort(expanded(candidate), expanded(other), isLocalAddress)
-    if (port !== undefined) return `app ${layer} uses port ${port} already; choose another port, or undeploy ${layer}`
+    if (port !== undefined)
+      return `app ${layer} already uses port ${port}; choose a different port, or undeploy ${layer}`
   }
   return undefined
 }

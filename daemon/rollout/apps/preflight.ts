@@ -49,11 +49,11 @@ export function createPreflight(
     if (!init.acceptsReleases)
       refuse(
         config.releases === false
-          ? 'it has releases turned off; leave it out with rollout.select, or set "releases: true" on it'
-          : 'its data directory was created by an older fleetd, so it refuses releases; set "releases: true" in its configuration and restart fleetd',
+          ? 'the host has releases turned off; exclude it with rollout.select, or set "releases: true" in its configuration'
+          : 'the host refuses releases because its data directory was created by an older fleetd; set "releases: true" in its configuration and restart fleetd',
       )
     const others = layers.filter(each => each.name !== layer && !each.isGone())
-    if (others.length >= LIMITS.layers) refuse(`it has ${LIMITS.layers} layers already, the most that a host can have`)
+    if (others.length >= LIMITS.layers) refuse(`the host already has the maximum of ${LIMITS.layers} layers`)
     const workload = releaseWorkload(kind, release)
     verifyServices(layer, Object.keys(workload.run.services))
     const directory = join(config.dataDir, LAYERS, layer)
@@ -64,7 +64,9 @@ export function createPreflight(
     await host.secrets.resolve(workload.secrets, signal)
     const { user } = workload.run
     const isIgnored = user !== undefined && workload.runtime === 'process' && !isRoot()
-    const notes = isIgnored ? [`its fleetd is not root, so the program runs as fleetd's user and not as ${user}`] : []
+    const notes = isIgnored
+      ? [`fleetd is not running as root, so the program runs as fleetd's user and not as ${user}`]
+      : []
     return [...notes, ...(await runtimes.warnings(workload))]
   }
 
@@ -73,12 +75,14 @@ export function createPreflight(
       const owner = services.layerOf(name)
       if (owner !== undefined && owner !== layer)
         refuse(
-          `${owner === null ? 'its configuration' : `app ${owner}`} offers a service named ${name} already; choose another name`,
+          `${owner === null ? "the host's configuration" : `app ${owner}`} already defines a service named ${name}; choose a different name`,
         )
     }
     const others = (services.offered() ?? []).filter(({ name }) => services.layerOf(name) !== layer)
     if (others.length + names.length > LIMITS.services)
-      refuse(`it would offer more than ${LIMITS.services} services, which is the limit for one host`)
+      refuse(
+        `with this release, the host would offer more than ${LIMITS.services} services, which is the limit for one host`,
+      )
   }
 
   return async (question, signal) => {
@@ -100,17 +104,17 @@ export function createPreflight(
 }
 
 function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, restart }: Preflight): string[] {
-  const has = `layer ${layer} of its configuration has the ${driver} driver`
+  const has = `layer ${layer} in the host's configuration has the ${driver} driver`
   const isSupervised = driver === 'process' || driver === 'container'
-  if (restart) return isSupervised || driver === 'service' ? [] : refuse(`${has}, which cannot restart anything`)
+  if (restart) return isSupervised || driver === 'service' ? [] : refuse(`${has}, which does not support restarts`)
   if (release === undefined) return []
   if (release.undeploy !== undefined)
-    return isSupervised ? [] : refuse(`${has}; remove it from the configuration instead`)
+    return isSupervised ? [] : refuse(`${has}, so it cannot be undeployed; remove it from the configuration instead`)
   if (driver === 'agent' || driver === 'instance' || driver === 'machine')
     refuse(`${has}; use "fleetctl rollout start" for it`)
   if (isSupervised && (kind === 'oci') !== (driver === 'container'))
-    refuse(`${has}, and the release is ${kind === 'oci' ? 'a container image' : 'not a container image'}`)
-  if (release.run.preDeploy !== undefined) refuse(`${has}, so it cannot run the release's preDeploy`)
+    refuse(`${has}, but the release is ${kind === 'oci' ? 'a container image' : 'not a container image'}`)
+  if (release.run.preDeploy !== undefined) refuse(`${has}, so it cannot run the release's preDeploy command`)
   return [
     `layer ${layer} is defined in the host's configuration, which overrides the release's run settings and secrets`,
   ]

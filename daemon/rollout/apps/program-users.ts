@@ -24,7 +24,7 @@ const programSchema = z.object({
 })
 export type Program = z.infer<typeof programSchema>
 
-/** Which user each program of a host runs as. It lists none if no program has secrets or unpinned volumes. */
+/** The user that each of a host's programs runs as. The list is empty if no program has secrets or unpinned volumes. */
 export const programUsersSchema = z.object({
   isRoot: z.boolean(),
   programs: z.array(programSchema).max(LIMITS.layers + 1),

@@ -67,7 +67,7 @@ interface Subscription {
   occasion: string
   /** Resolves when the subscription request ends, or after `READ_WAIT_MS`. */
   ready?: Promise<void>
-  /** Set if the request has failed. */
+  /** When to retry the subscription request. Set only after a failure. */
   retry?: { readonly at: number; readonly backoffMs: number }
   readonly epoch: number
   readonly expiry: NodeJS.Timeout

@@ -72,7 +72,7 @@ function describe(sharing: Program[], secrets: Exposure, volumes: Exposure, isRo
   const isMutual = secrets.attackers.length === involved.length && secrets.victims.length === involved.length
   const effect = [
     ...(isMutual ? ["they can read each other's secrets"] : can(secrets, owners => `read the secrets of ${owners}`)),
-    ...can(volumes, owners => `redirect the volumes of ${owners} to any path of the host`),
+    ...can(volumes, owners => `redirect the volumes of ${owners} to any path on the host`),
   ].join(', and ')
   const who = isRoot ? `the same user, ${user}` : 'the same user as fleetd, which is not root'
   const basis = uid === null ? ' (inferred from their releases: the host did not report its users)' : ''

@@ -31,7 +31,7 @@ export function watchForLostRuns(
       if (outcome.type === 'committed')
         log.warn(
           { group, app, job, event: 'job-lost' },
-          `the outcome of ${job} of ${app} is unknown: ${directory.find(node)?.name ?? node} has not reported it`,
+          `the outcome of job ${job} of app ${app} is unknown: ${directory.find(node)?.name ?? node} has not reported it`,
         )
     }
   }
@@ -47,7 +47,10 @@ export function watchForLostRuns(
       seen = watchRuns(seen, value, directory.find, watchedMs)
       if (seen === undefined) break
       await endLost(value, seen, watchedMs).catch(error =>
-        log.debug({ group, err: error }, 'failed to end the run of a lost host; will retry'),
+        log.debug(
+          { group, err: error },
+          'failed to mark a job run as lost after its host stopped reporting; will retry',
+        ),
       )
       await pause(INTERVAL_MS, signal)
     }

@@ -60,11 +60,14 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
   function tasksFor(order: Statement<RunOrder>, caller: PublicKey | undefined): Tasks {
     const { app, group, image, notAfter } = order.body
     if (order.body.node !== network.self || group !== node.labels().group)
-      throw new FleetError('refused', 'this request is for another host')
+      throw new FleetError('refused', 'this request is addressed to a different host')
     const driver = layers.drivers.get(app)
     const manifest = driver?.current().digest === image ? init.manifestOf(image) : undefined
     if (manifest === undefined)
-      throw new FleetError('conflict', `the host does not run release ${image.slice(0, 12)} of ${app}; try again`)
+      throw new FleetError(
+        'conflict',
+        `the host is not currently running release ${image.slice(0, 12)} of ${app}; try again`,
+      )
     assertMayStartRun(trust.demand().policy, order, caller, manifest)
     if (driver?.tasks?.settingsOf(image) === undefined)
       throw new FleetError(
@@ -109,7 +112,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     const note = (whole: string): void => {
       for (const [text] of whole.matchAll(AUDIT_TEXT)) audit.note({ ...entry, text })
     }
-    note(`a one-off command starts in ${app}: ${JSON.stringify(command.map(init.redact))}`)
+    note(`starting a one-off command in ${app}: ${JSON.stringify(command.map(init.redact))}`)
     const task = await tasks.attach(image, command, terminal).catch(error => {
       note(`the one-off command in ${app} could not start`)
       throw error
@@ -122,7 +125,10 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     const isFull =
       sessions.length >= MAX_SESSIONS || sessions.filter(each => each === peer).length >= MAX_SESSIONS_PER_PEER
     if (isFull) {
-      log.warn({ peer }, `refused a one-off command: this host has ${sessions.length} sessions already`)
+      log.warn(
+        { peer },
+        `refused a one-off command: the session limit for this host or peer is reached (${sessions.length} sessions open)`,
+      )
       return void stream.destroy()
     }
     sessions.push(peer)

@@ -7,7 +7,7 @@ const FILE = 'run-orders'
 const MAX_REMEMBERED = 1024
 
 const usedSchema = z.object({
-  /** An order that was signed up to this time counts as used. */
+  /** Orders signed at or before this time are treated as already executed, because their ids are no longer stored. */
   forgottenUntil: fields.counter,
   orders: z.array(z.tuple([fields.digest, fields.counter])),
 })
@@ -31,7 +31,7 @@ export async function openUsedOrders(
   return ({ id, clock }) =>
     inTurn(async () => {
       if (used.orders.some(([each]) => each === id))
-        throw new FleetError('refused', 'this request has been carried out already, and cannot be replayed')
+        throw new FleetError('refused', 'this request has already been executed and cannot be replayed')
       if (clock <= used.forgottenUntil)
         throw new FleetError('refused', 'this request is too old for this host to rule out a replay; sign it again')
       const orders = [...used.orders, [id, clock] satisfies [unknown, unknown]].sort(([, a], [, b]) => a - b)

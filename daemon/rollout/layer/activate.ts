@@ -9,7 +9,10 @@ import { endedTrial, hadPeers } from './system.ts'
 
 /** Time limit for collecting evidence while the host is out of service. */
 const EVIDENCE_TIMEOUT_MS = 2_000
-/** Time limit for collecting evidence of a slot that was marked after staging. The host is still in service then. */
+/**
+ * The time limit for collecting evidence from a slot that was marked (drift, hotfix or taint) after staging. It can be
+ * long because the host is still in service.
+ */
 const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
 /**
  * How long to wait for all apps to drain before reporting `busy`, or before rebooting anyway to leave a failed system.
@@ -27,7 +30,7 @@ export interface Activation {
   /** Asks peers whether they see this host, or its successor, healthy. */
   confirm(): Promise<ReplacementInput>
   commit(): Promise<ReplacementInput>
-  /** Moves the replicas of a host that is about to hand over to its successor, once for each permit. */
+  /** Moves this host's replicas to other hosts before its successor takes over. Runs once per permit. */
   evacuate(token: number | null): Promise<void>
   /** Leaves the fleet and terminates this host. Idempotent, since a restarted daemon repeats it. */
   retire(): Promise<ReplacementInput | undefined>
@@ -85,7 +88,7 @@ export function createActivation(
       }
     },
     async flip(image, actBy) {
-      // The process may have been paused since the re-read, and a stale ledger read must not authorize a flip.
+      // Refuse to flip if the last permit check is too old, as happens when the process was paused after the check.
       if (actBy !== null && steady() > actBy)
         return {
           type: 'flip-failed',
@@ -131,7 +134,12 @@ export function createActivation(
     },
     async confirm() {
       const seen = driver.surge === undefined ? node : driver.surge.successor()?.node
-      if (seen === undefined) return { type: 'confirmed', enough: false, reason: 'the new host is gone' }
+      if (seen === undefined)
+        return {
+          type: 'confirmed',
+          enough: false,
+          reason: 'the successor host that was launched to replace this host is gone',
+        }
       return {
         type: 'confirmed',
         ...(await init.members.confirm(seen, driver.health().health, signal, hadPeers(shared.intent))),

@@ -32,11 +32,16 @@ export function builtInAgent(
   if (launcher === undefined || agentLayer === false || isConfigured) return {}
   const without = (why: string): BuiltInAgent => ({ warning: `"fleetctl upgrade" cannot upgrade this host: ${why}` })
   if (AGENT_LAYER in layers || apps.includes(AGENT_LAYER))
-    return without(`another layer is named ${AGENT_LAYER}; rename it`)
-  if (Object.keys(layers).length >= LIMITS.layers) return without(`it has ${LIMITS.layers} layers already; remove one`)
+    return without(`another layer is named ${AGENT_LAYER}, a name that upgrades need; rename that layer`)
+  if (Object.keys(layers).length >= LIMITS.layers)
+    return without(
+      `the host already has the maximum of ${LIMITS.layers} layers; remove one to make room for the agent layer`,
+    )
   const directory = resolve(dataDir, LAYERS, AGENT_LAYER)
   if (resolve(launcher) !== directory)
-    return without(`fleetd-launcher was given ${launcher}, outside the data directory; give it ${directory}`)
+    return without(
+      `fleetd-launcher was started with ${launcher}, outside the data directory; start it with ${directory} instead`,
+    )
   const isInUse = ['slots', 'slots.json'].some(name => existsSync(join(directory, name)))
   return { config: layerSchema.parse({ driver: 'agent' }), isInUse }
 }

@@ -49,7 +49,7 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
   return {
     staged(image) {
       if (notedStaging !== image && image !== INSTALLED_SYSTEM)
-        note('staged', `${name(image)} is fetched, verified and unpacked`, { image })
+        note('staged', `${name(image)} was fetched, verified and unpacked`, { image })
       notedStaging = image
     },
     permitTaken({ token, kind }, group) {
@@ -76,10 +76,14 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
     removed: (image, reason) => note('activated', `stopped ${name(image)}: ${reason}`, { image: '', from: image }),
     unmarked(marks) {
       for (const { why } of marks)
-        note(why === 'drift' || why === 'hotfix' ? why : 'taint', `replaced the slot that was marked (${why})`, {
-          why,
-          state: 'over',
-        })
+        note(
+          why === 'drift' || why === 'hotfix' ? why : 'taint',
+          `replaced the slot that was marked for reinstallation (${why})`,
+          {
+            why,
+            state: 'over',
+          },
+        )
     },
     activatedBeforeRestart() {
       const { intent } = shared

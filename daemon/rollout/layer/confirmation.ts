@@ -60,7 +60,7 @@ export interface ConfirmationOptions {
    */
   readonly needsPeer?: boolean
   readonly hasQuorum: () => Promise<boolean>
-  /** The layer of this node that was replaced. Peers that can do so ignore the health of its other layers. */
+  /** The replaced layer. Peers that support per-layer confirmation ignore the health of this node's other layers. */
   readonly layer?: { readonly status: ReportedHealth; featuresOf(peer: NodeId): readonly string[] } | undefined
 }
 
@@ -84,7 +84,7 @@ export async function askForConfirmation(
   const question = node === network.self ? new Uint8Array() : encode(node)
   const asked = neighbours.filter(peer => peer !== node).slice(0, CONFIRMATIONS * 2)
   if (asked.length === 0 && !alone && !(await hasQuorum()))
-    return { enough: false, reason: "this host has no live peers, and no quorum of its group's voters answers" }
+    return { enough: false, reason: "this host has no live peers and cannot reach a quorum of its group's voters" }
   const ask = async (peer: NodeId): Promise<boolean> => {
     const [service, body] = questionFor(peer, layer) ?? [SERVICE, question]
     return (
@@ -96,7 +96,7 @@ export async function askForConfirmation(
   const spare = early?.every(Boolean) === true ? [] : asked.slice(CONFIRMATIONS)
   const answers = await Promise.allSettled([...first, ...spare.map(ask)])
   if (needsPeer === true && !answers.some(({ status }) => status === 'fulfilled'))
-    return { enough: false, reason: 'this host had peers before, and reaches none now' }
+    return { enough: false, reason: 'this host cannot reach any peer, although it had peers before the update' }
   const counted = alone ? answers.filter(({ status }) => status === 'fulfilled') : answers
   const needed = Math.min(CONFIRMATIONS, counted.length)
   const confirmed = answers.filter(answer => answer.status === 'fulfilled' && answer.value).length

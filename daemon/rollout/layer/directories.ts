@@ -6,7 +6,9 @@ import { storedReleaseLayers } from './release-layers.ts'
 
 /** The layers' directories in the data directory. */
 export interface LayerDirectories {
-  /** The layers to start with: the configured ones, then those that hold a release and so have no configuration. */
+  /**
+   * The layers to load at startup: first the configured layers, then those created by releases, which have no config.
+   */
   readonly initial: readonly (readonly [name: string, config: LayerConfig | undefined])[]
   pathOf(layer: string): string
   /** Lets other users into the layer's directory, if its programs may run as another user. */

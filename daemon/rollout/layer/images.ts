@@ -37,7 +37,7 @@ export interface LayerImages {
   unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
   /** `name:version`, or null if this node lacks the manifest. */
   labelOf(image: Digest): string | null
-  /** What the image requires, and whether it is reversible. Undefined if this node lacks the manifest. */
+  /** Returns the image's requirements and whether it is reversible. Undefined if this node lacks the manifest. */
   conditionsOf(image: Digest): Conditions | undefined
 }
 
@@ -94,7 +94,7 @@ export function createLayerImages(
 const isBarrier = ({ lineage }: Plan, image: Digest): boolean =>
   lineage.some(past => past.barrier && past.image === image)
 
-/** Whether the plan installs this image, as its target or as a barrier. */
+/** Whether the plan installs this image, either as its target or as a required intermediate image (a barrier). */
 const installs = (plan: Plan, image: Digest): boolean =>
   image === plan.image || (image !== plan.previous && isBarrier(plan, image))
 

@@ -36,7 +36,7 @@ export interface LayerInit {
   readonly hostLock: HostLock
   readonly host: LayerHost
   readonly note: AuditWriter
-  /** The trusted clock, for expiry and windows. */
+  /** The trusted clock, used to check expiry times and rollout windows. */
   readonly now: () => Millis
   /** The clock for deadlines and retries, which neither stands still nor goes back. Defaults to `now`. */
   readonly steady?: () => Millis
@@ -89,7 +89,7 @@ export interface ObservedLedgers {
 /** State that the parts of a layer share. Only layer.ts and steps.ts write it. */
 export interface SharedLayerState {
   state: LayerState
-  /** The stored intent: what the layer does under its permit. */
+  /** The persisted record of the operation that the layer is performing under its permit. */
   intent: Intent | null
   /** The last known value of the ledger. */
   value: LedgerValue | undefined

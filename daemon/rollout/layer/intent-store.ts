@@ -46,7 +46,7 @@ export async function openIntentStore(
       // Bind the consent before the intent is stored, so that one consent never takes the host down for two plans.
       if (intent?.act === 'replace' && (intent.kind === 'replace' || isUnorderedReinstall()))
         await consents.use(intent.plan)
-      // A consent covers one replacement, including its retries.
+      // Expire the consent once the replacement ends: a consent covers one replacement, including its retries.
       if (intent?.act === 'release' && (intent.outcome === 'ok' || intent.outcome === 'rolledback'))
         await consents.end()
       if (intent?.act === 'release' && intent.attempts !== undefined)

@@ -16,7 +16,7 @@ export interface LayerSet {
   /** Passes each layer the ledger that it follows, and then passes all ledgers to the subscribers. */
   observe(ledgers: ObservedLedgers): void
   subscribe(listener: (ledgers: ObservedLedgers) => void): void
-  /** Passes the last observed ledger to a layer that was added after it. */
+  /** Passes the most recently observed ledger to a newly added layer. */
   catchUp(layer: Layer): void
   consentChanged(): void
   /** The image that each layer other than this one runs. */

@@ -24,7 +24,7 @@ const CLOCK_JUMP_MS = 1_000
 
 export type { LayerView }
 
-/** One layer of this host: runs its replacement machine and performs the effects through its driver. */
+/** One layer of this host. It runs the replacement state machine and performs its effects through the driver. */
 export interface Layer extends LayerView {
   start(): void
   stop(): Promise<void>
@@ -32,9 +32,9 @@ export interface Layer extends LayerView {
    * Passes a cached ledger value to the layer. The value can start a replacement, but never counts as a permit grant.
    */
   observe(ledger: ObservedLedger): void
-  /** Gives up the layer's permit, and asks for no other. Call before the host leaves the fleet. */
+  /** Releases the layer's permit and stops requesting new permits. Call before the host leaves the fleet. */
   leave(): void
-  /** Call when the marks of the current slot have changed, or one has become due. */
+  /** Call when the current slot's marks (drift, hotfix or taint) change, or when a mark makes a reinstall due. */
   marksChanged(): void
   /** Call when the operators' consent, or the need for it, may have changed. */
   consentChanged(): void
@@ -45,7 +45,7 @@ export interface Layer extends LayerView {
   releaseOrphaned(permit: Permit): void
   /** Stops the release that the layer runs, before any ledger is observed. Leaves a configured layer as it is. */
   evict(reason: string): Promise<void>
-  /** Runs the driver's drain step. Gives `ok` if nothing is installed. */
+  /** Runs the driver's drain step. Returns `ok` if nothing is installed. */
   drain(signal: AbortSignal): Promise<HookAnswer>
   /** Puts the program back into service, restarting it if necessary. */
   undrain(signal: AbortSignal): Promise<void>
@@ -95,7 +95,9 @@ export function createLayer(init: LayerInit): Layer {
     contact.update()
   }
 
-  /** Passes the current slot's marks to the machine, and again when the next one is due. */
+  /**
+   * Passes the current slot's marks to the state machine, and schedules another check for when the next mark is due.
+   */
   const checkMarks = (): void => {
     if (signal.aborted) return
     const { marks } = driver.current()

@@ -20,7 +20,7 @@ const REPORT_RETRY_MS = 30_000
  */
 const RESUME_TIMEOUT_MS = 10_000
 
-/** Turns a replacement machine's effects into ledger proposals, and their outcomes into inputs. */
+/** Turns the replacement state machine's effects into ledger proposals, and their outcomes into its inputs. */
 export interface LayerLedger {
   /** Takes the host lock and requests a permit. The caller must release the lock. */
   askPermit(request: PermitRequest): Promise<ReplacementInput>
@@ -58,13 +58,13 @@ export function createLayerLedger(
         ...(converges ? { converge: layer } : shared.position),
         ...(failing ? { failing } : {}),
       }
-      // Turn every error into an answer: the machine retries only after it gets one.
+      // Report any error as `no-quorum`, because the state machine retries only after it receives an outcome.
       const answer = await ledger
         .propose(grant, signal)
         .catch(error => ({ type: 'no-quorum', reason: toFleetError(error).message }) as const)
       if (answer.type === 'no-quorum') return { type: 'not-granted', refusal: 'no-quorum', reason: answer.reason }
       const permit = permitOfLayer(answer.value, node, layer, mode)
-      // A refusal carries a committed value too. A permit in it was granted to an earlier attempt, or before a restart.
+      // Use the permit even if this request was refused: it was granted to an earlier attempt, or before a restart.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)
         return { type: 'granted', permit, apps: grant.apps, before: driver.system && conditionOf(init) }
@@ -92,7 +92,7 @@ export function createLayerLedger(
       if (loggedToken !== token)
         log.info(
           { layer, token, outcome, event: 'disrupt-end' },
-          `layer ${layer}: ${driver.surge !== undefined && outcome === 'ok' ? 'its successor is in service' : 'in service again'}, releasing permit ${token}: ${reason}`,
+          `layer ${layer}: ${driver.surge !== undefined && outcome === 'ok' ? 'the successor host is in service' : 'in service again'}, releasing permit ${token}: ${reason}`,
         )
       loggedToken = token
       // Truncate the reason, because a hook's output may be longer than the voters accept.
@@ -100,7 +100,7 @@ export function createLayerLedger(
       const answer = await ledger.propose({ ...release, node, reason: cause, now: now() }, signal)
       if (answer.type === 'no-quorum') return { type: 'not-released', gone: false, reason: answer.reason }
       const gone = !answer.value.permits.some(permit => permit.node === node && permit.token === token)
-      // An earlier attempt may have been committed even though its answer was lost.
+      // Audit the release even after a refusal: an earlier attempt may have been committed and its response lost.
       if (gone) audit.permitReturned(release)
       return answer.type === 'refused'
         ? { type: 'not-released', gone, reason: answer.refusal.reason }

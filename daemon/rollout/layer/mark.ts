@@ -17,7 +17,7 @@ export function markOfLayer(driver: Driver, restartPlan: Digest | undefined, now
     markOf(driver.current().marks, now) ??
     (outdated === undefined ? null : { reason: outdated, due: true, ordered: false })
   const waiting = (reason: string): Mark => marked ?? { reason, due: false, ordered: false }
-  if (driver.settings().changed) return { ...waiting('its run settings have changed'), reconfigures: true }
+  if (driver.settings().changed) return { ...waiting("the layer's run settings have changed"), reconfigures: true }
   if (restartPlan !== undefined && restartPlan !== driver.restartedFor()) return waiting('a restart was requested')
   return marked
 }

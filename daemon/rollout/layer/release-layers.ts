@@ -36,7 +36,7 @@ export interface ReleaseLayersInit {
 export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   const { node, peers, tags, has, create, log } = init
   const isAgent = (layer: string): boolean => init.hasAgent && layer === AGENT_LAYER
-  /** By layer, the image that the ledger wants in it, and the retry loop that creates the layer. */
+  /** The layers waiting to be created, each with its target image and a controller that cancels its retry loop. */
   const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
   const enqueue = createSerialQueue()
   /** The layers whose roster or assignment names this host, so that the group waits for it. */

@@ -2,7 +2,7 @@ import { isReachable, type LaunchToken, type NodeId, type Plan, type Statement }
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { predecessors } from '../../cluster/members/predecessors.ts'
 
-/** The position that this node takes in plans' rosters. A successor host inherits that of the host that it replaced. */
+/** This node's position in a plan's roster. A successor host inherits the position of the host that it replaced. */
 export interface RosterPosition {
   /** Recomputes the position for this plan. Returns the predecessor whose position is inherited, if any. */
   update(plan: Statement<Plan> | undefined): NodeId | undefined
@@ -21,7 +21,7 @@ export function createRosterPosition(
     const isInRoster = (node: NodeId): boolean => plan?.body.roster.includes(node) === true
     if (launched === undefined || isInRoster(self)) return undefined
     const { node, seat } = launched.launch.body
-    // The position passes on only when the predecessor is gone.
+    // Inherit the roster position only once the predecessor is unreachable.
     if (isReachable(members.find(node))) return undefined
     // Search earlier predecessors too, because the plan may predate the host that this node replaced.
     return [node, seat, ...predecessors(node, members)].find(isInRoster)

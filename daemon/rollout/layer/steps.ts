@@ -17,13 +17,13 @@ import { hadPeers } from './system.ts'
 
 type Step = Exclude<ReplacementEffect, { type: 'wakeAt' | 'state' }>
 
-/** Performs the replacement machine's effects on the disk, the driver and the ledger. */
+/** Performs the replacement state machine's effects on the disk, the driver and the ledger. */
 export interface LayerSteps {
   readonly audit: LayerAudit
   readonly progress: LayerProgress
   readonly staging: LayerStaging
   readonly activation: Activation
-  /** Resolves with the machine's next input, if there is one. */
+  /** Performs one step, and resolves with the state machine's next input, if any. */
   perform(step: Step, machine: ReturnType<Replacement['view']>): Promise<ReplacementInput | undefined>
 }
 
@@ -51,7 +51,7 @@ export function createLayerSteps(
       onIntent()
       return intent === null ? undefined : { type: 'intent-persisted' }
     } catch (error) {
-      log.error({ layer, err: error }, "failed to store the layer's replacement intent")
+      log.error({ layer, err: error }, "failed to save the progress of the layer's replacement to disk")
       return intent === null ? undefined : { type: 'intent-not-persisted', reason: toFleetError(error).message }
     }
   }
@@ -60,7 +60,7 @@ export function createLayerSteps(
     switch (step.type) {
       case 'stage': {
         const result = await staging.stage(step.image, step.plan === null ? undefined : shared.planOf(step.plan))
-        // The image's requirements are checked against what the other layers run now.
+        // Refresh the other layers' current images, because the staged image's requirements are checked against them.
         if (result?.type === 'staged') onStaged()
         return result
       }

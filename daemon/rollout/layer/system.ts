@@ -26,7 +26,7 @@ export function judgedHealth({ driver, host }: LayerInit, intent: Intent | null)
   if (driver.system === undefined) return own
   // The originally installed system has no slot, so an `exec` layer's checks, which run in a slot, cannot test it.
   const isUnchecked = driver.current().slot === undefined && driver.state().state === 'running'
-  const system: Seen = isUnchecked ? { health: 'passing', reason: 'the installed system is up' } : own
+  const system: Seen = isUnchecked ? { health: 'passing', reason: 'the originally installed system is running' } : own
   const whole = systemHealth(system, host.siblingsHealth(), intent)
   return whole.health === 'passing' && intent?.act === 'replace' && host.downtime.isQuiet()
     ? { health: 'unknown', reason: `the host is not back in service yet: ${host.downtime.waitingFor()}` }

@@ -111,7 +111,7 @@ export function createLayerView(
       const left = driver.system?.fellBackFrom()
       return left === undefined || left === driver.current().digest
         ? now
-        : `it fell back from ${images.labelOf(left) ?? shortNameOf(left)} at its last boot; ${now}`
+        : `the host fell back from ${images.labelOf(left) ?? shortNameOf(left)} at its last boot; ${now}`
     },
     missingImage,
     wanted() {

@@ -33,7 +33,7 @@ export interface Downtime {
   resume(): Promise<void>
   /** Whether the host's services are withdrawn from discovery. */
   isQuiet(): boolean
-  /** What a drain or a return to service is waiting for. */
+  /** Describes what the drain or undrain in progress is waiting for. */
   waitingFor(): string
   stop(): void
 }
@@ -115,7 +115,7 @@ class HostDowntime implements Downtime {
   waitingFor(): string {
     return (
       [...this.waits].map(([name, reason]) => `layer ${name}: ${reason}`).join('; ') ||
-      (this.draining === undefined ? 'it is being undrained' : 'waiting for clients to move to other hosts')
+      (this.draining === undefined ? 'the host is being undrained' : 'waiting for clients to move to other hosts')
     )
   }
 
@@ -162,7 +162,7 @@ class HostDowntime implements Downtime {
   }
 
   private async runDrainHook(name: string, driver: Driver, signal: AbortSignal): Promise<HookAnswer> {
-    this.waits.set(name, 'its drain hook is running')
+    this.waits.set(name, 'the drain hook is running')
     while (!signal.aborted) {
       const result = await driver.drainHost(signal)
       if (result.answer !== 'busy') return result
@@ -179,11 +179,14 @@ class HostDowntime implements Downtime {
     await this.init.record.save('serving')
     if (signal.aborted) return
     this.setQuiet(false)
-    this.init.log.info({ event: 'shutdown-undrain' }, 'the host is no longer drained for a shutdown')
+    this.init.log.info(
+      { event: 'shutdown-undrain' },
+      'finished undoing the drain that prepared this host for a shutdown',
+    )
   }
 
   private async undrain(name: string, driver: BootingDriver, signal: AbortSignal): Promise<void> {
-    this.waits.set(name, 'it is being undrained')
+    this.waits.set(name, 'the layer is being undrained')
     if (this.isRestarted) await untilStarted(driver, signal)
     for (let wait = UNDRAIN_RETRY_MS.first; !signal.aborted; wait = Math.min(UNDRAIN_RETRY_MS.last, 2 * wait)) {
       try {

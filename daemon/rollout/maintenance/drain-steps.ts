@@ -24,7 +24,7 @@ const intentSchema: z.ZodType<DrainIntent | null> = z
  */
 const servingSchema = z.object({ serving: z.literal(true) })
 
-/** Performs the drain machine's effects on this host's disk, services and layers. */
+/** Performs the drain state machine's effects on this host's disk, services and layers. */
 export interface DrainSteps {
   /** The drain intent that was on disk at startup. */
   readonly stored: DrainIntent | null
@@ -88,7 +88,7 @@ export async function openDrainSteps(init: DrainStepsInit): Promise<DrainSteps> 
       await persist(intent)
     }
     back.clear()
-    log.info({ token, event: 'disrupt-begin' }, `the host is drained: ${reason}`)
+    log.info({ token, event: 'disrupt-begin' }, `draining the host: ${reason}`)
     await init.quiesce(signal)
     const answers = await Promise.all(layers.map(layer => layer.drain(signal)))
     const bad = answers.findIndex(({ answer }) => answer === 'failed')

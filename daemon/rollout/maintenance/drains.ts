@@ -35,7 +35,7 @@ export interface Drains {
   failure(): string
   /** Whether the host's services are withdrawn from discovery. */
   isQuiet(): boolean
-  /** Takes a cached value of the group's ledger. */
+  /** Passes a cached value of the group's ledger to the drain state machine. */
   observe(value: LedgerValue): void
   /**
    * Releases the drain permit when the host leaves the fleet. If it rejoins, it stays drained and takes a new permit.
@@ -135,7 +135,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
           `the host is returning to service and is releasing permit ${intent.token}; try again`,
         )
       if (intent !== null) return input({ type: 'drain', reason, by })
-      const other = asking ? 'it is being drained already' : hostLock.take(HOST)
+      const other = asking ? 'another drain request is already in progress' : hostLock.take(HOST)
       if (other !== undefined) throw new FleetError('conflict', `the host cannot be drained now: ${other}; try again`)
       input({ type: 'drain', reason, by })
       try {
@@ -152,7 +152,10 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
           // The permit does not cover every app. Pass it to the state machine as unexpected, so that it is released.
           input({ type: 'not-granted' })
           input({ type: 'ledger', value: answer.value })
-          throw new FleetError('conflict', 'the host cannot be drained: it has just received another app; try again')
+          throw new FleetError(
+            'conflict',
+            'the host cannot be drained: it has just received another app, which its drain permit does not cover; try again',
+          )
         }
         if (answer.type === 'refused')
           throw refusalError('the host cannot be drained', answer.refusal, newestRollout(answer.value))
@@ -180,7 +183,11 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       // drained host count as serving.
       if (isForgotten && held?.kind === 'drain' && machine.view().intent === null) {
         hostLock.resume(HOST)
-        input({ type: 'drain', reason: 'the record of this drain was lost', by: '' })
+        input({
+          type: 'drain',
+          reason: 'the original reason is unknown because the record of this drain was lost',
+          by: '',
+        })
         input({ type: 'granted', permit: held })
       }
       isForgotten = false
@@ -202,7 +209,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     async leave(signal) {
       isLeaving = true
       const { intent } = machine.view()
-      if (intent !== null) await permits.release(intent.token, 'the host leaves the fleet', signal)
+      if (intent !== null) await permits.release(intent.token, 'the host is leaving the fleet', signal)
     },
     async stop() {
       wakeTimer.cancel()

@@ -36,14 +36,16 @@ export async function giveUpPermit(init: GiveUpInit): Promise<void> {
         log.debug({ err: error }, 'failed to check the ledger for leftover permits before leaving'),
       )
   }
-  log.warn('leaving with a permit that could not be released; if this host does not return, write it off')
+  log.warn(
+    'this host is leaving with a permit that could not be released; if the host does not return, write it off to free the permit',
+  )
 }
 
 /** Releases permits that the ledger lists but no layer knows about: a request that timed out may have been granted. */
 async function releaseUnknown({ node, layers, ledger, now }: GiveUpInit, signal: AbortSignal): Promise<void> {
   if (layers.every(layer => layer.wanted() === null) || layers.some(layer => layer.holdsPermit())) return
   const permits = (await ledger.read(null, signal))?.permits.filter(held => held.node === node && !isHostPermit(held))
-  const reason = 'the host leaves the fleet'
+  const reason = 'the host is leaving the fleet'
   for (const { token } of permits ?? [])
     await ledger.propose({ type: 'release', node, token, outcome: 'skipped', reason, now: now() }, signal)
 }

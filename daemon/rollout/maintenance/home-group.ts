@@ -21,7 +21,7 @@ export async function enterGroup(
   if (before !== undefined && busyWith !== undefined)
     throw new FleetError(
       'conflict',
-      `cannot move to group ${group}: ${busyWith}, under a permit of group ${before}; start fleetd in group ${before}, put the host back into service, and then change its group`,
+      `cannot move to group ${group} while this host holds a permit of group ${before} (${busyWith}); start fleetd in group ${before}, put the host back into service, and then change its group`,
     )
   // Stop the apps before storing the group, so that a daemon killed in between detects the change again on restart.
   if (before !== undefined)

@@ -8,7 +8,7 @@ import type { GroupLedgers } from '../../ledger/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { NO_MEMBER_LIST } from '../member-list.ts'
 
-/** Why the whole host goes out of service: a reboot, or a drain. `renew`: the drain began before a ledger recovery. */
+/** The purpose of a whole-host permit: a reboot or a drain. `renew` replaces the lost permit of an ongoing drain. */
 export type HostPermitPurpose = { readonly reboot: string } | { readonly drain: true; readonly renew?: true }
 
 /** Permits for the whole host. They count against the budget of each of its apps, and outlive the daemon. */

@@ -105,14 +105,21 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
       // stored.
       if (permit !== undefined && holder !== storedHolder && !permits.covers(permit)) {
         await permits.release(permit.token, 'the host received a new app after the permit was granted', signal)
-        throw new FleetError('conflict', 'this host has just received another app; try again')
+        throw new FleetError(
+          'conflict',
+          'this host has just received another app, which its reboot permit does not cover; try again',
+        )
       }
       await remember(holder)
       await drain(holder, signal)
     },
     async unlock(holder, signal) {
       const value = await groups.read(group(), signal)
-      if (value === null) throw new FleetError('no-quorum', 'too few voters of the ledger answer')
+      if (value === null)
+        throw new FleetError(
+          'no-quorum',
+          "cannot release the reboot permit: too few voters of the group's ledger responded",
+        )
       const permit = permitFor(value, node, { reboot: holder })
       if (permit === undefined && holder !== storedHolder) return
       await unlessAborted(downtime.resume(), timeLimit(UNDRAIN_WAIT_MS, signal))
@@ -123,7 +130,9 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
         if (!gone)
           throw new FleetError(
             'conflict',
-            answer.type === 'refused' ? answer.refusal.reason : 'the permit is still held',
+            answer.type === 'refused'
+              ? answer.refusal.reason
+              : 'the ledger still lists the reboot permit after the request to release it',
           )
       }
       await remember(null)

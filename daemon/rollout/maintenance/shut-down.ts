@@ -1,7 +1,7 @@
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import type { Downtime } from './downtime.ts'
 
-/** The host goes down whatever its hooks and programs do, so each step of a shutdown has a time limit. */
+/** The time limits for the steps of a shutdown, which must proceed even if hooks or programs hang. */
 const DRAIN_TIMEOUT_MS = 120_000
 const HALT_TIMEOUT_MS = 180_000
 

@@ -13,7 +13,7 @@ export function watchWriteOff(
     if (value.group !== labels().group || isFenced(value, network.self) === isWrittenOff) return
     isWrittenOff = !isWrittenOff
     if (isWrittenOff) log.warn(`withdrawing all services: ${WRITTEN_OFF}`)
-    else log.info('this host was readmitted, and offers its services again')
+    else log.info('this host was readmitted to its group and is offering its services again')
     onChange()
   })
   return () => isWrittenOff

@@ -78,7 +78,12 @@ export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
     )
   // The budget is not the obstacle: the remaining hosts are down, or are drained and may not be skipped.
   const drained = value.permits.filter(({ node }) => rosterIndex(plan, node) >= 0).map(({ node }) => node)
-  return describe('it waits for hosts that do not serve', waiting.length > 0 ? waiting : drained, value, members)
+  return describe(
+    'the rollout is waiting for hosts that are out of service',
+    waiting.length > 0 ? waiting : drained,
+    value,
+    members,
+  )
 }
 
 /** The hosts that keep one member from getting a permit for a layer, during a rollout or between rollouts. */

@@ -122,9 +122,9 @@ export async function draftOf(
     const drained = isDrained(member.id)
     const reason =
       running === undefined
-        ? `it has no layer ${layer}`
+        ? `the host has no layer ${layer}`
         : perApp && !readsAppLedger(member)
-          ? "its fleetd is too old for the group's ledger; upgrade it"
+          ? "the host's fleetd is too old for the group's ledger; upgrade fleetd"
           : isFenced(value, member.id)
             ? `it was written off${isReachable(member) ? `; ${diagnoseHost({ ...member, isWrittenOff: true }, members).remedy}` : ''}`
             : drained || isEligible(member)
@@ -179,13 +179,16 @@ export async function draftOf(
   }
 }
 
-/** Why a host is excluded during a surge. A plan names the old host until it hands over, and its successor after. */
+/**
+ * Returns why a plan excludes a host that is part of a handover to a successor host, if it does. A plan includes the
+ * old host before the handover, and the successor afterwards.
+ */
 function surgeExclusion(member: Member, byId: ReadonlyMap<NodeId, Member>): string | undefined {
   const isLeaving = ({ layers }: Member): boolean => layers.some(({ surges, state }) => surges && state === 'draining')
-  if (isLeaving(member)) return 'a successor host is replacing it'
+  if (isLeaving(member)) return 'the host is being replaced by a successor host'
   const replaced = member.replaces == null ? undefined : byId.get(member.replaces.node)
   return replaced !== undefined && isReachable(replaced) && !isLeaving(replaced)
-    ? `it was launched to replace ${replaced.name}, which is still in service`
+    ? `the host was launched to replace ${replaced.name}, which is still in service`
     : undefined
 }
 

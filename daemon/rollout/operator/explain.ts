@@ -70,7 +70,7 @@ export function createExplanations(init: {
         const missingImage = layer.missingImage()
         return { layer: layer.name, text: layer.explain(), ...(missingImage && { missingImage }) }
       })
-    return parts.length === 0 ? [{ text: 'it has no layers to replace' }] : parts
+    return parts.length === 0 ? [{ text: 'the host has no layers to replace' }] : parts
   }
   network.serve(SERVICE, (_from, body) => encode(body.byteLength > 0 ? explainSelf() : explanationText(explainSelf())))
 
@@ -107,8 +107,8 @@ export function createExplanations(init: {
       return typeof answer.data === 'string' ? partsOfText(answer.data, member.layers) : answer.data
     } catch (error) {
       const permit = ledger.known(member.group)?.permits.find(({ node }) => node === member.id)
-      const holding = permit && `; it holds permit ${permit.token} since ${new Date(permit.since).toISOString()}`
-      return [{ text: `it does not answer (${(error as Error).message})${holding ?? ''}` }]
+      const holding = permit && `; it has held permit ${permit.token} since ${new Date(permit.since).toISOString()}`
+      return [{ text: `the host does not answer (${(error as Error).message})${holding ?? ''}` }]
     }
   }
 
@@ -121,7 +121,7 @@ export function createExplanations(init: {
     const permit = whole.permits.find(({ node }) => node === member.id)
     const diagnosis = { text: hostText(blockerOf(member.id, value, members)) }
     if (isFenced(value, member.id))
-      return isReachable(member) ? [diagnosis] : [...parts, { text: 'it was written off' }]
+      return isReachable(member) ? [diagnosis] : [...parts, { text: 'the host was written off' }]
     if (!isReachable(member)) return permit !== undefined || member.status === 'failed' ? [...parts, diagnosis] : parts
     if (permit?.kind === 'drain') return [...parts, diagnosis]
     const statuses = member.id === network.self ? layers.map(layer => layer.status()) : member.layers
@@ -141,6 +141,6 @@ export function createExplanations(init: {
     const need = member.needsUpgrade
     return need === undefined
       ? parts
-      : [{ text: `its fleetd is too old: it ${need.reason}; upgrade fleetd on that host` }, ...parts]
+      : [{ text: `the host's fleetd is too old: it ${need.reason}; upgrade fleetd on that host` }, ...parts]
   }
 }

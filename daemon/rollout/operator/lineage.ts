@@ -12,7 +12,7 @@ const MANIFEST_TIMEOUT_MS = 3_000
  */
 const OFFERED_TIMEOUT_MS = 8_000
 
-/** The barrier and reversible flags of a layer's past images. Without a manifest, they are false and null. */
+/** Looks up `barrier` and `reversible` for a layer's past images. They default to false and null without a manifest. */
 export const lineageOf = (
   images: Pick<Images, 'get' | 'learn'>,
   past: Draft['past'],

@@ -103,7 +103,8 @@ export async function createNodeOrders(init: {
     enqueue(async () => {
       try {
         const order = openMarkOrder(trust.demand(), statement, now())
-        if (order.body.node !== network.self) throw new FleetError('refused', 'this order is for another node')
+        if (order.body.node !== network.self)
+          throw new FleetError('refused', 'this order is addressed to a different node')
         return await executeOnce(order)
       } catch (error) {
         const { code, message } = toFleetError(error)
@@ -121,7 +122,7 @@ export async function createNodeOrders(init: {
   network.serve(SERVICE.order, async (_from, body) => encode(await take(body)))
   network.serve(SERVICE.report, () => encode(report()))
   let scanning: Promise<DriftReport> | undefined
-  /** Concurrent requests share one scan. */
+  /** Runs a drift scan. Concurrent requests share one scan. */
   const scan = (): Promise<DriftReport> => {
     scanning ??= drift
       .scan(timeLimit(SCAN_TIMEOUT_MS))

@@ -277,11 +277,11 @@ function assertUndoable(value: AppState, plan: Plan): void {
   const abort = isOver(value.phase) ? '' : `"fleetctl rollout abort --group ${group}", then `
   const remedy =
     earlier === undefined
-      ? `run "${undo}" with a current fleetctl, which looks for an earlier image`
+      ? `run "${undo}" with an up-to-date fleetctl, which searches for an earlier image to roll back to`
       : `to go back to ${earlier.version}, run ${abort}"${undo} --to ${earlier.generation}"`
   throw new FleetError(
     'refused',
-    `cannot undo generation ${generation} by an order: it repeats ${plan.version}, so every host would stay on that image; ${remedy}`,
+    `cannot undo generation ${generation} directly: it redeployed ${plan.version}, so every host would stay on that image; ${remedy}`,
   )
 }
 

@@ -77,7 +77,10 @@ export function createEvacuation(
   /** Waits for this host's replicas to move, and resolves to true if all of them did. */
   async function untilMoved(limit: AbortSignal): Promise<boolean> {
     await loadLimits()
-    log.info({ apps: pending(), event: 'evacuating' }, "serving until this host's replicas run on other hosts")
+    log.info(
+      { apps: pending(), event: 'evacuating' },
+      'keeping this host in service until its replicas are running on other hosts',
+    )
     let apps: string[] | undefined
     for (let seenAt = now(); !limit.aborted && now() - seenAt < STALL_MS; await pause(POLL_MS, limit)) {
       const value = init.value()
@@ -85,7 +88,7 @@ export function createEvacuation(
       if (apps?.length === 0) return true
       if (pending().length > 0) seenAt = now()
     }
-    log.warn({ apps }, 'no longer waiting for replicas that have not moved to other hosts')
+    log.warn({ apps }, "gave up waiting for this host's replicas to move to other hosts")
     return false
   }
 
@@ -101,7 +104,7 @@ export function createEvacuation(
     },
     async beforeLeave() {
       if (pending().length === 0) return
-      announce('it is leaving the fleet')
+      announce('the host is leaving the fleet')
       // Keep the announcement while any replica remains, or the voters would assume that the host is back in service.
       if (await untilMoved(timeLimit(LEAVE_TIMEOUT_MS))) announce(undefined)
     },

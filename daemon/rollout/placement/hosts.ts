@@ -97,7 +97,7 @@ function membersIn({ members }: PlacementView, nodes: readonly NodeId[]): Member
   return members.filter(({ id }) => wanted.has(id))
 }
 
-/** The assignment that the voters should commit for an app, if it differs from the one that it has. */
+/** Returns the new replica assignment that the voters should commit for an app, or undefined if it is unchanged. */
 export function reassignment(view: PlacementView, app: App): NodeId[] | undefined {
   const { placement, assignment: current } = app
   if (placement?.replicas == null || current === null) return undefined

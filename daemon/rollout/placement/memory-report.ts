@@ -25,7 +25,7 @@ export function memoryRefusal(
   const more = full.length > MAX_NAMED ? [`${full.length - MAX_NAMED} more hosts have too little memory`] : []
   return new FleetError(
     'refused',
-    `too little memory for ${app.layer}, which needs ${mebibytes(need)} on each host: ${[...hosts, ...more].join('; ')}; lower a run.resources.memory, change the placement, or add a host`,
+    `too little memory for ${app.layer}, which needs ${mebibytes(need)} on each host: ${[...hosts, ...more].join('; ')}; lower an app's run.resources.memory, change the placement, or add a host`,
   )
 }
 
