@@ -66,7 +66,7 @@ function createIntake(init: ImagesInit, server: ImageServer): ImageIntake {
       if (!init.endorsed(digest, endorsement))
         throw new FleetError(
           'unauthorized',
-          `this signature of image ${digest.slice(0, 12)} is not by a publisher of this fleet`,
+          `the submitted signature of image ${digest.slice(0, 12)} was not made by a publisher of this fleet`,
         )
       await store.endorse(digest, endorsement)
       init.onServableChange()
@@ -107,7 +107,7 @@ function createLookup(init: ImagesInit): ImageLookup {
     servable: () => {
       const all = store.images()
       const pushed = all.filter(image => image.endorsement === undefined && init.vouched(image.digest))
-      // Endorsed images go last, because the health report lists the end of this list.
+      // Put endorsed images last, because the health report keeps only the end of a list that is too long.
       return [...pushed, ...all.filter(image => image.endorsement !== undefined)].map(image => image.digest)
     },
   }

@@ -154,7 +154,7 @@ export function createRetention(init: RetentionInit): Retention {
       if (most < bytes)
         throw new FleetError(
           'no-space',
-          `not enough disk space to unpack the image: it needs ${mib(bytes)}, and only ${mib(Math.max(0, most))} is free above --min-free; free some space, or see which images are kept and why with "fleetctl image list"`,
+          `not enough disk space to unpack the image: it needs ${mib(bytes)}, but only ${mib(Math.max(0, most))} is free beyond the --min-free reserve; free some space, or see which images are kept and why with "fleetctl image list"`,
         )
     },
     async hasRoomForCopy(bytes) {

@@ -103,7 +103,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
   const repairAll = async (): Promise<void> => {
     /** Each image is requested once, with all its missing chunks, because a failing request is slow. */
     const asked = new Set<Digest>()
-    // One pass over all indexes: a failing disk may have lost thousands of chunks.
+    // Find each damaged chunk's images in a single pass, since a failing disk may have lost thousands of chunks.
     const naming = new Map<Digest, Set<StoredImage>>([...lacking].map(chunk => [chunk, new Set()]))
     for (const image of store.images()) for (const { digest } of image.index) naming.get(digest)?.add(image)
     for (const [chunk, named] of naming) {
@@ -131,7 +131,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
   const next = (): Promise<void> => {
     running ??= readSome()
       .then(repairAll)
-      .catch(error => log.error({ err: error }, 'image store scrub failed'))
+      .catch(error => log.error({ err: error }, 'the background integrity check of the image store failed'))
       .finally(() => {
         running = undefined
       })

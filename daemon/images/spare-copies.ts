@@ -84,7 +84,7 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
       options.onProgress({ name, done, total })
       if (done > best.done) best = { done, at: performance.now() }
       if (performance.now() - best.at > STALL_MS)
-        throw new FleetError('timeout', `the copy made no progress for ${STALL_MS / 1000} s`)
+        throw new FleetError('timeout', `copying the image made no progress for ${STALL_MS / 1000} s`)
     }
   }
 
@@ -151,7 +151,8 @@ function createHolder({ images, has, hasRoom }: SpareCopiesInit) {
   async function fetch(image: Digest, progress: Copy['progress'], signal: AbortSignal): Promise<true> {
     const { index } = await images.learn(image, signal)
     const lacking = index.reduce((sum, { digest, length }) => sum + (has(digest) ? 0 : length), 0)
-    if (lacking > 0 && !(await hasRoom(lacking))) throw new FleetError('no-space', 'its image store has no room')
+    if (lacking > 0 && !(await hasRoom(lacking)))
+      throw new FleetError('no-space', 'its image store has no room for a copy of the image')
     await images.fetch(image, { signal, onProgress: ({ done, total }) => Object.assign(progress, { done, total }) })
     return true
   }

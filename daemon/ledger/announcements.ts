@@ -50,7 +50,7 @@ export interface Base {
 }
 
 interface Resolved {
-  /** The NOTICE envelope, which has the announced id and is otherwise unchecked. */
+  /** The signed NOTICE statement. Its id matches the announcement, but nothing else has been verified. */
   readonly bytes: Uint8Array
   /** The notice as a delta against the announced base, if it was reconstructed from that base. */
   readonly delta: Uint8Array | undefined
@@ -72,7 +72,7 @@ export function serveAnnouncements(network: Network, of: (group: string) => Anno
   network.serve(SERVICE, async (_from, body) => {
     const [group, id, hasBase] = parse(requestSchema, body)
     const resolved = await of(group)?.find(id)
-    if (resolved === undefined) throw new FleetError('not-found', 'this node does not have that ledger notice')
+    if (resolved === undefined) throw new FleetError('not-found', 'this node does not have the requested ledger update')
     return (hasBase ? resolved.delta : undefined) ?? encodeDelta(NOTHING, resolved.bytes)
   })
 }

@@ -47,7 +47,10 @@ export function createAskerCheck(
     const value = 'order' in action && action.order !== undefined ? await read() : null
     const reason = forbidden(group, action, askerOf(from, group, value))
     if (reason !== undefined)
-      log.debug({ from, group, action: action.type, reason }, "refused to propose a member's ledger action")
+      log.debug(
+        { from, group, action: action.type, reason },
+        'refused a ledger change that the requesting member is not allowed to make',
+      )
     return reason
   }
 }

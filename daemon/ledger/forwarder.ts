@@ -72,7 +72,7 @@ export function createForwarder(init: {
     return [...able.filter(isPreferred), ...doubtful]
   }
 
-  /** Rejects if the voter does not answer in time or is no longer alive. */
+  /** Sends a proposal to one voter. Rejects if the voter does not answer in time or is no longer alive. */
   async function ask(voter: NodeId, { group, action }: Proposal, signal: AbortSignal): Promise<ProposerOutcome> {
     const base = init.baseOf?.(group)
     const gone = new AbortController()

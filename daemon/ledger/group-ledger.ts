@@ -79,7 +79,7 @@ export class GroupLedger {
     const value = await (needsDiscovery ? this.#readWithDiscovery(signal) : this.quorum.readNearby(signal))
     // The voters may have been replaced, so ask the neighbours for the current voters before the next read.
     if (value === null) void this.news.discover(stopping)
-    // A voter gossips what is new to it, since the writer may have crashed before doing so.
+    // If this node is a voter, gossip a newly seen value, since its writer may have crashed before gossiping it.
     else if (value.voters.includes(network.self) && this.view.value !== undefined) this.#announce(value)
     else this.#learn(value)
     return value
@@ -173,7 +173,11 @@ export class GroupLedger {
     const { log } = this.#deps
     const { group } = this.view
     this.view.useVotersOf(value)
-    this.voter.reconcile(value).catch(error => log.debug({ group, err: error }, 'failed to update the voter state'))
+    this.voter
+      .reconcile(value)
+      .catch(error =>
+        log.debug({ group, err: error }, "failed to update this node's voter state to match the group's ledger"),
+      )
   }
 
   /** If no ledger value is known, directs requests to the node that took over from the founder as initial voter. */
@@ -298,7 +302,8 @@ export class GroupLedger {
       this.#poll(value)
         .catch(error => log.debug({ group, err: error }, 'failed to poll the ledger'))
         .finally(() => {
-          // Repeat the value: a permit holder may have been busy last time, or a successor host may have taken over.
+          // Emit the value again even if it is unchanged: a permit holder may have been too busy to act on it, or a
+          // successor host may have taken over.
           if (this.view.value !== undefined) this.#emit(this.view.value)
           this.#schedulePoll()
         })

@@ -30,7 +30,10 @@ interface AcceptedRecovery {
 export function genesisVoters(trust: Trust, group: string): readonly NodeId[] {
   const voters = genesisVotersOf(trust.demand(), group)
   if (voters === undefined)
-    throw new FleetError('refused', `the policy names no voters for group ${group}; sign a policy that does`)
+    throw new FleetError(
+      'refused',
+      `the policy does not list any voters for group ${group}; sign a policy that lists them`,
+    )
   return voters
 }
 
@@ -102,7 +105,7 @@ export class GroupView {
     return eraOf(epoch) <= eraOf(this.#recovery?.first.epoch ?? 0)
   }
 
-  /** Keeps a committed value if it is new, and returns whether it was. */
+  /** Caches a committed ledger value if it is new. Returns whether the cache changed. */
   update(value: LedgerValue): boolean {
     const before = this.#value
     // Allow moving backwards if the cached value is implausibly far ahead, which means that it came from a false

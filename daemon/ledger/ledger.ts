@@ -82,7 +82,7 @@ export function createLedger(
   subscriptions.deltasTopic('notice', groups.hear)
   subscriptions.links({
     linkUp(peer) {
-      // A host that was disconnected has results to report, or has missed decisions.
+      // Reconcile on each new link: a disconnected host may have results to report, or may have missed decisions.
       host.reconcile()
       const { group, class: hostClass } = node.labels()
       // An intermittent host catches up on each new link, because it may always be offline again before its next poll.
@@ -90,7 +90,9 @@ export function createLedger(
       groups
         .of(group)
         .catchUp(peer)
-        .catch(error => log.debug({ group, err: error }, 'failed to ask a new neighbour for the ledger'))
+        .catch(error =>
+          log.debug({ group, err: error }, 'failed to get the latest ledger state from a newly connected peer'),
+        )
     },
   })
 

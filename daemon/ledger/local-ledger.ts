@@ -21,7 +21,7 @@ export interface LocalLedgerStore {
   load(): Promise<LocalState>
   /** Returns the cached local ledgers, or undefined if they are not loaded yet. */
   known(): LocalState | undefined
-  /** Resolves when the result is on disk. The disk is the only voter, so a failed write gives `no-quorum`. */
+  /** Applies an action to a layer's local ledger and saves the result. A failed disk write returns `no-quorum`. */
   propose(layer: string, action: LedgerAction): Promise<ProposerOutcome>
   setDismissed(plans: readonly Digest[]): Promise<void>
 }

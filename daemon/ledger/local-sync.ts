@@ -31,7 +31,7 @@ const RETRY_MS = { first: 5_000, last: 60_000 }
 export interface LocalSync {
   /** Starts a plan in the local ledger, for when no voter can be reached. */
   begin(plan: Statement<Plan>): Promise<ProposerOutcome>
-  /** Call when the plans, either ledger or a layer's permit may have changed. */
+  /** Starts a reconciliation. Call it when the plans, either ledger or a layer's permit may have changed. */
   reconcile(): void
   /** Loads the local ledgers from disk. */
   start(): Promise<void>
@@ -97,7 +97,10 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     const refusal =
       refusalOf(plan, inputOf(state, groups.known(ownGroup()), false)) ??
       (init.holdsPermit(layer)
-        ? refuse('turn', `layer ${layer} holds a permit; this plan starts after it is released`)
+        ? refuse(
+            'turn',
+            `layer ${layer} holds a permit for an update in progress; this plan will start after the permit is released`,
+          )
         : undefined)
     const answer: ProposerOutcome =
       refusal === undefined

@@ -90,7 +90,11 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
         const key = action.type === 'release' ? await keyOfPermit(action.token, layer) : keyOf(layer)
         if (key !== undefined) return own.propose(key, action)
         if (action.type === 'unwell' && action.inconclusive)
-          return { type: 'no-quorum', reason: "this layer follows its group's ledger" }
+          return {
+            type: 'no-quorum',
+            reason:
+              "an inconclusive update can be recorded only in a local ledger, but this layer follows its group's ledger",
+          }
         // Replace the action's trusted-clock timestamp with wall-clock time, which all hosts use in the group's ledger.
         return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)
       },

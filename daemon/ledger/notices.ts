@@ -34,7 +34,7 @@ export function signNotice({ trust, network }: NoticeDeps, value: LedgerValue): 
   return { value, signer: network.self, bytes }
 }
 
-/** Verifies a notice. Returns a verdict if it is unusable. */
+/** Verifies a ledger notice. If it is unusable, returns the gossip verdict `ignore` or `reject` instead. */
 export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Array): SignedValue | GossipVerdict {
   let notice: Statement<Notice>
   let value: LedgerValue
@@ -46,7 +46,7 @@ export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Ar
   try {
     value = decodeValue(notice.body.value)
   } catch {
-    // A newer release may have written it, so do not penalize the sender.
+    // A newer fleetd version may have encoded the value, so do not penalize the sender.
     return 'ignore'
   }
   const signer = nodeIdOf(notice.signers[0]!)
@@ -63,7 +63,7 @@ export interface SignedAnnouncement {
   readonly signer: NodeId
 }
 
-/** Verifies an announcement. Returns a verdict if it is unusable. */
+/** Verifies an announcement. If it is unusable, returns the gossip verdict `ignore` or `reject` instead. */
 export function openAnnouncement(
   { trust, members, now }: NoticeDeps,
   message: Uint8Array,

@@ -28,7 +28,7 @@ export function encodeAnswer(outcome: ProposerOutcome, base: Base | undefined): 
   return answer
 }
 
-/** Throws `corrupt` or `too-large`. `base` is the notice that the proposal named. */
+/** Decodes a voter's answer, which may be a delta against the notice `base`. Throws `corrupt` or `too-large`. */
 export const decodeAnswer = (answer: Uint8Array, base: Base | undefined): ProposerOutcome =>
   decodeOutcome(
     answer[0] === DELTA && base !== undefined ? applyDelta(base.bytes, answer.subarray(1), LIMITS.rpcMessage) : answer,

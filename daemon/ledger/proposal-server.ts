@@ -20,7 +20,10 @@ const MAX_QUEUED = 256
 /** The maximum number of queued proposals per host: one for each layer, so that no host can fill the queue. */
 const MAX_QUEUED_PER_NODE = LIMITS.layers
 
-const BUSY: ProposerOutcome = { type: 'no-quorum', reason: 'the voter that proposes for the group is busy' }
+const BUSY: ProposerOutcome = {
+  type: 'no-quorum',
+  reason: "the voter that coordinates the group's ledger writes is busy with other requests",
+}
 
 /**
  * Proposes an action on behalf of an authorized member. Throws if this node is not a voter or cannot reach a majority,
@@ -35,7 +38,7 @@ export interface ProposalServerInit {
   readonly checkAsker: CheckAsker
   /** Proposes or reads from this node, without forwarding. */
   readonly run: (proposal: Proposal, signal: AbortSignal) => Promise<ProposerOutcome>
-  /** The newest value that this node has heard of, which includes what it committed for itself. */
+  /** Returns the newest ledger value that this node knows, including the results of its own proposals. */
   readonly cached: (group: string) => LedgerValue | undefined
   readonly plans: PlanLookup
   readonly now: () => Millis
@@ -82,14 +85,17 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
     const since = now()
     const voters = await init.votersOf(group)
     if (!voters.includes(init.self))
-      throw new FleetError('refused', `cannot forward the proposal: this daemon is not a voter of group ${group}`)
+      throw new FleetError(
+        'refused',
+        `cannot handle the forwarded ledger request: this daemon is not a voter of group ${group}`,
+      )
     const read = async (): Promise<LedgerValue | null> => {
       const outcome = await propose({ group, action: null }, since, signal)
       return outcome.type === 'no-quorum' ? null : outcome.value
     }
     const reason =
       action === null || voters.includes(from) ? undefined : await init.checkAsker(from, group, action, read)
-    if (reason !== undefined) return { type: 'no-quorum', reason: `the voters refuse: ${reason}` }
+    if (reason !== undefined) return { type: 'no-quorum', reason: `the voters refused the request: ${reason}` }
     // Queue only the actions that a whole group sends at once. Permit releases and operators' orders skip the queue.
     const isFrequent = action?.type === 'grant' || action?.type === 'already' || action?.type === 'unwell'
     if (!isFrequent) return propose(proposal, since, signal)

@@ -168,7 +168,7 @@ export class Quorum {
     const { group } = first
     const install = (to: NodeId) =>
       this.#ask(to, { type: 'install', group, first }, signal).catch(error =>
-        log.debug({ group, voter: to, err: error }, 'failed to give the ledger to a new voter'),
+        log.debug({ group, voter: to, err: error }, 'failed to send the ledger state to a new voter'),
       )
     await Promise.all(first.voters.filter(members.isAlive).map(install))
   }

@@ -77,12 +77,15 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
     chance: input.random.int(RECOVERY_CHANCES),
   })
   if (isLocalToken(recovery.nextToken * 2))
-    throw cannotRecover(group, 'its permit tokens are used up by repeated recoveries; move its hosts to a new group')
+    throw cannotRecover(
+      group,
+      'repeated recoveries have used up its permit sequence numbers; move its hosts to a new group',
+    )
   const maxBytes = (isPerApp(base) ? LIMITS.recovery : MAX_LEGACY_BYTES) - SIGNING_BYTES
   if (Math.max(encode(recovery).byteLength, encodeValue(recovered(recovery)).byteLength) > maxBytes)
     throw cannotRecover(
       group,
-      'the ledger would be too large with a permit for each member; move the hosts to a new group',
+      'the recovered ledger would be too large, because it must hold a permit for each member; move the hosts to a new group',
     )
   const silent = [
     ...lost.map(node => ({ node, reason: survey.silent.get(node)! })),
@@ -110,7 +113,7 @@ function newVoters(base: LedgerValue, all: DraftInput['all'], isOut: (node: Node
   const staying = base.voters.filter(node => there.has(node) && !isOut(node))
   const voters = fillVoters(base.group, staying, candidates, isOut)
   if (voters.length > 0) return voters
-  throw cannotRecover(base.group, 'no member is alive and eligible to vote (intermittent hosts are not)')
+  throw cannotRecover(base.group, 'no member is alive and eligible to vote (intermittent hosts cannot vote)')
 }
 
 function membersOf(base: LedgerValue, listed: Recovery['members'], isOut: (node: NodeId) => boolean) {
@@ -142,7 +145,7 @@ export function assertLost(survey: VoterSurvey): void {
   const answering = voters.filter(node => !survey.silent.has(node)).length
   throw new FleetError(
     'refused',
-    `${answering} of the ${voters.length} voters of group ${group} answer, so its ledger is not lost; a failed voter is replaced within minutes, or at once after: fleetctl node write-off NODE`,
+    `${answering} of the ${voters.length} voters of group ${group} answer, so its ledger is not lost and needs no recovery; a failed voter is replaced automatically within minutes, or immediately if you run: fleetctl node write-off NODE`,
   )
 }
 
@@ -158,6 +161,6 @@ function assertKnown({ newest, hasLostState }: VoterSurvey, { plans, unreached }
   if (plans.of(group).length > 0)
     throw cannotRecover(
       group,
-      'it has plans, but no reachable host has any state of its ledger; start a host that does, or move the hosts to a new group',
+      'the group has rollout plans, but no reachable host has a copy of its ledger; start a host that has a copy, or move the hosts to a new group',
     )
 }

@@ -21,7 +21,9 @@ import type { VoterSurvey } from './survey.ts'
 export interface Recoveries {
   /** Drafts the recovery for operators to sign. Throws `refused` while a majority of the voters answers. */
   draft(group: string, signal: AbortSignal): Promise<RecoveryDraft>
-  /** Throws `refused` while a majority of the voters answers, unless this is the recovery in force, signed again. */
+  /**
+   * Throws `refused` if a majority of the voters still answers. Signing the active recovery again is always allowed.
+   */
   assertNeeded(recovery: Recovery, signal: AbortSignal): Promise<void>
   /** Applies a verified recovery, which must be stored already, and audits it if it is new. */
   accept(recovery: Statement<Recovery>): void
@@ -48,7 +50,10 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
   }
   const isInForce = (body: Recovery): boolean => isDeepStrictEqual(inForce.get(body.group)?.copies[0]?.body, body)
 
-  /** Checks the recovery in force against what this node knows, until its voters have committed something. */
+  /**
+   * Returns any conflict between the active recovery and this node's knowledge of the ledger. The check ends once the
+   * recovered ledger has committed a newer value.
+   */
   function dispute(group: string, stored: LedgerValue | undefined) {
     const { copies, before } = inForce.get(group) ?? {}
     const recovery = copies?.[0]?.body
@@ -96,7 +101,10 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
       const found = await survey(recovery.group, signal)
       assertLost(found)
       if (dropsPlacement(recovered(recovery), found.newest))
-        throw new FleetError('refused', "the recovery leaves out the apps' placement; sign it with a current fleetctl")
+        throw new FleetError(
+          'refused',
+          "the signed recovery omits the apps' placement rules; sign it again with an up-to-date fleetctl",
+        )
     },
     accept,
     orphaned() {

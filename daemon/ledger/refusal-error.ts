@@ -22,5 +22,5 @@ export function refusalError(
 export const alreadyRecoveredError = (group: string, by: NodeId): FleetError =>
   new FleetError(
     'refused',
-    `a recovery of the ledger of group ${group} is signed already, and ${by} has applied it; wait until this host has received it`,
+    `a recovery of the ledger of group ${group} has already been signed, and ${by} has applied it; wait until this host has received that recovery`,
   )

@@ -30,7 +30,7 @@ type Testimony = z.infer<typeof testimonySchema>
 const MAX_WITNESSES = 16
 /** The timeout for asking peers to confirm a handover. It must be shorter than that of the enclosing sync request. */
 const WITNESS_TIMEOUT_MS = 2_000
-/** A member that has had neighbours for this long would have been sent any handover that exists. */
+/** How long a member must have had neighbours before it is assumed to have received every handover. */
 const UP_TO_DATE_MS = 60_000
 const REQUEST_TIMEOUT_MS = 3_000
 /**
@@ -53,7 +53,7 @@ export interface SuccessionInit {
 export class Succession {
   readonly #node: Node
   readonly #init: SuccessionInit
-  /** The length of the chain that each neighbour was sent. */
+  /** The number of handovers that have been sent to each neighbour. */
   #sent = new Map<NodeId, number>()
   #accepted: { readonly from: NodeId; readonly until: number } | undefined
   #isLeaving = false
@@ -65,12 +65,17 @@ export class Succession {
     this.#init = init
     node.network.serve(SYNC_SERVICE, async (from, body) => {
       const request = check(syncSchema, decode(body, LIMITS.rpcMessage))
-      if (!request.success) throw new FleetError('corrupt', 'invalid list of handovers')
+      if (!request.success)
+        throw new FleetError('corrupt', 'a peer sent an invalid handover history for the role of initial voter')
       return encode(await this.#receive(from, ...request.data))
     })
     node.network.serve(WITNESS_SERVICE, async (_from, body) => {
       const position = check(fields.counter, decode(body, LIMITS.name))
-      if (!position.success) throw new FleetError('corrupt', 'invalid position in the chain of handovers')
+      if (!position.success)
+        throw new FleetError(
+          'corrupt',
+          'a peer requested an invalid position in the handover history for the role of initial voter',
+        )
       return encode(await this.#testify(position.data))
     })
     node.network.serve(OFFER_SERVICE, async from => {
@@ -80,7 +85,7 @@ export class Succession {
     })
   }
 
-  /** Sends the chain to the neighbours that may lack it. Never throws. */
+  /** Sends the handover history to the neighbours that may lack it. Never throws. */
   async spread(): Promise<void> {
     const { directory, now, log } = this.#node
     const { handovers, members } = this.#init
@@ -97,7 +102,10 @@ export class Succession {
       behind.map(({ id }) =>
         this.#sync(id).catch(error => {
           this.#sent.delete(id)
-          log.debug({ peer: id, err: error }, 'failed to send the handovers; will retry')
+          log.debug(
+            { peer: id, err: error },
+            'failed to tell a peer which node is now the initial voter for new groups; will retry',
+          )
         }),
       ),
     )
@@ -115,7 +123,7 @@ export class Succession {
     } catch (error) {
       const cause = toFleetError(error).message
       log.warn(
-        `failed to hand over the role of initial voter for new groups: ${cause}; a new group may need this host or a recovery`,
+        `failed to hand over the role of initial voter for new groups: ${cause}; to use a new group, you may have to bring this host back or recover that group's ledger`,
       )
     }
   }
@@ -178,7 +186,7 @@ export class Succession {
     if (candidates.length === 0) return
     const heir = await this.#findHeir(candidates)
     await handovers.handTo(heir, begun)
-    this.#node.log.info({ heir }, 'handed over the role of initial voter for new groups')
+    this.#node.log.info({ heir }, 'handed over the role of initial voter for new groups to another member')
     await Promise.all([this.#tell(heir), this.spread()])
   }
 
@@ -204,7 +212,7 @@ export class Succession {
         .catch(() => false)
       if (answer === true) return peer
     }
-    throw new FleetError('refused', 'no other member accepted the role')
+    throw new FleetError('refused', 'no other member accepted the role of initial voter')
   }
 
   async #tell(heir: NodeId): Promise<void> {
@@ -222,7 +230,7 @@ export class Succession {
     if (from >= chain.length) return
     const length = await this.#ask(peer, SYNC_SERVICE, [from, chain.slice(from).map(({ bytes }) => bytes)])
     if (fields.counter.parse(length) < chain.length)
-      throw new FleetError('refused', `${peer} did not accept all handovers`)
+      throw new FleetError('refused', `${peer} did not accept all handovers of the role of initial voter`)
   }
 
   async #ask(

@@ -7,7 +7,7 @@ import { abstentionOf } from './voter-rpc.ts'
 export interface VoterSurvey {
   /** The newest value that any node has. */
   readonly newest: LedgerValue
-  /** The voters and designated successors of that value that did not answer, each with its error. */
+  /** The voters and next-epoch voters in `newest` that did not answer, each with its error. */
   readonly silent: ReadonlyMap<NodeId, string>
   /** The voters in `silent` that are alive but refuse to vote. They can vote again after a recovery. */
   readonly abstaining: ReadonlySet<NodeId>

@@ -53,8 +53,8 @@ export async function handOffVote(
     if (step === 'leave') return registers.install(newest, signal)
     if (step === 'withdraw') await withdrawals.request(newest, attempts++, signal)
   }
-  const risk = attempts === 0 ? '' : ', and this host may still become a voter'
-  throw new FleetError('no-quorum', `too few voters of group ${group} answer${risk}`)
+  const risk = attempts === 0 ? '' : ', and this host may still become a voter through a pending voter change'
+  throw new FleetError('no-quorum', `too few voters of group ${group} answer to form a quorum${risk}`)
 }
 
 /** Proposes a voter set without this node. Returns the newest known value, which on failure still lists this node. */

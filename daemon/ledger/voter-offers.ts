@@ -66,9 +66,10 @@ export interface VoterOffersInit {
 /** Decodes an offer to become a voter. Throws `corrupt`, or `refused` for an unknown group. */
 export function decodeOffer(body: Uint8Array, members: Pick<LedgerMembers, 'isGroup'>): [group: string, epoch: number] {
   const offer = check(requestSchema, decode(body, LIMITS.name * 2))
-  if (!offer.success) throw new FleetError('corrupt', 'invalid offer to vote')
+  if (!offer.success)
+    throw new FleetError('corrupt', 'a peer sent a malformed message about an invitation to become a voter')
   const [group] = offer.data
-  if (!members.isGroup(group)) throw new FleetError('refused', `it does not know group ${group}`)
+  if (!members.isGroup(group)) throw new FleetError('refused', `the node does not know group ${group}`)
   return offer.data
 }
 
@@ -90,7 +91,9 @@ export function createVoterOffers(init: VoterOffersInit): VoterOffers {
       if (node === network.self || !takesOffers(node)) return undefined
       const options = { signal, addresses: members.addresses(node) }
       const answer = await network.request(node, SERVICE, encode([group, epoch]), options)
-      return decode(answer, LIMITS.name) === true ? undefined : { answered: true, reason: 'it is leaving too' }
+      return decode(answer, LIMITS.name) === true
+        ? undefined
+        : { answered: true, reason: 'it is also leaving the fleet' }
     } catch (error) {
       const failure = toFleetError(error)
       const isUnable = failure.code === 'no-space' || abstentionOf(failure) !== undefined

@@ -64,7 +64,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     plans: plans.get,
   })
 
-  /** Verifies a plan that a peer proposes. One that a ledger has started is not checked against later policies. */
+  /** Verifies a plan that a peer proposes. A plan that has already started is not checked against later policies. */
   function openPlan(bytes: Uint8Array): Statement<Plan> {
     try {
       return openSentPlan(trust.demand(), bytes, groups.isCurrent)
@@ -104,7 +104,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     if ((await admission(from, request)) === 'vote') return vote(request)
     return {
       type: 'illegal',
-      reason: 'this node cannot confirm the requested ledger epoch with the voters that it knows',
+      reason: 'this node could not confirm the new set of voters with the voters that it already knows',
     }
   }
 
@@ -127,7 +127,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
    * Rejects a request for an unknown group. Per-group state is never freed, so peers must not be able to invent groups.
    */
   function refuseGroup(from: NodeId, group: string): never {
-    log.warn({ from, group }, `refused node ${from}'s request to vote for an unknown group`)
+    log.warn({ from, group }, `refused a ledger request from node ${from} because it is for an unknown group`)
     throw new FleetError('refused', `unknown group ${group}: it has no members, and no policy names it`)
   }
 

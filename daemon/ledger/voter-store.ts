@@ -31,7 +31,7 @@ export function createVoterStore(
   const loaded = new Map<string, Promise<{ bytes: Uint8Array | undefined; lostUpTo: number }>>()
   let epochs: Promise<Map<string, number>> | undefined
 
-  // A damaged list is rebuilt from the voter files.
+  // Loads the last epoch in which this node voted for each group. A damaged list is rebuilt from the voter files.
   const votedEpochs = (): Promise<Map<string, number>> =>
     (epochs ??= dataDir
       .readFile(FILE)
@@ -55,7 +55,9 @@ export function createVoterStore(
       // Yield before the voter decodes the state again. In a large rollout, each decoding takes tens of milliseconds.
       await nextTurn()
       if (epoch >= (voted ?? 0)) {
-        await record(group, epoch).catch(error => log.debug({ group, err: error }, 'failed to record a voter epoch'))
+        await record(group, epoch).catch(error =>
+          log.debug({ group, err: error }, 'failed to save the latest ledger epoch in which this node is a voter'),
+        )
         return { bytes, lostUpTo: 0 }
       }
       problem = bytes === undefined ? 'missing' : 'older than the last saved state'
@@ -65,7 +67,7 @@ export function createVoterStore(
     }
     log.error(
       { group },
-      `state/ledger/${group} is ${problem}; this node does not vote until the other voters restore it`,
+      `state/ledger/${group} is ${problem}; this node will not vote until the file is restored from the other voters`,
     )
     return { bytes: undefined, lostUpTo: voted ?? Number.POSITIVE_INFINITY }
   }
@@ -90,7 +92,7 @@ export function createVoterStore(
         await record(group, epoch)
       } catch (error) {
         // After a failed write the voter cannot know which Paxos promises are durable (rollout/ledger/voter.ts).
-        const consequence = 'this node stops voting until fleetd is restarted'
+        const consequence = 'this node will not vote until fleetd is restarted'
         log.error({ err: error, group }, `failed to store the voter state of group ${group}; ${consequence}`)
         throw error
       }

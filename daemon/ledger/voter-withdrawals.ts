@@ -17,7 +17,7 @@ const SERVICE = 'voter-withdraw'
 export interface VoterWithdrawals {
   /** Whether any voter may support withdrawals. False if all are known to run too old a version. */
   isSupported(value: LedgerValue): boolean
-  /** Asks one live voter, a different one for each attempt. Never throws. */
+  /** Sends the withdrawal to one live voter, choosing a different voter for each attempt. Never throws. */
   request(value: LedgerValue, attempt: number, signal: AbortSignal): Promise<void>
   /** Records the current epoch of a group that this node votes for, so that a withdrawal can check the epoch's age. */
   observe(group: string): void
@@ -75,7 +75,12 @@ export function createVoterWithdrawals(
       const options = { signal: timeLimit(REQUEST_TIMEOUT_MS, signal), addresses: members.addresses(voter) }
       await network
         .request(voter, SERVICE, encode([group, epoch]), options)
-        .catch(error => log.debug({ group, voter, err: error }, 'failed to withdraw from an offer to vote; will retry'))
+        .catch(error =>
+          log.debug(
+            { group, voter, err: error },
+            "failed to withdraw this node's agreement to become a voter; will retry",
+          ),
+        )
     },
   }
 }

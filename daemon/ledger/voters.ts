@@ -97,7 +97,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
     const offered = await accepted.all().catch(error => {
       log.warn(
         { err: error },
-        "failed to read this node's accepted offers to vote; assuming that it may become a voter in any group",
+        'failed to read the list of groups in which this node agreed to become a voter; assuming that it may become a voter in any group',
       )
       return new Map<string, AcceptedOffer>(
         [...groupsOf(node)].map(group => [group, { epoch: Number.POSITIVE_INFINITY }]),
@@ -115,7 +115,10 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   async function leave(): Promise<readonly KeptVote[]> {
     const failures = await handOffAll(undefined, new AbortController().signal)
     for (const { group, error } of failures)
-      log.warn({ group }, `leaving without handing on the vote: ${error.message}; keep this host's data directory`)
+      log.warn(
+        { group },
+        `this host is leaving without transferring its voter role to another member: ${error.message}; keep this host's data directory`,
+      )
     return failures.map(({ group, error }) => ({ group, reason: error.message }))
   }
 
@@ -128,7 +131,9 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
         forgetSettledOffers(upkeep, accepted)
         mapInTurns(registers.votedGroups(groupsOf(node)), group => {
           if (!offers.isLeaving() && !stopping.signal.aborted) reconcile(upkeep, group)
-        }).catch(error => log.error({ err: error }, 'failed to review the voters'))
+        }).catch(error =>
+          log.error({ err: error }, 'failed to check whether any ledger voters need to be added or replaced'),
+        )
       })
     },
     stop() {
@@ -152,10 +157,14 @@ function forgetSettledOffers({ self, groups, log }: Upkeep, accepted: AcceptedOf
     const value = groups.known(group)
     return value !== undefined && nextLeaveStep(value, self, epoch) === 'leave'
   }
-  accepted.forget(isSettled).catch(error => log.debug({ err: error }, 'failed to delete obsolete offers to vote'))
+  accepted
+    .forget(isSettled)
+    .catch(error =>
+      log.debug({ err: error }, "failed to delete obsolete records of this node's agreements to become a voter"),
+    )
 }
 
-/** Proposes the change that the group needs, once it is this voter's turn. */
+/** Proposes any change that the group's voter set needs, once it is this voter's turn. */
 function reconcile(upkeep: Upkeep, group: string): void {
   const { self, groups, dueAt, now, log } = upkeep
   groups.follow(group)
@@ -172,7 +181,7 @@ function reconcile(upkeep: Upkeep, group: string): void {
   if (now() < dueAt.get(group)!) return
   dueAt.set(group, Number.POSITIVE_INFINITY)
   void change(upkeep, value, electorate, wanted)
-    .catch(error => log.debug({ group, err: error }, 'failed to change the voters'))
+    .catch(error => log.debug({ group, err: error }, "failed to change the voters of the group's ledger"))
     .then(() => (groups.known(group)?.epoch === value.epoch ? dueAt.set(group, now() + RETRY_MS) : dueAt.delete(group)))
 }
 
@@ -229,7 +238,10 @@ async function change(
   if (stillDue === undefined || Math.min(stillDue.length, value.voters.length) > wanted.length) return
   const instead = electorate.voters.filter(node => !voters.includes(node))
   const without = instead.length === 0 ? '' : `, without ${instead.map(nameOf).join(', ')}`
-  log.info({ group, voters, instead }, `the ledger of group ${group} gets ${voters.length} voters${without}`)
+  log.info(
+    { group, voters, instead },
+    `changing the ledger of group ${group} to have ${voters.length} voters${without}`,
+  )
   const outcome = await groups.propose(group, { type: 'reconfigure', voters, of: epoch }, timeLimit(CHANGE_TIMEOUT_MS))
   if (outcome.type === 'committed') await registers.install(outcome.value, signal)
 }

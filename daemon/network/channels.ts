@@ -72,7 +72,7 @@ function channelOver(peer: NodeId, over: Frames): Channel {
     if (closed) return
     closed = true
     wake()
-    // Queued frames are still sent. The peer resets the stream once it has read them; otherwise we do, later.
+    // Send the queued frames first. If the peer does not reset the stream after reading them, reset it after LINGER_MS.
     const reset = () => over.abort(new Error('the channel is closed'))
     if (how?.discard === true) return reset()
     void over.end().then(() => setTimeout(reset, LINGER_MS).unref())

@@ -88,7 +88,10 @@ export function createConnections(init: ConnectionsInit): Connections {
     relaying &&
     (async (node: NodeId, via: RelayedAddress, signal: AbortSignal) => {
       if (via.relay === self)
-        throw new DialError('unreachable', `${node} uses this node as its relay, but is not connected to it`)
+        throw new DialError(
+          'unreachable',
+          `${node} uses this node as its relay, but is not currently connected to this node`,
+        )
       await sessionWith(via.relay, [via.at], signal)
       return relaying.dial(node, via, signal)
     })
@@ -113,7 +116,7 @@ export function createConnections(init: ConnectionsInit): Connections {
         return session.peer
       } catch (cause) {
         if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled', { cause })
-        session.abort(new Error('could not open a link on this connection'))
+        session.abort(new Error('could not open a membership link on this connection'))
         // An existing connection may be closing or silently dead, so try another.
         if (before.has(session) && stale < MAX_STALE) continue
         throw new DialError('timeout', `connected to ${session.peer}, but could not open a membership link`, { cause })

@@ -72,7 +72,8 @@ export async function dial(
     ])
   } catch (error) {
     if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled', { cause: error })
-    // A refusal does not prove that a relayed node is down: its private address may belong to another host here.
+    // A refused connection does not prove that a relayed node is down: on this network, its private address may belong
+    // to a different host.
     if (relays.length > 0 && error instanceof DialError && error.failure === 'refused')
       throw new DialError('unreachable', error.message, { cause: error })
     throw error

@@ -78,7 +78,7 @@ interface Wire extends Duplex {
   write(bytes: Uint8Array): Promise<void> | undefined
   /** Whether the socket is open and has nothing left to write. */
   isDrained(): boolean
-  /** Writes without waiting for more to join the packet. The socket must be drained. */
+  /** Writes immediately, without batching with later writes. The socket must be drained. */
   writeNow(bytes: Uint8Array): void
   end(): void
   /** Takes the socket over from the handshake: flushes its writes and keeps any bytes that it read ahead. */
@@ -115,7 +115,7 @@ function createWire(socket: Socket): Wire {
   }
   socket.on('end', () => finish())
   socket.on('error', finish)
-  socket.on('close', () => finish(new Error('the connection was cut')))
+  socket.on('close', () => finish(new Error('the connection was closed unexpectedly')))
   socket.on('drain', () => wakeWriter())
   socket.resume()
   const uncork = (): void => socket.uncork()

@@ -89,7 +89,8 @@ export function framesIn(
     bytes,
     async function* (source) {
       for await (const piece of source) {
-        if (++pieces > maxPieces(maxFrame)) throw new FleetError('corrupt', 'frame arrived in too many fragments')
+        if (++pieces > maxPieces(maxFrame))
+          throw new FleetError('corrupt', 'the peer sent a frame in too many fragments')
         onBytes(piece.byteLength)
         yield piece
       }
@@ -118,7 +119,7 @@ function isMalformed(error: unknown): error is Error {
 
 /** Reads one frame, or undefined if the peer has closed. `signal` aborts the stream. */
 export async function nextFrame(from: Frames, signal: AbortSignal): Promise<Uint8Array | undefined> {
-  const abort = () => from.abort(new Error('gave up waiting for the peer'))
+  const abort = () => from.abort(new Error('gave up waiting for the peer to send a message'))
   if (signal.aborted) abort()
   signal.addEventListener('abort', abort, { once: true })
   try {

@@ -8,7 +8,7 @@ export const DECODE_LIMITS = {
   maxIhaveMessageIDs: 20_000,
   maxIwantMessageIDs: 5000,
   maxIdontwantMessageIDs: 512,
-  /** IHAVE, IWANT, IDONTWANT, GRAFT and PRUNE together. */
+  /** The combined limit for IHAVE, IWANT, IDONTWANT, GRAFT and PRUNE messages. */
   maxControlMessages: 64,
   /** Peer exchange is off. */
   maxPeerInfos: 0,

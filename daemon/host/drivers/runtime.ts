@@ -17,7 +17,7 @@ export interface ProgramHost {
   /** Returns a layer's data directory (FLEET_DATA). */
   dataDirectory(layer: string): string
   manifestOf(image: Digest): Manifest | undefined
-  /** The users that releases may run as. Undefined: any but root. */
+  /** The users that releases may run as. If undefined, any user except root is allowed. */
   readonly releaseUsers: readonly string[] | undefined
   readonly secrets: {
     /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
@@ -97,7 +97,7 @@ export interface Runtime {
   stop?(run: RunSettings): Promise<void>
   /** Returns the cause of an unexpected exit, if known. Called before the program is restarted. */
   exitCause?(): Promise<ExitCause | undefined>
-  /** Called after the supervised process was stopped, to end whatever outlives it. */
+  /** Cleans up anything that is still running after the supervised process has been stopped. */
   stopped(): Promise<void>
   /** Releases the runtime's resources for an image once no slot holds it. */
   unload(image: Digest): Promise<void>

@@ -42,7 +42,7 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
       if (missing !== undefined)
         throw new FleetError(
           'refused',
-          `the release uses \${${missing}}, and this host has no such tag; set it with "fleetctl tags"`,
+          `the release uses \${${missing}}, but this host has no such tag; set the tag with "fleetctl tags"`,
         )
       if (runtime === 'process') {
         // Validate the templates with blanks for values that are not known yet. A container's templates need its image,
@@ -54,7 +54,7 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
     },
     async warnings({ runtime, run }, pid) {
       const problem = await runtimes[runtime]?.limitProblem?.(run, pid)
-      return problem === undefined ? [] : [`it cannot enforce run.resources: ${problem}`]
+      return problem === undefined ? [] : [`fleetd cannot enforce run.resources: ${problem}`]
     },
     async instance({ runtime, run: template, secrets, fromRelease }, { image, slot, variables, given }, signal) {
       const ofHost = { ...(await hostVariables()), ...given }

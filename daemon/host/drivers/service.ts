@@ -141,7 +141,7 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
         await slots.correct(before.slot)
         await point()
         await restarted()
-        // Restart the checks, in the old slot.
+        // Count a new run, so that the health checks restart against the old slot.
         run += 1
         changed()
         throw refused

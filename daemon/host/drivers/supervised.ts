@@ -171,7 +171,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   async remove(drain: () => Promise<void>): Promise<void> {
     // Only warn if the marker cannot be written, so that a full disk does not prevent the removal.
     await writeDurably(join(this.init.directory, REMOVAL_FILE), '').catch(error =>
-      this.init.log.warn({ err: error }, 'cannot record that the program is being removed'),
+      this.init.log.warn(
+        { err: error },
+        'failed to write the file that marks the program as being removed; continuing with the removal',
+      ),
     )
     await drain()
     await this.empty()
@@ -299,11 +302,12 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     }
     if (change?.reason === this.outdated) return
     this.outdated = change?.reason
-    if (change !== undefined) this.init.log.warn(`${change.reason}; the program has the old value until it restarts`)
+    if (change !== undefined)
+      this.init.log.warn(`${change.reason}; the program keeps using the old value until it restarts`)
     this.context.changed()
   }
 
-  /** How an image would be run if it were started now. */
+  /** Returns the workload that an image would run with if it were started now. */
   private desired(image: Digest): Workload {
     const manifest = this.init.host.manifestOf(image)
     const release = manifest?.release

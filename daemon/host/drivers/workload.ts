@@ -11,7 +11,7 @@ import type { ContainerConfig, ProcessConfig } from './config.ts'
 
 /** How one image is run: by a release's own settings, or by those of a layer in the host's configuration. */
 export interface Workload {
-  /** `nothing`: the app was undeployed. */
+  /** How the image is run. `nothing` means that the app was undeployed. */
   readonly runtime: 'process' | 'container' | 'nothing'
   readonly run: RunSettings
   /** The version of each secret. */

@@ -21,7 +21,7 @@ export interface EvidenceBundles {
   has(digest: Digest): boolean
   /** Stores a bundle durably, and returns those that were evicted for it. Idempotent. */
   put(digest: Digest, bytes: Uint8Array, evidence: Evidence): Promise<readonly EvidenceBundle[]>
-  /** Undefined if the bundle is missing or damaged. */
+  /** Reads a bundle. Returns undefined if it is missing or damaged. */
   get(digest: Digest): Promise<Uint8Array | undefined>
 }
 

@@ -109,7 +109,10 @@ export async function createEvidence(init: {
     const digest = sha256(body)
     if (bundles.has(digest)) return new Uint8Array()
     if (!pace.take(now(), RECEIVE_LIMIT.each))
-      throw new FleetError('unavailable', 'evidence rate limit exceeded; try again later')
+      throw new FleetError(
+        'unavailable',
+        'this node is receiving evidence bundles faster than its rate limit allows; try again later',
+      )
     auditEvicted(await bundles.put(digest, body, evidence))
     return new Uint8Array()
   })
@@ -172,7 +175,7 @@ export async function createEvidence(init: {
       try {
         auditEvicted(await bundles.put(digest, bytes, evidence))
       } catch (error) {
-        log.error({ err: error, layer: evidence.layer }, 'failed to store evidence')
+        log.error({ err: error, layer: evidence.layer }, "failed to store evidence on this host's disk")
         return
       }
       note({

@@ -31,7 +31,7 @@ const FILE = 'handlers'
 const MAX_FILE_BYTES = 64 * 1024
 const schema = z.array(z.tuple([z.string(), z.number().int().min(0)]))
 
-/** Throws `corrupt` if the file is damaged. */
+/** Loads the handlers' cursors from disk. Throws `corrupt` if the file is damaged. */
 export async function openCursors(store: CursorStore): Promise<Cursors> {
   const bytes = await store.readFile(FILE)
   const cursors = new Map<string, number>(bytes === undefined ? [] : parse(bytes))

@@ -92,7 +92,12 @@ export function createHandler(init: HandlerInit): EventHandler {
   const saveCursor = async (place: number): Promise<void> => {
     await cursors
       .set(spec, place)
-      .catch(error => log.warn({ err: error, handler: spec.text }, "failed to save an event handler's cursor"))
+      .catch(error =>
+        log.warn(
+          { err: error, handler: spec.text },
+          "failed to save an event handler's position in the user event log",
+        ),
+      )
   }
 
   /**
@@ -208,7 +213,7 @@ export function createHandler(init: HandlerInit): EventHandler {
         if (next !== undefined) {
           log.error(
             { handler: spec.text, from: cursor, to: next },
-            `an event handler missed user events and resumes after cursor ${next}: ${toFleetError(error).message}`,
+            `an event handler missed user events and will resume after event log position ${next}: ${toFleetError(error).message}`,
           )
           cursor = next
           continue
@@ -249,14 +254,18 @@ export function createHandler(init: HandlerInit): EventHandler {
       replaying = replaying
         .then(() => readHistory(from))
         .catch(error =>
-          log.error({ err: error, handler: spec.text }, 'failed to replay user events; join again to retry'),
+          log.error(
+            { err: error, handler: spec.text },
+            'failed to replay past user events for an event handler; repeat the join command to retry',
+          ),
         )
     },
     queued: () => waiting.length,
     async stop({ removed }) {
       stopping.abort()
       await Promise.all([initialSave, reading, replaying, draining, scripts(async () => undefined)])
-      // Every event read so far was handled or did not match. Save the cursor, so that pruning them leaves no gap.
+      // Save the cursor past trailing events that did not match this handler. Otherwise they would be reported as
+      // missed once the log prunes them.
       if (!removed && cursor !== undefined && lastMatched <= cursor && lastRead > cursor) await saveCursor(lastRead)
     },
   }

@@ -91,7 +91,9 @@ export async function createHandlers(init: HandlersInit): Promise<EventHandlers>
     handlers = new Map()
     cursors
       .keep(next.eventHandler)
-      .catch(error => init.log.warn({ err: error }, "failed to save the event handlers' cursors"))
+      .catch(error =>
+        init.log.warn({ err: error }, "failed to save the event handlers' positions in the user event log"),
+      )
     for (const spec of next.eventHandler) {
       const kept = before.get(spec.text)
       before.delete(spec.text)

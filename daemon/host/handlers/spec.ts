@@ -37,7 +37,7 @@ const MAX_NAME_BYTES = 128
  */
 export function parseHandlerSpec(text: string): HandlerSpec {
   if (Buffer.byteLength(text) > MAX_SPEC_BYTES)
-    throw refusal(text, `it is longer than ${MAX_SPEC_BYTES} bytes; put it in a script`)
+    throw refusal(text, `the handler is longer than ${MAX_SPEC_BYTES} bytes; move its commands into a script file`)
   if (text.includes('\0')) throw refusal(text, 'it contains a NUL character')
   const equals = text.indexOf('=')
   const script = (equals < 0 ? text : text.slice(equals + 1)).trim()
@@ -68,7 +68,7 @@ function parseFilter(spec: string, part: string): HandlerFilter {
     throw refusal(spec, `${JSON.stringify(part)}: only user and query filters can have a :NAME`)
   if (name === '') return { type }
   if (Buffer.byteLength(name) > MAX_NAME_BYTES)
-    throw refusal(spec, `the name after ${type}: is longer than ${MAX_NAME_BYTES} bytes`)
+    throw refusal(spec, `the name in a ${type}:NAME filter is longer than ${MAX_NAME_BYTES} bytes`)
   if (name.startsWith('_'))
     throw refusal(
       spec,
@@ -85,7 +85,7 @@ const refusal = (spec: string, why: string): FleetError =>
 /** The parts of an event that filters match on. */
 export interface EventKind {
   readonly type: Exclude<EventType, '*'>
-  /** Only for user events and queries. */
+  /** The name of the user event or query. Absent for member events. */
   readonly name?: string
 }
 

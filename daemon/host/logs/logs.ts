@@ -83,7 +83,10 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
   return {
     async stream({ hosts, ...selection }, send, caller) {
       if (streams.size >= MAX_STREAMS)
-        throw new FleetError('unavailable', `this daemon already serves ${MAX_STREAMS} log streams; use another member`)
+        throw new FleetError(
+          'unavailable',
+          `this daemon already serves ${MAX_STREAMS} log streams, which is the maximum; run the command on another member`,
+        )
       const stream = new AbortController()
       const signal = AbortSignal.any([caller, stream.signal])
       // Remove the listener limit, because every pending request adds a listener to this signal.
@@ -93,7 +96,8 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
         const fetchPage = (node: NodeId, request: PageRequest): Promise<LogPage> => fetch(node, request, signal)
         const totals = await mergeLogs({ selection, hosts, send, signal, now: now(), fetch: fetchPage })
         if (stream.signal.aborted) throw new FleetError('unavailable', 'the daemon is stopping; run the command again')
-        if (totals.answered === 0) throw new FleetError('unavailable', `no host sent output of ${selection.layer}`)
+        if (totals.answered === 0)
+          throw new FleetError('unavailable', `no host returned any logs for ${selection.layer}`)
         return totals
       } finally {
         streams.delete(stream)
@@ -125,7 +129,7 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
 }
 
 function whyNoLog(driver: Driver): string {
-  if (driver.current().digest === undefined) return 'nothing has been started there yet'
+  if (driver.current().digest === undefined) return 'no program has been started for this layer on that host yet'
   const { reason } = driver.state()
   const { unit } = driver.settings()
   if (unit !== undefined) return `systemd runs this layer; run "journalctl --unit ${unit}" on that host`
@@ -134,6 +138,7 @@ function whyNoLog(driver: Driver): string {
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, LIMITS.rpcMessage))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid log message: ${issueText(parsed.issue)}`)
+  if (!parsed.success)
+    throw new FleetError('corrupt', `a peer sent an invalid log request or response: ${issueText(parsed.issue)}`)
   return parsed.data
 }

@@ -38,7 +38,7 @@ export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
   for (let isFirst = true; ; isFirst = false) {
     const all = init.hosts()
     if (isFirst && all.length > MAX_HOSTS)
-      notice(null, `showing ${MAX_HOSTS} of ${all.length} hosts; use --node for one of the others`)
+      notice(null, `showing ${MAX_HOSTS} of ${all.length} hosts; use --node to read the logs of an omitted host`)
     const hosts = all.slice(0, MAX_HOSTS)
     const pageBytes = Math.min(MAX_PAGE_BYTES, Math.floor(BUFFER_BYTES / hosts.length))
     // `tail` limits only past output. A host that responds late shows everything that it wrote since the stream began.
@@ -73,7 +73,7 @@ async function* mergeRound(readers: HostReader[], pageBytes: number, signal: Abo
   while (!signal.aborted && readers.some(reader => reader.hasMore || !isEmpty(reader))) {
     const empty = readers.filter(reader => reader.hasMore && isEmpty(reader))
     await Promise.all(empty.map(reader => limit(() => reader.fill(pageBytes))))
-    // No host can still send a line from before this time.
+    // Lines up to this time are safe to emit, because no host can still send an earlier one.
     const horizon = Math.min(...readers.filter(reader => reader.hasMore).map(({ lines }) => latestOf(lines)))
     yield readers
       .flatMap(reader => takeUntil(reader.lines, horizon))

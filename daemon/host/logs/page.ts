@@ -33,7 +33,7 @@ export type PageRequest = z.infer<typeof pageRequestSchema>
 export const pageSchema = z.object({
   lines: z.array(z.object({ at: fields.time, text: z.string().max(MAX_LOG_LINE) })).max(2 * MAX_PAGE_LINES),
   next: fields.counter,
-  /** There is more to read while `next` is less than this. */
+  /** The log position at which this read ends. There is more to read while `next` is less than `end`. */
   end: fields.counter,
   /** Output between the cursor and this page was rotated away or truncated before it was read. */
   skipped: z.boolean(),

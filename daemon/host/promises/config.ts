@@ -37,7 +37,10 @@ const oneSchema = z
     path: ['tls'],
     message: 'tls applies only to a promise with an https:// URL',
   })
-  .refine(({ replace, layer }) => !replace || layer !== undefined, 'replace needs "layer", the layer to reinstall')
+  .refine(
+    ({ replace, layer }) => !replace || layer !== undefined,
+    '"replace" requires "layer", which names the layer to reinstall',
+  )
 
 export const promisesSchema = z
   .record(serviceName, oneSchema)

@@ -75,7 +75,7 @@ interface TrackedPromise {
   repairing: AbortController | undefined
 }
 
-/** Throws `corrupt` if the stored history is damaged. */
+/** Creates the service that checks and repairs host promises. Throws `corrupt` if the stored history is damaged. */
 export async function createHostPromises(init: HostPromisesInit): Promise<HostPromises> {
   const { config, store, audit, setting, now, log } = init
   const running = new Set<Promise<void>>()
@@ -161,7 +161,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
         return note(promise, 'promise', `promise ${name} is broken: ${effect.reason}`, { state: 'broken' })
       case 'mended': {
         const since = new Date(effect.keptSince).toISOString()
-        const text = `promise ${name} is kept again since ${since}`
+        const text = `promise ${name} is kept again; it has been healthy since ${since}`
         log.info({ promise: name }, text)
         return note(promise, 'promise', text, { state: 'over' })
       }
@@ -266,6 +266,6 @@ async function load({ store, log }: HostPromisesInit): Promise<Readonly<Record<s
   const bytes = await store.readFile(FILE)
   if (bytes === undefined) return {}
   const found = fileSchema.safeParse(decode(bytes, LIMITS.rpcMessage))
-  if (!found.success) log.warn({}, 'cannot read the host promise history; starting a new one')
+  if (!found.success) log.warn({}, 'cannot read the host promise history; starting with an empty history')
   return found.data ?? {}
 }

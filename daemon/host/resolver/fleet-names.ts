@@ -67,7 +67,7 @@ export function daemonAt(socketPath: string): AskDaemon {
       get({ socketPath, path, agent, signal }, response => {
         if (response.statusCode === 200) return resolve(json(response) as Promise<DnsResponse>)
         response.resume()
-        reject(new Error(`fleetd answered with status ${response.statusCode}`))
+        reject(new Error(`fleetd answered a DNS lookup with HTTP status ${response.statusCode}`))
       }).on('error', reject)
     })
 }

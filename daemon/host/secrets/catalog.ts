@@ -44,7 +44,7 @@ export class CatalogReader {
     init.peers.serve('secret-list', (_from, request) => this.answer(request))
   }
 
-  /** Throws `unavailable` if the group has members and none answers. */
+  /** Collects a group's secret metadata from its members. Throws `unavailable` if it has members but none answers. */
   async read(group: string, name: string | null, outer: AbortSignal): Promise<Catalog> {
     const { peers } = this.init
     const signal = timeLimit(TIMEOUT_MS, outer)
@@ -84,7 +84,8 @@ export class CatalogReader {
       for (const bytes of statements) {
         const statement = open(SECRET, authority.fleet, bytes)
         const { group, name } = statement.body
-        if (group !== request.group || name <= after) throw new FleetError('corrupt', 'malformed list of secrets')
+        if (group !== request.group || name <= after)
+          throw new FleetError('corrupt', 'a peer sent a malformed list of secrets')
         const known = newest.get(name)
         if (isAuthorized(authority, statement) && (known === undefined || isNewer(statement, known)))
           newest.set(name, statement)

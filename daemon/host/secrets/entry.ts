@@ -26,7 +26,10 @@ export const isByOperator = ({ policy }: Authority, statement: Statement<Secret>
   isSignedUnder(policy, statement)
 
 const notByOperator = (): FleetError =>
-  new FleetError('unauthorized', 'the secret is not signed by an operator of this fleet; name the right key with --key')
+  new FleetError(
+    'unauthorized',
+    'the secret is not signed by an operator of this fleet; specify an operator key with --key',
+  )
 
 /**
  * Whether an operator signed the statement. A former operator's statement is valid if it is dated before that

@@ -50,7 +50,7 @@ export class Holder {
     if (!(await this.store(entry)))
       throw new FleetError(
         'conflict',
-        `secret ${entry.statement.body.name} was removed with a later timestamp than this change; try again`,
+        `cannot store this change because secret ${entry.statement.body.name} was removed with a later timestamp; try again`,
       )
   }
 
@@ -92,7 +92,10 @@ export class Holder {
     const { body } = entry.statement
     const concernsUs = body.group === group() || store.history(body).length > 0
     if (!concernsUs || !peers.ownAdmission()(entry.statement))
-      throw new FleetError('unauthorized', `this host is not admitted to secret ${body.name} of group ${body.group}`)
+      throw new FleetError(
+        'unauthorized',
+        `this host is not authorized to hold secret ${body.name} of group ${body.group}`,
+      )
     const outcome = await store.add(entry)
     if (outcome === 'stored') {
       audit.note(auditNote(entry))

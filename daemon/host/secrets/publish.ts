@@ -52,7 +52,8 @@ export async function publish(
 }
 
 function causeOf({ name, outcome, reason }: SecretDelivery, group: string): string {
-  if (outcome === 'not-admitted') return `the invite of ${name} is not for group ${group} (add --allow-host ${name})`
-  if (outcome === 'too-old') return `fleetd on ${name} is too old (upgrade it)`
+  if (outcome === 'not-admitted')
+    return `${name} did not join with an invite for group ${group} (add --allow-host ${name})`
+  if (outcome === 'too-old') return `fleetd on ${name} is too old to store secrets (upgrade it)`
   return outcome === 'unreachable' ? `${name} is unreachable` : `${name}: ${reason}`
 }

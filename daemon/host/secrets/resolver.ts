@@ -52,7 +52,7 @@ export class Resolver {
     if (body.name === name && isForUs) return textOf(entry.payload)
     throw new FleetError(
       'refused',
-      `the release's secret ${name} refers to secret ${body.name} of group ${body.group}; deploy it again for group ${group()}`,
+      `the release's secret ${name} refers to secret ${body.name} of group ${body.group}, so the name or group does not match; deploy the app again for group ${group()}`,
     )
   }
 
@@ -60,7 +60,7 @@ export class Resolver {
     if (!this.init.isOnline())
       throw new FleetError(
         'unavailable',
-        `${titleOf(name, version)} is not on this host's disk; it is fetched once the host has rejoined its fleet`,
+        `${titleOf(name, version)} is not on this host's disk; it will be fetched once the host has rejoined its fleet`,
       )
     const signal = timeLimit(TIMEOUT_MS, outer)
     let search = await this.search(version, signal)
@@ -81,7 +81,7 @@ export class Resolver {
         const { withheld } = await holder.fetch(id, [version], { isPinned: true, signal })
         search.isWithheld ||= withheld.includes(version)
       } catch (error) {
-        search.failure = `fetching it from ${name} failed: ${toFleetError(error).message.slice(0, 256)}`
+        search.failure = `fetching the secret from ${name} failed: ${toFleetError(error).message.slice(0, 256)}`
       }
     }
     const waiting = peers.askable(group())
@@ -97,7 +97,7 @@ export class Resolver {
     if (search.isWithheld)
       return new FleetError(
         'unauthorized',
-        `this host is not admitted to ${title}: its invite is not for group ${group}; run "fleetctl secret set ${name} --allow-host HOST" and deploy again, or join with a token from "fleetctl invite --group ${group}"`,
+        `this host is not authorized to hold ${title}: it did not join with an invite for group ${group}; run "fleetctl secret set ${name} --allow-host HOST" and deploy again, or join with a token from "fleetctl invite --group ${group}"`,
       )
     const { newest, unreachable } = await catalog.read(group, name, signal)
     const known = [...store.history({ group, name }), newest.get(name)]
@@ -109,7 +109,7 @@ export class Resolver {
       cause === undefined ? 'not-found' : 'unavailable',
       cause === undefined
         ? `no host of group ${group} holds ${title}; ${ifOffline}${setAgain(name)}`
-        : `no reachable host of group ${group} holds ${title} (${cause}); start one that does, or ${setAgain(name)}`,
+        : `no reachable host of group ${group} holds ${title} (${cause}); start a host that has the secret, or ${setAgain(name)}`,
     )
   }
 

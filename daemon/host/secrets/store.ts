@@ -50,7 +50,10 @@ export class SecretStore {
           if (entry.statement.id === name) this.entries.set(entry.statement.id, entry)
         }
       } catch (error) {
-        this.init.log.error({ err: error, file }, 'cannot read a stored secret; another holder may send it again')
+        this.init.log.error(
+          { err: error, file },
+          'cannot read a stored secret; it may be restored from another host that has a copy',
+        )
         // Report the damage but do not quarantine the file: removing the secret would never delete a quarantined value.
         await this.init.damage?.note(file, 'damaged')
       }
@@ -94,7 +97,7 @@ export class SecretStore {
       if (this.entries.has(statement.id)) return 'known'
       const history = [...this.history(statement.body), statement]
       if (retentionIn(history)(statement) === 'removed') return 'removed'
-      // A full store must still take the removal that makes room in it.
+      // Skip the capacity check when removing a stored secret, so that a full store can still be emptied.
       if (!isRemoval(statement) || history.length === 1) this.assertRoom(entry)
       await this.write(entry)
       this.entries.set(statement.id, entry)
@@ -113,7 +116,7 @@ export class SecretStore {
     if (this.entries.size < LIMITS.storedSecrets && bytes <= LIMITS.storedSecretBytes) return
     throw new FleetError(
       'too-large',
-      `a host stores at most ${LIMITS.storedSecrets} versions of secrets and ${LIMITS.storedSecretBytes >> 20} MiB; remove unused ones with "fleetctl secret rm"`,
+      `the secret store is full: a host stores at most ${LIMITS.storedSecrets} versions of secrets and ${LIMITS.storedSecretBytes >> 20} MiB in total; remove unused secrets with "fleetctl secret rm"`,
     )
   }
 

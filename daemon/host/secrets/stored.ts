@@ -21,7 +21,10 @@ export async function openStoredSecrets(
       const values = Object.entries(versions).map(([name, version]) => {
         const entry = store.get(version)
         if (entry?.payload != null && entry.statement.body.name === name) return [name, textOf(entry.payload)]
-        throw new FleetError('unavailable', `secret ${name} is not on this host's disk, and cannot be fetched now`)
+        throw new FleetError(
+          'unavailable',
+          `secret ${name} is not on this host's disk, and cannot be fetched while the daemon is disconnected from its fleet`,
+        )
       })
       return Object.fromEntries(values)
     },

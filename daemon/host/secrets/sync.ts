@@ -15,10 +15,10 @@ import type { SecretStore } from './store.ts'
 import { retentionIn } from './versions.ts'
 import { PAGE_ITEMS, type RequestOf } from './wire.ts'
 
-/** The delay before a round, so that triggers are batched and a new neighbor's member record can arrive. */
+/** The delay before a sync round, so that triggers are batched and a new neighbor's member record can arrive. */
 const GATHER_MS = 500
 const RETRY_MS = [1_000, 4_000, 16_000]
-/** The interval of periodic rounds. A host that holds no secret runs none. */
+/** The interval between periodic sync rounds. A host without secrets skips them. */
 const IDLE_MS = 5 * 60_000
 /** How many random members a round queries. */
 const FANOUT = 3
@@ -85,7 +85,8 @@ export class Sync implements ReplicatedSet {
   async exchange(peer: NodeId, signal: AbortSignal, isReply: boolean): Promise<void> {
     const { store, peers, holder } = this.init
     const group = peers.groupOf(peer)
-    if (group === undefined) throw new FleetError('unavailable', "the peer's member record has not arrived")
+    if (group === undefined)
+      throw new FleetError('unavailable', "cannot sync secrets with a peer that is not in this host's member list yet")
     const fingerprint = fingerprintOf(this.kept(group).map(({ id }) => id))
     const request = { group, certificate: peers.certificate(), fingerprint, isReply }
     const offered = await peers.ask(peer, 'secret-offer', request, signal)

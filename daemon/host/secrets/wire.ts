@@ -39,7 +39,7 @@ export const SERVICES = {
     }),
   },
   'secret-certificate': { request: z.null(), response: certificate },
-  /** Answers once the entry is on disk. */
+  /** Stores a secret entry on the receiver, which responds once the entry is on disk. */
   'secret-store': { request: packedEntry, response: z.null() },
 } as const
 

@@ -56,7 +56,7 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
   const configured = offersOf(config)
   const released = new Map<string, { readonly source: ReleasedServices; readonly offers: readonly Offer[] }>()
 
-  /** If two services share a name, the one from the host's configuration or from the older layer wins. */
+  /** Lists all services. On a name clash, the host's configuration wins, and then the older layer. */
   const offers = (): Offer[] =>
     [...configured, ...[...released.values()].flatMap(each => each.offers)]
       .filter((offer, at, all) => all.findIndex(({ name }) => name === offer.name) === at)

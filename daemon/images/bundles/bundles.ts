@@ -96,7 +96,10 @@ async function startPlan(
     if (group !== labels().group) {
       rollouts.acceptPlan(plan.bytes, false)
       await spread('plan', plan.bytes)
-      return answer(false, `it is not for this node's group (${labels().group}), and was passed on to other members`)
+      return answer(
+        false,
+        `the plan is not for this node's group (${labels().group}), so it was forwarded to other members`,
+      )
     }
     await rollouts.submit(plan.bytes, signal)
     return answer(true)

@@ -59,7 +59,7 @@ export async function exportBundle(
   if (withPlan && plans.length === 0)
     throw new FleetError(
       'refused',
-      `this node knows no plan for ${title}; sign one with "fleetctl rollout start --image ${title} ...", or export it without --with-plan`,
+      `this node has no rollout plan for ${title}; sign one with "fleetctl rollout start --image ${title} ...", or export the image without --with-plan`,
     )
   const { fleet, chain } = trust.demand()
   const statement = (kind: BundledKind) => (each: { readonly bytes: Uint8Array }) => ({ kind, bytes: each.bytes })

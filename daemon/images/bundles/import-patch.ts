@@ -17,7 +17,7 @@ export async function importPatch(
   const baseMissing = (): FleetError =>
     new FleetError(
       'refused',
-      `cannot import the bundle: it was exported with --since ${base ? titleOf(base) : `image ${since?.slice(0, 12)}`}, which is not complete on this host; import that one first, or export the image without --since`,
+      `cannot import the bundle: it was exported with --since ${base ? titleOf(base) : `image ${since?.slice(0, 12)}`}, which is not complete on this host; import that base image first, or export the image without --since`,
     )
   let newChunks = 0
   let done = 0

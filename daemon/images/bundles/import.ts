@@ -136,7 +136,10 @@ async function take(
   return { image: image!, newChunks, policies, plans }
 }
 
-/** Returns true if the policy was new. Throws `unauthorized` or `conflict` if it is not in this fleet's chain. */
+/**
+ * Imports a policy, and returns whether it was new. Throws `unauthorized` or `conflict` if it does not belong to this
+ * fleet's policy chain.
+ */
 async function takePolicy(
   trust: BundleContext['trust'],
   accept: BundleContext['acceptPolicy'],
@@ -147,7 +150,7 @@ async function takePolicy(
   if (policy.body.version > chain.length + 1)
     throw new FleetError(
       'conflict',
-      `the bundle's policies begin at ${policy.body.version}, but this host has only policy ${chain.length}; connect it to another member, or import an older bundle first`,
+      `the bundle's policies begin at version ${policy.body.version}, but this host has only versions up to ${chain.length}; connect the host to another member, or import an older bundle first`,
     )
   const known = chain[policy.body.version - 1]
   if (known === undefined) {
@@ -165,17 +168,18 @@ async function takePolicy(
 /** Verifies that a plan is signed by an operator and is for this image. */
 function openPlanFor(image: Digest, trust: BundleContext['trust'], bytes: Uint8Array): Statement<Plan> {
   const plan = openPlan(trust.demand(), bytes)
-  if (plan.body.image !== image) throw new FleetError('corrupt', 'the bundle contains a plan for a different image')
+  if (plan.body.image !== image)
+    throw new FleetError('corrupt', 'the bundle contains a plan for a different image than the bundled one')
   return plan
 }
 
 function incomplete(absent: number, chunks: number, since: Digest | null, store: BundleContext['store']): FleetError {
   const what = `cannot import the bundle: ${absent} of the ${chunks} chunks of its image are neither in the bundle nor on this host`
-  if (since === null) return new FleetError('refused', `${what}: it was not made by fleetctl image export`)
+  if (since === null) return new FleetError('refused', `${what}: the bundle was not made by fleetctl image export`)
   const base = store.image(since)
   const before = base === undefined ? `image ${since.slice(0, 12)}` : titleOf(base)
   return new FleetError(
     'refused',
-    `${what}: it was exported with --since ${before}, which is not complete on this host; import that one first, or export the image without --since`,
+    `${what}: the bundle was exported with --since ${before}, which is not complete on this host; import that base image first, or export the image without --since`,
   )
 }

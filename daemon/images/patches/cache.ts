@@ -22,7 +22,7 @@ export interface CachedPatch {
   readonly dropped: AbortSignal
   /** Returns the patch's size in bytes, or undefined until it is complete. */
   size(): number | undefined
-  /** Returns false, and adds nothing, if the patch is full or was dropped. */
+  /** Appends a window to the patch. Returns false, and adds nothing, if the patch is full or was dropped. */
   append(window: CachedWindow): boolean
   finish(): void
   drop(): void

@@ -90,7 +90,10 @@ async function* sourcesOf(context: PatchContext, { image, signal }: PatchFetch):
       const base = offered.find(({ digest }) => digest === answer.base)
       return base && { peer, base, relays: answer.relays }
     } catch (error) {
-      context.log.debug({ peer, image: image.digest, reason: toFleetError(error).message }, 'peer offers no patch')
+      context.log.debug(
+        { peer, image: image.digest, reason: toFleetError(error).message },
+        'could not get an image patch from a peer',
+      )
       return undefined
     }
   }
@@ -135,7 +138,7 @@ async function receive(
       bytes += window.size
       // Require ascending chunk positions, so that a peer cannot send an endless patch.
       if (!(window.targets[0]! > last) || window.targets.at(-1)! >= image.index.length || bytes > MAX_PATCH_BYTES)
-        throw invalidPatch('its windows are out of order or out of bounds')
+        throw invalidPatch('its segments are out of order, refer to chunks outside the image, or exceed the size limit')
       last = window.targets.at(-1)!
       const missing = window.targets.map(target => image.index[target]!).filter(({ digest }) => !store.has(digest))
       if (missing.length < window.targets.length && window.size * MIN_GAIN > bytesNotIn(missing, [])) {

@@ -18,7 +18,7 @@ const FAN_OUT = 4
 /** The minimum patch size for redirecting to a relay. A smaller patch is cheaper to send than a new connection. */
 const MIN_RELAYED_BYTES = 64 * 1024
 
-const noPatch = (): FleetError => new FleetError('not-found', 'this node has no patch for that image')
+const noPatch = (): FleetError => new FleetError('not-found', 'this node has no patch for the requested image')
 
 /** Serves patches from the cache, and computes those that it lacks. Returns a function that waits for the jobs. */
 export function servePatches(context: PatchContext, cache: PatchCache, stopping: AbortSignal): () => Promise<unknown> {

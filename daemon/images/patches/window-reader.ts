@@ -41,7 +41,8 @@ export function createWindowReader(
     roundTripMs = Math.min(roundTripMs, tookMs)
     return { response: readResponse.decode(bytes), tookMs, queuedMs: tookMs - roundTripMs }
   }
-  const stalled = (): FleetError => new FleetError('timeout', `the patch made no progress for ${STALL_MS / 1000} s`)
+  const stalled = (): FleetError =>
+    new FleetError('timeout', `the image patch download made no progress for ${STALL_MS / 1000} s`)
 
   return {
     async describe(window) {
@@ -63,7 +64,7 @@ export function createWindowReader(
         if (length === 0) continue
         const { response, tookMs, queuedMs } = await ask(window, offset, length)
         if (typeof response === 'string' || response.bytes.byteLength > length)
-          throw invalidPatch('the peer did not send the piece that was asked for')
+          throw invalidPatch('the peer did not send the requested part of the patch')
         encoded.set(response.bytes, offset)
         offset += response.bytes.byteLength
         credit -= response.bytes.byteLength

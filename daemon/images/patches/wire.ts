@@ -15,7 +15,7 @@ const count = z.number().int().nonnegative()
 function message<T>(schema: z.ZodType<T>) {
   return {
     encode: (value: T): Uint8Array => encode(value),
-    /** Throws `corrupt` or `too-large`. */
+    /** Decodes and validates a message. Throws `corrupt` or `too-large`. */
     decode(bytes: Uint8Array): T {
       const parsed = check(schema, decode(bytes, MAX_MESSAGE_BYTES))
       if (!parsed.success) throw new FleetError('corrupt', 'malformed image patch message')

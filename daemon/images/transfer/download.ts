@@ -14,7 +14,7 @@ export interface DownloadInit
   readonly isRemote?: ((peer: NodeId) => boolean) | undefined
   /** Selects the chunks to download. Default: all. */
   readonly wanted?: (index: number) => boolean
-  /** Whether the image is read from its start while it arrives. */
+  /** Whether the image is being read sequentially during the download, so chunks should be fetched in order. */
   readonly isFollowed?: boolean
   /** Called when a chunk is verified and on disk. `holds` tells whether a peer is known to have it already. */
   stored(index: number, holds: (peer: NodeId) => boolean): void

@@ -81,7 +81,10 @@ function persistentTracker(
     const spent = tracker.spent()
     written = { window: spent.window, bytes: Math.ceil(spent.bytes + budget.bytes * WRITE_AHEAD_SHARE) }
     db.put(KEY, encode([written.window, written.bytes])).catch(error =>
-      log.error({ err: error }, 'failed to save --zone-budget usage'),
+      log.error(
+        { err: error },
+        'failed to save how much of the cross-zone traffic budget (--zone-budget) has been used',
+      ),
     )
   }
   return {

@@ -32,7 +32,7 @@ export async function describeImage(
   const isTrusted = image !== undefined && (image.endorsement !== undefined || vouched(image.digest))
   const manifest = isTrusted ? await store.manifestBytes(image.digest) : undefined
   if (image === undefined || manifest === undefined)
-    throw new FleetError('not-found', 'this node does not have that image')
+    throw new FleetError('not-found', 'this node does not have the requested image')
   return encodeManifestResponse({
     manifest,
     endorsement: image.endorsement ?? new Uint8Array(),

@@ -173,7 +173,7 @@ export function createCreditGranter(init: {
         await give()
       }
     } catch {
-      // The channel has closed, which its reader reports.
+      // Ignore the error: the channel has closed, and the code that reads from it reports that.
     } finally {
       giving = false
     }

@@ -23,7 +23,7 @@ interface Flight<Result, Progress> {
   users: number
 }
 
-/** Aborting `stopping` aborts all tasks. */
+/** Creates a `SingleFlight`. Aborting `stopping` aborts all its tasks. */
 export function createSingleFlight<Result, Progress>(stopping: AbortSignal): SingleFlight<Result, Progress> {
   const inFlight = new Map<string, Flight<Result, Progress>>()
   return {

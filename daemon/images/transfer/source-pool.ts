@@ -150,7 +150,7 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
       traffic.at(digest, peer).banned = reason
       log.error(
         { peer, image: digest, reason },
-        `peer ${peer} is banned for image ${image.manifest.name}:${image.manifest.version}: ${reason}`,
+        `peer ${peer} is banned as a download source for image ${image.manifest.name}:${image.manifest.version}: ${reason}`,
       )
       lose(peer)
     },

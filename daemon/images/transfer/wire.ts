@@ -26,7 +26,7 @@ export type SwarmMessage =
   | { readonly type: 'has'; readonly indexes: readonly number[] }
   /** Requests chunks. `firstCopy` asks only for chunks not yet sent to any other peer; older senders ignore it. */
   | { readonly type: 'request'; readonly indexes: readonly number[]; readonly firstCopy?: boolean }
-  /** Reply to `firstCopy`: these chunks went to other peers and will not be sent for such a request. */
+  /** Declines a `firstCopy` request for these chunks, because they were already sent to other peers. */
   | { readonly type: 'given'; readonly indexes: readonly number[] }
   | { readonly type: 'cancel'; readonly indexes: readonly number[] }
   /**
@@ -159,7 +159,7 @@ function decodeRun(frame: Uint8Array): SwarmMessage | undefined {
   }
 }
 
-/** Throws `corrupt` or `too-large` on an invalid frame. */
+/** Decodes a chunk channel message. Throws `corrupt` or `too-large` on an invalid frame. */
 export function decodeMessage(frame: Uint8Array): SwarmMessage {
   const run = decodeRun(frame)
   if (run !== undefined) return run
@@ -226,7 +226,7 @@ export interface ManifestResponse {
 export const encodeManifestRequest = ({ image, part, short, runs, bases }: ManifestRequest): Uint8Array =>
   encode(runs.length > 0 || short ? [image, part, short, runs.flat(), ...(bases ? [bases] : [])] : [image, part])
 
-/** Throws `corrupt` or `too-large` on an invalid request. */
+/** Decodes a manifest request. Throws `corrupt` or `too-large` if it is invalid. */
 export function decodeManifestRequest(body: Uint8Array): ManifestRequest {
   const raw = decode(body, 256 + 2 * 9 * MAX_RUNS)
   const [image, part, short, numbers = [], bases] = Array.isArray(raw) ? (raw as unknown[]) : []
@@ -246,7 +246,7 @@ export function decodeManifestRequest(body: Uint8Array): ManifestRequest {
 export const encodeManifestResponse = ({ manifest, endorsement, part, short, base }: ManifestResponse): Uint8Array =>
   encode([manifest, endorsement, part, ...(base ? [short, base] : short ? [true] : [])])
 
-/** Throws `corrupt` or `too-large` on an invalid response. */
+/** Decodes a manifest response. Throws `corrupt` or `too-large` if it is invalid. */
 export function decodeManifestResponse(body: Uint8Array): ManifestResponse {
   const raw = decode(body, LIMITS.rpcMessage)
   const [manifest, endorsement, part, short, base] = Array.isArray(raw) ? (raw as unknown[]) : []

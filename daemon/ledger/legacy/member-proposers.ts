@@ -16,7 +16,8 @@ export async function proxyAccept(
   signal: AbortSignal,
 ): Promise<VoterReply> {
   const { group, change, value, ballot } = request
-  if (change?.action.type === 'batch') return { type: 'illegal', reason: 'only voters write batches' }
+  if (change?.action.type === 'batch')
+    return { type: 'illegal', reason: 'only voters may propose a batch of ledger changes' }
   // Keep the proposer's timestamp if it is plausible, because the proposer expects a value computed from it.
   const action = change === null ? null : withVoterTime(change.action, now(), LIMITS.clockSkew)
   const outcome = await proposeFor(from, { group, action }, signal)

@@ -83,7 +83,7 @@ export function createBulk(init: BulkInit): Bulk {
   // Tie the offer to the session that requested it. Another session to the same peer may be dead at its end.
   init.serve(BULK_SERVICE, (_peer, _body, _signal, session) => {
     if (offersOf(session) >= MAX_OFFERS || (open.get(session)?.size ?? 0) >= MAX_OPEN)
-      throw new FleetError('unavailable', 'too many bulk connections')
+      throw new FleetError('unavailable', 'too many bulk connections are open or pending for the requesting peer')
     const name = randomBytes(SIZES.name).toString('hex')
     const secret = randomBytes(SIZES.secret)
     const timer = setTimeout(() => offers.delete(name), OFFER_LIFETIME).unref()
@@ -171,7 +171,8 @@ export function createBulk(init: BulkInit): Bulk {
       try {
         const end = await connectTo(session, signal)
         socket = end.socket
-        if (session.closed.aborted) throw new Error('the session closed while its bulk connection was opening')
+        if (session.closed.aborted)
+          throw new Error('the main connection to the peer closed while a bulk transfer connection was being opened')
         keep(session, socket)
         return await beginChannel(session.peer, framesOf(session, end), service)
       } catch (error) {

@@ -67,7 +67,7 @@ export function bulkServer(
   return server
 }
 
-/** Shared by all connections, because creating it costs as much as a handshake. */
+/** The TLS context. All connections share it, because creating one costs as much as a handshake. */
 let secureContext: SecureContext | undefined
 
 /** Connects with the offer's pre-shared key. Rejects if the server is unreachable or does not know the key. */

@@ -1,5 +1,5 @@
-// A program that was started on a full or read-only disk has no record. Its run is named after the layer's directory,
-// so that the next daemon can still find it.
+// A program started on a full or read-only disk has no record on disk. Its run name therefore starts with a hash of the
+// layer's directory, so that a restarted daemon can still find the process.
 import { randomUUID } from 'node:crypto'
 import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -84,7 +84,7 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
     },
 
     async fill(image, unpack, signal, sharing) {
-      // A tainted slot does not count, because it is the one to be replaced.
+      // Skip staging if an untainted slot already holds the image. A tainted copy must be reinstalled.
       if (table.holding(image).some(slot => table.isClean(slot))) return
       const isReinstall = table.holding(image).length > 0
       let isRecyclable = false
@@ -105,7 +105,7 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
           return withSlot(now, slot, { image, order, marks: [], sharedAt: isLinked ? Date.now() : undefined })
         })
       } catch (error) {
-        // Free the space. If this fails too, the next fill or start does it.
+        // Delete the partly written slot. If that fails too, the next fill or daemon start deletes it.
         await remove(slot).catch(() => undefined)
         throw error
       } finally {

@@ -1,5 +1,5 @@
-// The process that runs one task: `fleetd-task-runner.js`, with a `TaskSpec` on standard input. It is apart from the
-// daemon, so that a migration goes on, keeps its timeout and has its exit code recorded while fleetd restarts.
+// The entry point of `fleetd-task-runner.js`, which runs one task from a `TaskSpec` on standard input. It is a separate
+// process, so that a task keeps running, keeps its timeout and has its exit code recorded while fleetd restarts.
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, writeFileSync, writeSync } from 'node:fs'
@@ -26,7 +26,7 @@ function save({ directory }: TaskSpec, file: string, value: unknown): void {
   try {
     writeFileSync(join(directory, file), JSON.stringify(value), { mode: 0o600, flush: true })
   } catch {
-    // The daemon reports the outcome as unknown.
+    // Ignore the write error. Without a result file, the daemon reports the task's outcome as unknown.
   }
 }
 

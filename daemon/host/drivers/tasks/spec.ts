@@ -17,6 +17,6 @@ export interface TaskSpec {
   /** A command that stops the task, used instead of SIGTERM. */
   readonly stopCommand?: readonly string[] | undefined
   readonly stopTimeoutMs: number
-  /** Without this the task is attached, and is stopped when the runner's standard input ends. */
+  /** Settings for a detached task. If absent, the task is attached, and stops when the runner's stdin closes. */
   readonly detached?: { readonly log: string; readonly timeoutMs: number } | undefined
 }

@@ -23,7 +23,7 @@ const identity = z.object({ pid: z.number().int().min(2), startTime: z.string() 
 const recordSchema = z.object({
   slot: z.string(),
   runtime: z.enum(['process', 'container']),
-  /** Absent for a one-off command. */
+  /** The job run that this task executes. Absent for a one-off command. */
   run: z.object({ job: settings.jobName, due: fields.counter, id: fields.counter }).optional(),
   runner: identity,
   boot: z.string(),

@@ -191,7 +191,8 @@ export class Tasks {
     stopping: AbortSignal,
   ): Promise<{ record: TaskRecord; oneOff: OneOff; child: ChildProcess }> {
     const release = this.source.release(request.image)
-    if (release === undefined) throw new FleetError('conflict', 'this host no longer has the release')
+    if (release === undefined)
+      throw new FleetError('conflict', 'cannot run the command because this host no longer has the release')
     const { slot, runtime } = release
     const directory = join(this.root, id)
     await mkdir(directory, { recursive: true, mode: 0o700 })
@@ -260,7 +261,8 @@ export class Tasks {
         await oneOff.remove()
         return void this.unremoved.delete(id)
       } catch (error) {
-        if (!this.unremoved.has(id)) this.log.warn({ err: error }, 'cannot clean up after a command; will retry')
+        if (!this.unremoved.has(id))
+          this.log.warn({ err: error }, 'cannot clean up after a job or one-off command; will retry')
         this.unremoved.add(id)
       }
       await pause(REMOVE_RETRY_MS, until)

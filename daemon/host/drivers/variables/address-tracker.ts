@@ -26,7 +26,7 @@ export class AddressTracker {
 
   constructor(readonly address: string) {}
 
-  /** `now` must be monotonic. */
+  /** Decides whether the program should keep its address, given the host's addresses. `now` must be monotonic. */
   step(now: number, { best, usable }: HostAddresses): AddressVerdict {
     const isUsable = usable.includes(this.address)
     if (best === this.address) {

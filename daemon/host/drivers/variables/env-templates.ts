@@ -31,7 +31,9 @@ function fill(variable: string, template: string, values: Values): string {
     const value = Object.hasOwn(values, name) ? values[name] : undefined
     return (
       (value || (fallback ?? value)) ??
-      refuse(`it uses \${${name}}, which is not set here; set ${name} in run.env, or write \${${name}:-default}`)
+      refuse(
+        `its value uses \${${name}}, which is not set on this host; set ${name} in run.env, or write \${${name}:-default}`,
+      )
     )
   }
   let result = ''
