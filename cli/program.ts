@@ -41,7 +41,7 @@ export const TREE = { commands: COMMANDS, groups: GROUPS } as const
 
 const BY_NAME: ReadonlyMap<string, Spec | Group> = new Map([...COMMANDS, ...GROUPS].map(each => [nameOf(each), each]))
 
-/** The same commands under their headings, for --help, the man page and the reference. */
+/** All commands, grouped under their headings for --help, the man page and the reference. */
 export const SECTIONS: readonly Section[] = HEADINGS.map(({ heading, names }) => ({
   heading,
   entries: names.map(name => BY_NAME.get(name)!),

@@ -19,7 +19,7 @@ export interface Flag {
   /** Parses the value. A repeated flag also gets its previous result. Throws `InvalidArgumentError`. */
   readonly parse?: (text: string, before?: never) => unknown
   readonly required?: true
-  /** Its heading in --help, if that is not "Options". */
+  /** The heading under which --help lists this flag. Defaults to "Options". */
   readonly heading?: string
 }
 

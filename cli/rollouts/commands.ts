@@ -16,7 +16,7 @@ import { ledgerShow, rolloutExplain, rolloutHistory, rolloutList, rolloutStatus 
 const GROUP_FLAG: Flag = { flags: '--group <group>', help: "the group (default: this daemon's)" }
 const APP_FLAG: Flag = {
   flags: '--app <app>',
-  help: "the app or layer (default: that of the group's newest rollout)",
+  help: "the app or layer (default: the one in the group's newest rollout)",
   parse: storedAppName,
 }
 const REASON: Flag = {
@@ -27,7 +27,7 @@ const REASON: Flag = {
 
 const SIGN_ORDER: Flag = {
   flags: '--sign <file>',
-  help: 'save the signed order to submit on the web page, instead of sending it',
+  help: 'save the signed order to this file instead of sending it; you can submit the file on the web page',
 }
 
 const order = (verb: 'pause' | 'resume' | 'promote' | 'abort', summary: string, more: string): Spec => ({
@@ -60,7 +60,7 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--coordination <group|local>',
-            help: 'with local, each host upgrades as soon as it has the plan and needs no voter (default: group)',
+            help: 'with "local", each host upgrades as soon as it has the plan, without asking the voters for a permit (default: group)',
             parse: coordination,
           },
           {
@@ -114,7 +114,7 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--progress-deadline <time>',
-            help: 'pause if there is no progress for this long beyond --deadline (default: 10m)',
+            help: 'pause the rollout if it makes no progress for this time plus --deadline (default: 10m)',
             parse: duration,
           },
           { flags: '--force', help: 'roll out an image that failed before' },
@@ -131,7 +131,7 @@ export const ROLLOUT: Group = {
             help: 'save the signed plan for other operators to approve, instead of starting it',
           },
           { flags: '--detach', help: 'start the rollout and return without waiting for it' },
-          { flags: '--no-copy', help: 'do not wait until a second member has the image' },
+          { flags: '--no-copy', help: 'start without waiting for the image to be copied to a second member' },
         ]),
       ],
       example: `fleetctl rollout start --layer app --image shop:v2 --group web --strategy canary
@@ -144,7 +144,7 @@ export const ROLLOUT: Group = {
       flags: [
         { flags: '--dry-run', help: 'show the plan, and sign nothing' },
         { flags: '--detach', help: 'start the rollout and return without waiting for it' },
-        { flags: '--no-copy', help: 'do not wait until a second member has the image' },
+        { flags: '--no-copy', help: 'start without waiting for the image to be copied to a second member' },
       ],
       example: `fleetctl rollout approve plan.signed --key ./second.key
     the last required signature starts the rollout; until then, pass the file to the next operator`,
@@ -194,7 +194,7 @@ export const ROLLOUT: Group = {
           parse: positive,
         },
         REASON,
-        { flags: '--detach', help: 'with --to: do not follow the rollout' },
+        { flags: '--detach', help: 'return without waiting for the rollout to end (only with --to)' },
         {
           flags: '--force',
           help: 'allow going back past an irreversible image, or to an image that failed in this group (with --to, or if the last rollout did not change the image)',
@@ -234,7 +234,7 @@ export const LEDGER: Group = {
           help: 'a voter that will never come back; name every unreachable voter (repeatable)',
           parse: collect,
         },
-        { flags: '--reason <text>', help: 'why the ledger is recovered', parse: reason, required: true },
+        { flags: '--reason <text>', help: 'the reason for the recovery', parse: reason, required: true },
         { flags: '--dry-run', help: 'show what would be signed, and change nothing' },
       ],
       example: `fleetctl ledger recover web --lost beta --lost gamma --reason "the rack burnt"

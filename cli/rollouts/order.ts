@@ -27,7 +27,7 @@ interface Options {
   readonly sign?: string
 }
 
-/** Returns the action that sends `verb` for a rollout. */
+/** Creates the command action that pauses, resumes, promotes or aborts a rollout, according to `verb`. */
 export const orders =
   (verb: Exclude<Order['verb'], 'write-off' | 'readmit' | 'undo'>) =>
   async (context: Context, options: Options): Promise<undefined> => {

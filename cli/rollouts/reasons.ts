@@ -5,7 +5,7 @@ import { flagsFor, hasEnded } from './find.ts'
 
 type Orders = Pick<RolloutStatusView, 'group' | 'app' | 'alternatives'>
 
-/** The reason for a rollout's phase, the hosts that hold it up, and the command that it waits for. */
+/** Formats the reason for a rollout's phase, the hosts that block it, and the command that would unblock it. */
 export const reasonsOf = (status: Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>): string =>
   [status.reason, obstaclesOf(status)].filter(Boolean).join('; ')
 

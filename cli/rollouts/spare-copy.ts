@@ -6,12 +6,12 @@ import { printWarnings } from '../output/warnings.ts'
 
 /** The maximum time to wait for the image's second copy with --detach. */
 const DETACHED_WAIT_MS = 5_000
-/** After this long, the user is told how to skip the copy. */
+/** How long the image copy may run before fleetctl suggests --no-copy. */
 const MENTION_AFTER_MS = 2_000
 
 export interface SpareCopyOptions {
   readonly detach?: true
-  /** False with --no-copy. */
+  /** Whether to copy the image to a second member first. False with --no-copy. */
   readonly copy?: boolean
 }
 
@@ -42,7 +42,7 @@ export async function ensureSpareCopy(context: Context, plan: Plan, options: Spa
     const { problems } = await context.client
       .stream('POST /v1/images/:ref/spare', request, onProgress)
       .finally(line.clear)
-    if (problems.length > 0) warn(`no copy could be made (${problems.join('; ')})`)
+    if (problems.length > 0) warn(`the image could not be copied to a second member (${problems.join('; ')})`)
   } catch (error) {
     if (context.signal.aborted) throw error
     // Ignore the errors of an older daemon, which lacks this route and denies unknown routes to deployers.

@@ -32,7 +32,7 @@ export async function rolloutStatus(context: Context, options: RolloutStatusOpti
   })
   if (status.phase === 'idle') await hintAtGroups(context, group)
   if (options.app === undefined && status.otherActive !== undefined)
-    context.hint(`Also in progress: ${status.otherActive.join(', ')}; choose one with --app.`)
+    context.hint(`Other apps have rollouts in progress: ${status.otherActive.join(', ')}; choose one with --app.`)
   return 0
 }
 

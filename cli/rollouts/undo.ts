@@ -30,9 +30,11 @@ export async function undo(context: Context, { app, to, ...flags }: Options): Pr
   if (earlier === undefined)
     throw new FleetError(
       'refused',
-      `cannot undo generation ${generation}: it repeats ${image.version}, and there is no previous image to roll back to; ${hasEnded(status) ? 'roll out another image' : `end it with: fleetctl rollout abort ${flagsFor(status)}`}`,
+      `cannot undo generation ${generation}: it rolled out ${image.version} again, and there is no previous image to roll back to; ${hasEnded(status) ? 'roll out a different image' : `end it with: fleetctl rollout abort ${flagsFor(status)}`}`,
     )
-  context.hint(`Generation ${generation} repeats ${image.version}, so a new plan goes back to ${imageName(earlier)}.`)
+  context.hint(
+    `Generation ${generation} only rolled out ${image.version} again, so a new plan will go back to ${imageName(earlier)}.`,
+  )
   return goBack(
     context,
     signer,

@@ -21,7 +21,7 @@ import {
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 
-/** Fetches and verifies the policy chain, so that statements are signed for the fleet that the chain proves. */
+/** Fetches and verifies the policy chain, so that fleetctl signs statements only for a verified fleet id. */
 export async function readAuthority({ client }: Context): Promise<Authority> {
   const { fleet, chain } = await client.call('GET /v1/policy')
   return authorityFrom(

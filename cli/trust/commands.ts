@@ -20,7 +20,9 @@ export const POLICY: Group = {
     {
       usage: 'show',
       summary: 'Show the operators, publishers, deployers and group budgets',
-      flags: [{ flags: '--yaml', help: 'print a file to edit and pass to policy apply' }],
+      flags: [
+        { flags: '--yaml', help: 'print the policy as YAML, which you can edit and pass to "fleetctl policy apply"' },
+      ],
       example: 'fleetctl policy show --yaml > policy.yaml',
       load: async () => policyShow,
     },
@@ -29,7 +31,10 @@ export const POLICY: Group = {
       summary: 'Edit the policy in $VISUAL or $EDITOR, then sign and apply it',
       flags: [
         SIGN,
-        { flags: '--add-deployer <key>', help: 'let this public key deploy --apps to --groups; opens no editor' },
+        {
+          flags: '--add-deployer <key>',
+          help: 'let this public key deploy the apps in --apps to the groups in --groups, without opening an editor',
+        },
         {
           flags: '--apps <names>',
           help: 'the apps that the new deployer may deploy, separated by commas',
@@ -41,7 +46,10 @@ export const POLICY: Group = {
           help: 'the secrets that the deployer may use in its apps; this also lets it read their values (default: none)',
           parse: names,
         },
-        { flags: '--remove-deployer <key>', help: 'remove all grants of this public key; opens no editor' },
+        {
+          flags: '--remove-deployer <key>',
+          help: 'revoke all deploy permissions of this public key, without opening an editor',
+        },
       ],
       example: `fleetctl policy edit
     add an operator, replace a key or change a budget; the same as show --yaml followed by apply
@@ -127,7 +135,7 @@ export const TRUST: readonly Spec[] = [
   },
   {
     usage: 'why <node>',
-    summary: "Explain the causes of a node's current images and taints",
+    summary: 'Explain why a node has its current images and taints',
     example: `fleetctl why beta
     ... because permit 7 of group web (replace) - entry 41
     ... because plan 3 brings layer app of 5 nodes to shop:v2: new prices (by 1f0c...) - entry 38`,
@@ -165,7 +173,11 @@ export const AUDIT: Group = {
       usage: 'list [node]',
       summary: "List the newest entries of a node's audit log (default: this node)",
       flags: [
-        { flags: '--since <entry>', help: 'only entries after this one, oldest first', parse: cursor },
+        {
+          flags: '--since <entry>',
+          help: 'list only the entries after this entry number, oldest first',
+          parse: cursor,
+        },
         { flags: '--limit <n>', help: 'the maximum number of entries (default: 50)', parse: positive },
         { flags: '--kind <kind>', help: 'only this kind: plan-refused, permit-taken, taint, ...' },
       ],

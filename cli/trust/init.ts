@@ -28,7 +28,7 @@ export async function init(context: Context): Promise<undefined> {
   if (before.fleet !== null) {
     throw new FleetError(
       'refused',
-      `this daemon belongs to fleet ${short(before.fleet)} already; invite others with: fleetctl invite --group ${before.group}`,
+      `this daemon already belongs to fleet ${short(before.fleet)}; invite other hosts with: fleetctl invite --group ${before.group}`,
     )
   }
   const made = !(await keyExists(keyFile))

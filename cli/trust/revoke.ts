@@ -18,6 +18,8 @@ export async function revoke(
   const revocation = sign(REVOCATION, authority.fleet, Date.now() as Millis, body, [operator])
   await context.client.call('POST /v1/revocations', { body: { statement: toDocument(revocation.bytes) } })
   context.show({ node: member.id, name: member.name, reason }, () => `${member.name} (${member.id}) is revoked`)
-  context.hint('If the revoked node held secrets, give them new values with "fleetctl secret set", and deploy.')
+  context.hint(
+    'If the revoked node held secrets, give them new values with "fleetctl secret set", and redeploy the apps that use them.',
+  )
   return
 }

@@ -21,7 +21,7 @@ export async function saveStatement(
 ): Promise<void> {
   await writeFile(file, `${toDocument(bytes)}\n`, { flag: fresh ? 'wx' : 'w' }).catch(
     (error: NodeJS.ErrnoException) => {
-      if (error.code === 'EEXIST') throw new FleetError('conflict', `${file} exists already; name another file`)
+      if (error.code === 'EEXIST') throw new FleetError('conflict', `${file} already exists; name a different file`)
       throw new FleetError('bad-input', `cannot write ${file}: ${error.message}`, { cause: error })
     },
   )

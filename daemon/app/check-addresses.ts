@@ -35,7 +35,7 @@ export function addressChecks({ listen, api, web, serfRpc, dns, oci, fleetlock }
         bound.push(resolved)
         if (other === undefined) return
         const both = `${other.setting} and ${listener.setting} both use port ${listener.port}`
-        throw new FleetError('bad-input', `${both}; give one of them another port`)
+        throw new FleetError('bad-input', `${both}; give one of them a different port`)
       }),
   ]
 }

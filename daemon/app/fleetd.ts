@@ -36,7 +36,7 @@ export interface RunningDaemon {
   replayEvents(): void
   /** Whether a layer is switching to another system, which may reboot the host. */
   isRebooting(): boolean
-  /** Drains the host and stops its programs. Only `stop` may follow. */
+  /** Drains the host and stops its programs. Afterwards, only `stop` may be called. */
   readonly shutDown: NodeDeps['shutDown']
   /** Stops the daemon. With `leave`, it first leaves the fleet, and also stops the host's programs. */
   stop(options: { leave: boolean }): Promise<void>

@@ -9,7 +9,10 @@ export function askLauncherForTime(log: Logger): void {
   try {
     writeFileSync(join(directory, 'launch/leaving'), '')
   } catch (error) {
-    log.warn({ err: error }, 'failed to tell the launcher that fleetd is stopping its programs; it may kill fleetd')
+    log.warn(
+      { err: error },
+      'failed to ask the launcher for more time to stop the apps; the launcher may kill fleetd before they have stopped',
+    )
   }
 }
 

@@ -30,7 +30,7 @@ export function createReload({ running, load, apply, notify, log }: ReloadInit):
       current = next
       log.info(
         changes,
-        `configuration reloaded; changed: ${list(changes.now)}; waits for a restart: ${list(changes.atRestart)}`,
+        `configuration reloaded; changed: ${list(changes.now)}; needs a restart: ${list(changes.atRestart)}`,
       )
     } catch (error) {
       log.error(`the configuration was not reloaded, and stays as it was: ${toFleetError(error).message}`)

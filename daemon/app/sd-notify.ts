@@ -29,7 +29,7 @@ export function notify(
           { err: missing ? undefined : error },
           missing
             ? `NOTIFY_SOCKET is set, but there is no systemd-notify program to send ${state} with; install it, or use Type=exec in the unit`
-            : `could not tell systemd ${state}`,
+            : `failed to send the ${state} notification to systemd`,
         )
       }
       done(error === null || error.code === 'ENOENT')

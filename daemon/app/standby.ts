@@ -29,7 +29,10 @@ const STARTING: readonly LayerConfig['driver'][] = ['process', 'container', 'ser
 export async function standBy(config: Config, cause: FleetError, log: Logger): Promise<DataDir> {
   const view = await viewDataDir(config.dataDir).catch(() => Promise.reject(cause))
   const remind = (): void =>
-    log.error({ event: 'standby' }, `${cause.message}. Until then fleetd only runs the installed programs`)
+    log.error(
+      { event: 'standby' },
+      `${cause.message}. Until the data directory is writable, fleetd only runs the installed programs`,
+    )
   remind()
   const reminder = setInterval(remind, REMINDER_MS)
   const drivers = await startDrivers(config, view, log)

@@ -23,8 +23,8 @@ export function createClock(
 export const wholeMillis = (clock: () => Millis) => (): Millis => millis(Math.floor(clock()))
 
 /**
- * How far a steady clock is ahead of the wall clock. Add it to a date to compare that with the steady clock. It is
- * rounded to seconds, so that a converted time does not change from one call to the next.
+ * Returns how far a steady clock is ahead of the wall clock. Add the result to a wall-clock time to convert it to
+ * steady time. It is rounded to seconds, so that a converted time does not change from one call to the next.
  */
 export function leadMs(steady: () => Millis, wall: () => Millis = wallClock): number {
   return Math.max(0, Math.round((steady() - wall()) / 1_000) * 1_000)

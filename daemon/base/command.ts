@@ -91,7 +91,7 @@ function runToEnd(spawn: Spawn, run: CommandRun): Promise<CommandEnd> {
     child.stdin?.end(stdin)
     let isOver = false
     const finish = (how: CommandEnd): void => {
-      // A failed spawn emits both `error` and `close`.
+      // Finish only once: a failed spawn emits both `error` and `close`.
       if (isOver) return
       isOver = true
       clearTimeout(timer)

@@ -4,7 +4,7 @@ import { isTunedForLargeFleet } from './large-fleet.ts'
 
 /** V8 collects only when it allocates, which an idle daemon rarely does, so collections are forced at this interval. */
 const INTERVAL_MS = 300_000
-/** The first collection comes sooner: starting and joining leave more garbage than hours of idling. */
+/** The delay before the first collection. It is short, because startup leaves more garbage than hours of idling. */
 const FIRST_DELAY_MS = INTERVAL_MS / 5
 
 export interface PeriodicGc {

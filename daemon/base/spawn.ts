@@ -22,13 +22,13 @@ export interface Launch {
   readonly command: readonly string[]
   readonly env: NodeJS.ProcessEnv
   readonly cwd: string
-  /** Defaults to the daemon's user. */
+  /** The user and group to run the program as. Defaults to the daemon's user. */
   readonly account?: { readonly uid: number; readonly gid: number } | undefined
   /** Stops `account` from gaining privileges through setuid files, which a container could have left in FLEET_DATA. */
   readonly noNewPrivileges?: boolean | undefined
   /** Whether `account` may listen on ports below 1024, where the host allows that. */
   readonly lowPorts?: boolean | undefined
-  /** The directory of the cgroup to start it in. Defaults to the daemon's group. */
+  /** The directory of the cgroup in which to start the program. Defaults to the daemon's cgroup. */
   readonly cgroup?: string | undefined
 }
 

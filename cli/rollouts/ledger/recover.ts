@@ -69,7 +69,7 @@ export async function ledgerRecover(
   )
   if (ledger.permits.length > 0)
     context.hint(
-      `Each running host returns its permit by itself. Write off the hosts that are gone; to see which still hold a permit, run: fleetctl ledger show ${params.group}`,
+      `Each running host returns its permit automatically. Write off the hosts that are gone; to see which still hold a permit, run: fleetctl ledger show ${params.group}`,
     )
   return
 }
@@ -103,7 +103,7 @@ function describe(
   ]
   if (rebuilt === true)
     lines.push(
-      'Warning: no current copy of the ledger survives. The targets are what most members run. Denials and write-offs that are not listed were lost, so an image that failed can be rolled out again.',
+      'Warning: no current copy of the ledger survives. The target images were inferred from what most members run. Any denied images and written-off hosts not listed above were forgotten, so an image that failed can be rolled out again.',
     )
   return lines.map(plain).join('\n')
 }

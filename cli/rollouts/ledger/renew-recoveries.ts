@@ -8,7 +8,7 @@ import { RENEW_RECOVERIES } from '../quorum.ts'
 /** Re-signs ledger recoveries whose signers were all removed, because hosts that join later would not accept them. */
 export async function renewRecoveries(context: Context, key: () => Promise<KeyPair>): Promise<void> {
   const { statements } = await context.client.call('GET /v1/recoveries/orphaned').catch((error: unknown) => {
-    // fleetd 0.1 lacks the route.
+    // fleetd 0.1 lacks this route, so treat `not-found` as an empty list.
     if (toFleetError(error).code === 'not-found') return { statements: [] }
     throw error
   })
@@ -16,7 +16,7 @@ export async function renewRecoveries(context: Context, key: () => Promise<KeyPa
   const [authority, operator] = [await readAuthority(context), await key()]
   if (!authority.policy.operators.includes(operator.publicKey)) {
     context.hint(
-      `Warning: new hosts cannot follow a ledger that a removed operator recovered. A remaining operator must run: ${RENEW_RECOVERIES}`,
+      `Warning: new hosts will not accept a ledger recovery that was signed by a removed operator. A remaining operator must run: ${RENEW_RECOVERIES}`,
     )
     return
   }
@@ -25,7 +25,7 @@ export async function renewRecoveries(context: Context, key: () => Promise<KeyPa
     const again = sign(RECOVERY, authority.fleet, Date.now() as Millis, body, [operator])
     await context.client.call('POST /v1/recoveries', { body: { statement: toDocument(again.bytes) } })
     context.hint(
-      `re-signed the ledger recovery of group ${body.group} of ${stamp(body.at)} (${plain(body.reason)}), so that new hosts accept it`,
+      `re-signed the ledger recovery of group ${body.group} from ${stamp(body.at)} (${plain(body.reason)}), so that new hosts accept it`,
     )
   }
 }

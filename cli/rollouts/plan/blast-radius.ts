@@ -49,7 +49,7 @@ function strategyText(plan: Plan): string {
 const stage = (plan: Plan, at: number): string =>
   at < plan.canary ? '  (canary)' : plan.waves.length > 0 ? `  (wave ${plan.waves.findIndex(end => at < end) + 1})` : ''
 
-/** Reports the hosts that must pass through a barrier image first. */
+/** Reports the hosts that must first install a barrier image, which is a version that upgrades may not skip. */
 function barriers(plan: Plan, roster: RolloutDraft['roster']): string[] {
   const last = plan.lineage.filter(({ barrier, image }) => barrier && image !== plan.image)
   if (last.length === 0) return []
@@ -60,7 +60,7 @@ function barriers(plan: Plan, roster: RolloutDraft['roster']): string[] {
   return behind.length === 0
     ? []
     : [
-        `  ${plural(behind.length, 'node')} ${behind.length === 1 ? 'is' : 'are'} behind, and may not skip ${last.map(({ version }) => version).join(', ')}`,
+        `  ${plural(behind.length, 'node')} ${behind.length === 1 ? 'is' : 'are'} on an older image, and must first upgrade through ${last.map(({ version }) => version).join(', ')}`,
       ]
 }
 
@@ -68,5 +68,7 @@ function windows(plan: Plan, { begins }: Estimate): string[] {
   if (plan.windows.length === 0) return []
   const list = plan.windows.map(({ cron, duration, zone }) => `${cron} for ${span(duration)}, ${zone}`).join('; or ')
   const date = (time: Millis): string => stamp(time)
-  return [`  only within ${list}; ${begins === null ? 'the window never opens' : `from ${date(begins)} on`}`]
+  return [
+    `  hosts upgrade only within ${list}; ${begins === null ? 'the window never opens' : `the earliest start is ${date(begins)}`}`,
+  ]
 }

@@ -44,7 +44,7 @@ export interface PlanRequest {
 
 const DEFAULTS = {
   minHealthy: 30_000,
-  /** Raised to twice `minHealthy` if that is longer. */
+  /** The default health deadline. It is raised to twice `minHealthy` if that is longer. */
   deadline: 5 * 60_000,
   maxFailed: { canary: 1, rolling: 3, waves: 1, surge: 1, 'at-once': 1 },
   soak: { canary: 0, rolling: 0, waves: 5 * 60_000, surge: 0, 'at-once': 0 },
@@ -104,7 +104,7 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     // In a protected group, allow stalls until the plan expires, because operators' consent can take days.
     progressDeadline:
       request.progressDeadline ?? (isProtected(context.policy, draft.group) ? expires : NO_GATES.progressDeadline),
-    // Capped at half of the hosts, so that a small group still rolls back.
+    // Cap the default failure limit at half of the hosts, so that a small group still rolls back.
     maxFailed: request.maxFailed ?? Math.min(DEFAULTS.maxFailed[strategy], Math.ceil(size / 2)),
     notAfter: context.now + expires,
     force: request.force ?? false,
@@ -182,7 +182,7 @@ function assertSurges({ layer, roster }: RolloutDraft): void {
   const who = `${fixed.slice(0, 3).join(', ')}${fixed.length > 3 ? ` and ${fixed.length - 3} more` : ''}`
   throw new FleetError(
     'refused',
-    `--strategy surge needs the instance driver to create new hosts, but layer ${layer} of ${who} uses another driver; use --strategy rolling, which takes down at most --max-unavailable hosts`,
+    `--strategy surge needs the instance driver to create new hosts, but layer ${layer} of ${who} uses a different driver; use --strategy rolling, which takes down at most --max-unavailable hosts`,
   )
 }
 
@@ -263,7 +263,7 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
     const { layer, requires } = draft.lacking[0]!
     throw new FleetError(
       'refused',
-      `${draft.image.version} requires that layer ${layer} runs ${requires.slice(0, 12)}, which no host of group ${group} does; roll out the required image first`,
+      `${draft.image.version} requires that layer ${layer} runs ${requires.slice(0, 12)}, but no host of group ${group} runs that image; roll out the required image first`,
     )
   }
   if (draft.denied.includes(draft.image.digest) && request.force !== true) {

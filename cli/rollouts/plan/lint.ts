@@ -17,7 +17,9 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
   for (const [zone, count] of plan.strategy === 'surge' ? [] : zonesAtRisk(plan, draft))
     found.push(`all ${count} hosts of zone ${zone} may be down at once; --max-per-zone limits that`)
   if (plan.minHealthy === 0)
-    found.push('hosts need not stay healthy (--min-healthy 0s): a program that crashes after a second still passes')
+    found.push(
+      'hosts need not stay healthy (--min-healthy 0s), so an upgrade counts as successful even if the program crashes a second later',
+    )
   if (!plan.reversible)
     found.push(
       'this image is irreversible: a host that fails stays on it, and the rollout is paused instead of rolled back',
@@ -45,7 +47,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
   const unsure = draft.lineage.filter(({ reversible }) => reversible === null)
   if (unsure.length > 0)
     found.push(
-      `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped; hosts that are behind skip it`,
+      `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped; hosts on older images will upgrade without installing it`,
     )
   if (plan.force) found.push('the image is activated even on hosts where it failed before (--force)')
   return found

@@ -60,7 +60,7 @@ export async function auditVerify(
 function auditVerifyLines(log: Log): string[] {
   const seen = `${plural(log.entries, 'entry').replace('entrys', 'entries')}, ${log.first} to ${log.last}; compared with ${plural(log.heads, 'signed head')} that ${plural(log.witnesses, 'member')} ${log.witnesses === 1 ? 'keeps' : 'keep'}`
   const problems = log.problems.map(({ entry, problem }) => `${log.name}: entry ${entry}: ${problem}`)
-  if (log.error !== null) problems.push(`${log.name}: could not be read completely: ${log.error}`)
+  if (log.error !== null) problems.push(`${log.name}: the audit log could not be read completely: ${log.error}`)
   return problems.length > 0 ? [...problems, `${log.name}: ${seen}`] : [`${log.name}: good: ${seen}`]
 }
 
@@ -84,7 +84,7 @@ export async function why(context: Context, node: string): Promise<undefined> {
   const why = await context.client.call('GET /v1/why/:node', { params: { node } })
   context.show(why, () =>
     why.causes.length === 0
-      ? `the audit log of ${why.name} records no replacement and no taint`
+      ? `the audit log of ${why.name} records no image replacements or taints`
       : why.causes
           .map(({ layer, steps }) =>
             [

@@ -41,7 +41,9 @@ export async function inviteRevoke(
   const hosts = invites.find(invite => invite.id === id)?.hosts.filter(({ revoked }) => !revoked) ?? []
   const old = ignoringInviteLimits(members)
   const warnings =
-    old === undefined ? [] : [`new hosts can still join with this invite through fleetd 0.1, so upgrade ${old}`]
+    old === undefined
+      ? []
+      : [`new hosts can still join with this invite through members that run fleetd 0.1, so upgrade ${old}`]
   const kept = hosts.length === 0 ? '' : `; hosts that joined with it keep their access: ${names(hosts.map(hostLabel))}`
   context.show({ id, hosts, warnings }, () => `invite ${short(id)} is revoked${kept}`)
   printWarnings(context, warnings)
@@ -65,7 +67,10 @@ function findInvite(
     )
   }
   if (!/^[0-9a-f]{4,64}$/i.test(given))
-    throw new FleetError('bad-input', 'give a token, or at least 4 characters of an id from "fleetctl invites list"')
+    throw new FleetError(
+      'bad-input',
+      'expected an invite token, or at least 4 characters of an id from "fleetctl invites list"',
+    )
   const found = invites.filter(({ id }) => id.startsWith(given.toLowerCase()))
   if (found.length === 0)
     throw new FleetError(
@@ -75,7 +80,7 @@ function findInvite(
   if (found.length > 1)
     throw new FleetError(
       'bad-input',
-      `${given} matches ${names(found.map(({ id }) => short(id)))}; give more of the id`,
+      `${given} matches several invites: ${names(found.map(({ id }) => short(id)))}; give more of the id`,
     )
   return openInvite(authority, Buffer.from(found[0]!.statement, 'base64url'))
 }

@@ -40,7 +40,10 @@ async function unlockKey(context: Context): Promise<KeyPair> {
     const passphrase =
       context.terminal.env.FLEETCTL_PASSPHRASE ?? (await ask(`Passphrase of ${context.keyFile}: `, context))
     if (passphrase === undefined) {
-      throw new FleetError('unauthorized', 'it is encrypted; set FLEETCTL_PASSPHRASE, or run fleetctl at a terminal')
+      throw new FleetError(
+        'unauthorized',
+        'the key is encrypted; set FLEETCTL_PASSPHRASE, or run fleetctl in a terminal to type the passphrase',
+      )
     }
     return parseKeyFile(content, passphrase)
   })
@@ -55,13 +58,13 @@ export async function describeKey(context: Context): Promise<{ publicKey: Public
 /** Generates a key and writes its file. Throws `conflict` if the file exists. */
 export async function createKey(context: Context): Promise<{ key: KeyPair; encrypted: boolean }> {
   if (context.keyFile === KEY_IN_VARIABLE)
-    throw new FleetError('conflict', 'FLEETCTL_KEY holds a key already; name a file for the new one with --key')
+    throw new FleetError('conflict', 'FLEETCTL_KEY already contains a key; use --key to name a file for the new key')
   const passphrase = await choosePassphrase(context)
   const key = generateKeyPair()
   await mkdir(dirname(context.keyFile), { recursive: true, mode: 0o700 })
   const file = await open(context.keyFile, 'wx', 0o600).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'EEXIST')
-      throw new FleetError('conflict', `${context.keyFile} exists already; name another file with --key`)
+      throw new FleetError('conflict', `${context.keyFile} already exists; name a different file with --key`)
     throw new FleetError('internal', `cannot write the key to ${context.keyFile}: ${error.message}`, { cause: error })
   })
   try {
@@ -100,7 +103,7 @@ async function readKeyFile(path: string): Promise<string> {
     if (error.code === 'ENOENT')
       throw new FleetError(
         'not-found',
-        `there is no key at ${path}; name yours with --key, or make one with "fleetctl key new"`,
+        `there is no key at ${path}; specify your key file with --key, or make one with "fleetctl key new"`,
       )
     throw new FleetError('internal', `cannot access the key file ${path}: ${error.message}`, { cause: error })
   })
@@ -111,7 +114,8 @@ async function readKeyFile(path: string): Promise<string> {
   const bytes = await readUpTo(path, MAX_KEY_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError('refused', `cannot read the key ${path}: ${error.message}`, { cause: error })
   })
-  if (bytes === undefined) throw new FleetError('bad-input', `${path} is too large to be a key; name yours with --key`)
+  if (bytes === undefined)
+    throw new FleetError('bad-input', `${path} is too large to be a key; specify your key file with --key`)
   return decodeText(bytes)
 }
 

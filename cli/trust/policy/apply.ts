@@ -61,7 +61,7 @@ export async function applyPolicy(
   const changed = changes(authority.policy, next)
   if (changed.length === 0) {
     const { version } = authority.policy
-    // An earlier run may have been interrupted after applying the policy but before renewing revocations.
+    // Re-sign revocations and recoveries even without changes, in case an earlier run was interrupted before it did so.
     if (dryRun !== true) {
       await renewRevocations(context, authority, () => loadKey(context))
       await renewRecoveries(context, () => loadKey(context))
@@ -112,7 +112,7 @@ export async function signer(context: Context, { policy }: Authority, next: Poli
 export function stillMissing(authority: Authority, next: Statement<Policy>): string | undefined {
   const { current, own } = policyApprovalsMissing(authority, next)
   const of = (count: number, version: number): string[] =>
-    count === 0 ? [] : [`${plural(count, 'more signature')} of the operators of policy ${version}`]
+    count === 0 ? [] : [`${plural(count, 'more signature')} from the operators of policy ${version}`]
   const parts = [...of(current, authority.policy.version), ...of(own, next.body.version)]
   return parts.length === 0 ? undefined : parts.join(' and ')
 }
@@ -171,5 +171,5 @@ async function renewRevocations(
     const again = sign(REVOCATION, fleet, Date.now() as Millis, { node, reason }, [operator])
     await context.client.call('POST /v1/revocations', { body: { statement: toDocument(again.bytes) } })
   }
-  context.hint(`re-signed ${which} of removed operators, so that new hosts accept them`)
+  context.hint(`re-signed ${which} that removed operators had signed, so that new hosts accept them`)
 }

@@ -24,7 +24,7 @@ export async function policyApprove(
   if (next.body.version !== policy.version + 1 || next.body.previous !== chain.at(-1)!.id)
     throw new FleetError(
       'conflict',
-      `${file} holds policy ${next.body.version}, which does not follow the current policy ${policy.version}; create it again with: fleetctl policy apply`,
+      `${file} holds policy ${next.body.version}, which is not based on the current policy ${policy.version}; create it again with: fleetctl policy apply`,
     )
   await assertMembersUnderstand(context, authority, next.body)
   if (dryRun === true) {

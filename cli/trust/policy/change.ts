@@ -28,7 +28,7 @@ export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
     )
   for (const field of ['operators', 'publishers'] as const)
     if (new Set(wanted[field]).size < wanted[field].length)
-      throw new FleetError('bad-input', `${field}: a key is named twice`)
+      throw new FleetError('bad-input', `${field}: the same key is listed twice`)
   const next = checked(policySchema, {
     ...wanted,
     version: policy.version + 1,
@@ -51,11 +51,14 @@ export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
   function firstVoters(name: string, { genesisVoters: wanted }: PolicyFile['groups'][string]): readonly string[] {
     const existing = genesisVotersOf(authority, name)
     if (existing === undefined && wanted === undefined)
-      throw new FleetError('bad-input', `groups.${name}: no policy has named its first voters yet; add genesisVoters`)
+      throw new FleetError(
+        'bad-input',
+        `groups.${name}: no policy defines this group's initial voters yet; add genesisVoters`,
+      )
     if (existing !== undefined && wanted !== undefined && !isDeepStrictEqual(existing, wanted))
       throw new FleetError(
         'refused',
-        `groups.${name}: its first voters were set by an earlier policy and cannot be changed; remove genesisVoters`,
+        `groups.${name}: this group's initial voters were set by an earlier policy and cannot be changed; remove genesisVoters`,
       )
     return wanted ?? existing!
   }
@@ -129,7 +132,7 @@ export function policyWarnings(before: Policy, after: Policy, own: PublicKey | u
   const deployers = (after.deployers ?? []).map(({ key }) => key)
   if (before.deployers?.some(({ key }) => !deployers.includes(key)) === true)
     found.push(
-      "a removed deployer's releases keep running and its rollouts go on; if its key leaked, abort them and deploy again",
+      "a removed deployer's releases keep running and its rollouts continue; if its key leaked, abort those rollouts and deploy again",
     )
   if (deployers.some(key => after.publishers.includes(key) || after.operators.includes(key)))
     found.push('a deployer key that is also an operator or a publisher is not limited to its apps and secrets')

@@ -22,7 +22,7 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
         ...policy.operators.map(key => ['operator', key] as const),
         ...policy.publishers.map(key => ['publisher', key] as const),
         ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
-        ...(policy.signedOrders === true ? [['orders', 'voters accept only signed ones'] as const] : []),
+        ...(policy.signedOrders === true ? [['orders', 'voters accept only signed orders'] as const] : []),
         ...Object.entries(policy.groups).map(([name, group]) => {
           const budget =
             group.maxUnavailable === undefined ? 'budget set by each plan' : `at most ${group.maxUnavailable} down`

@@ -5,7 +5,7 @@ import { hostsOf } from '../../host/services/index.ts'
 import { rankedInstances } from './subset.ts'
 
 export const ZONE = 'fleet'
-/** Zero seconds: answers change with health, so resolvers must not cache them. */
+/** The TTL of every record. It is zero because answers change with health, so resolvers must not cache them. */
 const TTL = 0
 /**
  * The maximum records in a response, which bounds the work for one query. This many addresses fit into the 4,800 bytes

@@ -5,7 +5,7 @@ export const HEADER_BYTES = 12
 /** The two high bits that mark a name compression pointer. The other 14 bits are the offset (RFC 1035, 4.1.4). */
 const POINTER = 0xc000
 const MAX_OFFSET = 0x3fff
-/** Type, class, TTL, length, priority, weight and port come before an SRV record's target. */
+/** The byte offset of an SRV record's target, which follows its type, class, TTL, length, priority, weight and port. */
 const SRV_TARGET_OFFSET = 16
 
 export interface Response {

@@ -33,7 +33,7 @@ export function createRateLimiter({ each, all, maxClients }: DnsRateLimits): {
 
   return {
     take(now, address) {
-      // A client over its own limit must not use up the total.
+      // Check the client's own limit first, so that its rejected queries do not count against the shared limit.
       if (!isLoopback(address) && !bucketOf(clientKeyOf(address)).take(now, 1)) return false
       return total.take(now, 1)
     },

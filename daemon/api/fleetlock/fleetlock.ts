@@ -16,7 +16,7 @@ import type { Reboots } from '../../rollout/index.ts'
 import { assertNotFromAPage, loadFastify } from '../http/index.ts'
 
 const MAX_BODY_BYTES = 4 * 1024
-/** Shorter than clients' timeouts, so that they get an error with a reason and retry. */
+/** The time limit for a request. It is shorter than clients' timeouts, so that they get an explicit error and retry. */
 const REQUEST_TIMEOUT_MS = 10_000
 
 const bodySchema = z.object({

@@ -16,7 +16,7 @@ import { isUnix, listen } from './listen.ts'
 import { createTokenCheck } from './token.ts'
 import { type OpenTunnel, serveTunnel } from './tunnel.ts'
 
-/** The API serves an operator and a few programs; more connections than this indicate a leak. */
+/** The maximum number of connections. Only an operator and a few programs use the API, so more indicates a leak. */
 const MAX_CONNECTIONS = 256
 
 const DESCRIPTORS_TO_LOAD = 16
@@ -42,7 +42,7 @@ export interface Api {
 }
 
 export interface ApiInit extends AppInit {
-  /** If set, TCP addresses use TLS and require the token. Otherwise they must be loopback, and require nothing. */
+  /** The TLS certificate and token for TCP addresses. If unset, only loopback is allowed, without authentication. */
   readonly access?: Access | undefined
   readonly openTunnel?: OpenTunnel
 }
@@ -141,7 +141,7 @@ interface ListenerKind {
   readonly scheme: '' | 'https://'
 }
 
-/** File permissions control access to a Unix socket. */
+/** A Unix socket listener. It needs no authentication, because file permissions control access. */
 const SOCKET: ListenerKind = { create: () => createServer(TIMEOUTS), admit: () => undefined, scheme: '' }
 /** Loopback TCP, without authentication. */
 const PLAIN: ListenerKind = { ...SOCKET, admit: request => void assertNotFromAPage(request) }

@@ -80,7 +80,7 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
   app.setNotFoundHandler((request, reply) =>
     sendProblem(
       reply,
-      new FleetError('not-found', `there is no ${request.method} ${request.url.slice(0, 200)} here`),
+      new FleetError('not-found', `unknown API route: ${request.method} ${request.url.slice(0, 200)}`),
       log,
     ),
   )

@@ -65,7 +65,7 @@ export function makeCertificate(names: readonly string[], now: number): { key: s
   }
 }
 
-/** A serial number must be positive and at most 20 bytes long (RFC 5280, 4.1.2.2). */
+/** Generates a random serial number, which must be positive and at most 20 bytes long (RFC 5280, 4.1.2.2). */
 function serial(): ArrayBuffer {
   const bytes = new Uint8Array(randomBytes(16))
   bytes[0] = (bytes[0]! & 0x7f) | 0x40

@@ -85,7 +85,10 @@ export async function assertSigner<T>(
 ): Promise<void> {
   const { fleet } = await all['GET /v1/info']({}, signal)
   if (!open(kind, fleet as string as FleetId, statement).signers.includes(scope.key))
-    throw new FleetError('unauthorized', 'a deployer key may only submit what it has signed; use the API token')
+    throw new FleetError(
+      'unauthorized',
+      'a deployer key may only submit statements that it has signed; use the API token',
+    )
 }
 
 type Guard = <U>(update: (value: U) => Promise<void>) => (value: U) => Promise<void>

@@ -33,6 +33,6 @@ export function deployerOf(request: IncomingMessage, deployers: Deployers | unde
   if ((deployers?.grantsOf(key).length ?? 0) > 0) return key
   throw new FleetError(
     'unauthenticated',
-    `this address asks for a token or a deployer key, and key ${key.slice(0, 12)} is not a deployer of this fleet; give --api-token-file FILE, or have an operator add the key with "fleetctl policy edit --add-deployer"`,
+    `this API address requires a token or a deployer key, but key ${key.slice(0, 12)} is not a deployer of this fleet; give --api-token-file FILE, or have an operator add the key with "fleetctl policy edit --add-deployer"`,
   )
 }

@@ -27,7 +27,7 @@ export async function sendDownload(
     }, signal)
     response.end()
   } catch (error) {
-    if (!signal.aborted) log.error({ err: toFleetError(error) }, `failed to send ${download.name}`)
+    if (!signal.aborted) log.error({ err: toFleetError(error) }, `failed to send ${download.name} to an API client`)
     response.destroy()
   }
 }

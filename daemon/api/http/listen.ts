@@ -3,7 +3,10 @@ import { type AddressInfo, connect, type Server } from 'node:net'
 import { FleetError, formatEndpoint, splitHostPort } from '../../../protocol/index.ts'
 import { isLoopback } from './guard.ts'
 
-/** sockaddr_un holds 108 bytes on Linux and 104 on macOS and the BSDs, including the terminating zero. */
+/**
+ * The maximum socket path length. sockaddr_un holds 108 bytes on Linux and 104 on macOS and the BSDs, including the
+ * terminating zero.
+ */
 const MAX_SOCKET_PATH_BYTES = process.platform === 'linux' ? 107 : 103
 
 /** An API address is either `unix:PATH` or `HOST:PORT`. */
@@ -12,7 +15,7 @@ export const isUnix = (address: string): boolean => address.startsWith('unix:')
 export interface ListenOptions {
   /** The flag that set the address, for error messages. */
   readonly flag?: string
-  /** Clients must authenticate, so non-loopback addresses are allowed. */
+  /** Set if the server authenticates its clients, which allows it to listen on non-loopback addresses. */
   readonly guarded?: boolean
 }
 
@@ -42,7 +45,7 @@ export async function assertSocketPath(path: string): Promise<void> {
   if (Buffer.byteLength(path) > MAX_SOCKET_PATH_BYTES) {
     throw new FleetError(
       'bad-input',
-      `the socket path ${path} is ${Buffer.byteLength(path)} bytes long and the system allows ${MAX_SOCKET_PATH_BYTES}; set a shorter one with --api unix:PATH`,
+      `the socket path ${path} is ${Buffer.byteLength(path)} bytes long, but the system allows ${MAX_SOCKET_PATH_BYTES}; set a shorter one with --api unix:PATH`,
     )
   }
   if ((await lstat(path).catch(() => undefined))?.isSocket() === false)
@@ -73,7 +76,7 @@ async function removeStale(path: string): Promise<void> {
   if (await answers(path)) {
     throw new FleetError(
       'conflict',
-      `another daemon listens on ${path}; stop it, or choose a different socket with --api`,
+      `another daemon is listening on ${path}; stop it, or choose a different socket with --api`,
     )
   }
   await unlink(path)
@@ -87,7 +90,8 @@ function answers(path: string): Promise<boolean> {
       done(true)
     })
     socket.once('error', (error: NodeJS.ErrnoException) => {
-      // Only these two prove that the socket is unused. A live daemon may cause others, such as EACCES or EAGAIN.
+      // Only these two errors prove that the socket is unused. A live daemon may cause others, such as EACCES or
+      // EAGAIN.
       if (error.code === 'ECONNREFUSED' || error.code === 'ENOENT') done(false)
       else if (error.code === 'EAGAIN') done(true)
       else
@@ -119,11 +123,11 @@ function started(server: Server, address: string, flag: string, listen: () => vo
 function reasonOf(error: NodeJS.ErrnoException, flag: string): string {
   switch (error.code) {
     case 'EADDRINUSE':
-      return `another program listens there; choose a different address with ${flag}`
+      return `the address is already in use; choose a different address with ${flag}`
     case 'EACCES':
       return 'no permission'
     case 'ENOENT':
-      return 'its directory does not exist'
+      return "the socket's directory does not exist"
     default:
       return error.message
   }

@@ -46,7 +46,7 @@ export function createTokenCheck(
     if (shown === undefined)
       throw new FleetError(
         'unauthenticated',
-        'this address asks for a token: send it as "Authorization: Bearer TOKEN"; fleetctl takes it from --api-token-file FILE',
+        'this API address requires a token: send it as "Authorization: Bearer TOKEN", or run fleetctl with --api-token-file FILE',
       )
     // Compare hashes, which have equal length, so that timing reveals nothing about the token.
     if (timingSafeEqual(hash(shown), expected)) return

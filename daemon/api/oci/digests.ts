@@ -30,7 +30,7 @@ export function parseOciDigest(text: string): OciDigest | undefined {
   throw new OciError(
     400,
     'DIGEST_INVALID',
-    `${JSON.stringify(text.slice(0, 200))} is not a digest; expected sha256: and 64 hex digits, or sha512: and 128`,
+    `${JSON.stringify(text.slice(0, 200))} is not a digest; expected "sha256:" followed by 64 hex digits, or "sha512:" followed by 128`,
   )
 }
 

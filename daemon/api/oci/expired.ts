@@ -7,11 +7,11 @@ export const INDEX_GRACE_MS = 24 * 3_600_000
 /** One manifest of a repository. */
 export interface HeldManifest {
   readonly pushed: Pushed
-  /** When it was last pushed or given a tag. */
+  /** When the manifest was last pushed or tagged. */
   readonly at: Millis
-  /** Whether a tag points to it, or the fleet uses its image. */
+  /** Whether a tag points to the manifest, or the fleet uses its image. */
   readonly isNeeded: boolean
-  /** Whether it was first pushed without a tag, as the manifests of an index are. */
+  /** Whether the manifest was first pushed without a tag, as is usual for the manifests that an index lists. */
   readonly cameByDigest: boolean
   /** The SHA-256 of each blob in the manifest's image. Undefined if no member that has the image is reachable. */
   readonly content: readonly Digest[] | undefined

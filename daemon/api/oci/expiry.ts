@@ -34,8 +34,8 @@ export interface ExpiryInit extends ExpiryPolicy {
 }
 
 /**
- * Deletes old untagged manifests that were pushed to this node. That only ends their replication: each store frees the
- * space when it needs it, and keeps what its own slots need.
+ * Deletes old untagged manifests that were pushed to this node. Deletion only stops their replication: each node
+ * reclaims the disk space on demand, and keeps the images that its own slots need.
  */
 export class Expiry {
   private readonly due = new Set<string>()

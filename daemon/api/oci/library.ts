@@ -29,7 +29,7 @@ const READ_AHEAD_CHUNKS = 4
 export interface BlobLocation {
   readonly image: StoredImage
   readonly span: Span
-  /** The digest that it was looked up by, which a full read verifies. */
+  /** The digest by which the blob was requested. Reading the whole blob verifies it against this digest. */
   readonly name: OciDigest
 }
 
@@ -76,7 +76,10 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       try {
         known = spansByName(image)
       } catch (error) {
-        log.warn({ image: image.digest, reason: toFleetError(error).message }, 'an image of kind oci is malformed')
+        log.warn(
+          { image: image.digest, reason: toFleetError(error).message },
+          'the registry is ignoring a malformed OCI image',
+        )
         known = new Map()
       }
       spans.set(image.digest, known)

@@ -122,7 +122,9 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
     try {
       const blobs = await closure(repository, bytes, hold)
       const image = await addOciImage(store, repository, version, distinct(blobs)).catch(error => {
-        throw toFleetError(error).code === 'corrupt' ? invalid('it refers to more blobs than an image may have') : error
+        throw toFleetError(error).code === 'corrupt'
+          ? invalid('the manifest refers to more blobs than one image can contain')
+          : error
       })
       return { names: [...blobs.keys()], image: image.digest }
     } finally {
@@ -193,7 +195,7 @@ function distinct(named: ReadonlyMap<OciDigest, OciBlob>): OciBlob[] {
     blobs.set(digest, { digest, refs, alias: algorithmOf(name) === 'sha512' ? name : blobs.get(digest)?.alias })
   const all = [...blobs.values()]
   if (all.filter(({ alias }) => alias !== undefined).length > MAX_ALIASES)
-    throw invalid(`it refers to more than ${MAX_ALIASES} blobs by sha512; use sha256`)
+    throw invalid(`the manifest refers to more than ${MAX_ALIASES} blobs by sha512; use sha256`)
   return all
 }
 
@@ -213,7 +215,8 @@ function checked(bytes: Uint8Array, contentType: string | undefined): string | u
 
 function assertSize({ digest, size }: OciDescriptor, { refs }: OciBlob): void {
   const actual = sizeOf(refs)
-  if (size !== actual) throw invalid(`it gives the size of ${digest} as ${size} bytes, but the blob has ${actual}`)
+  if (size !== actual)
+    throw invalid(`the manifest gives the size of ${digest} as ${size} bytes, but the blob has ${actual}`)
 }
 
 const DOCUMENTS: readonly string[] = Object.values(MEDIA_TYPE)

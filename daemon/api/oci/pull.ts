@@ -117,7 +117,8 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
 
     tags(request, reply, repository) {
       const live = pushes.of(repository)
-      if (live.length === 0) throw new OciError(404, 'NAME_UNKNOWN', `nothing was pushed to ${repository}`)
+      if (live.length === 0)
+        throw new OciError(404, 'NAME_UNKNOWN', `unknown repository: nothing was pushed to ${repository}`)
       const tags = live.map(({ body }) => body.reference).filter(reference => !reference.includes(':'))
       const { items, next } = page(tags, tag => tag, request.query as Query)
       if (next !== undefined) reply.header('link', `</v2/${repository}/tags/list?${next}>; rel="next"`)

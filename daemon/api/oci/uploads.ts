@@ -128,7 +128,7 @@ export function createUploads(
     if (range !== undefined && range.start !== session.bytes)
       throw outOfRange(
         session,
-        `this chunk starts at offset ${range.start}, but the upload continues at ${session.bytes}`,
+        `this chunk starts at offset ${range.start}, but the upload expects offset ${session.bytes}`,
       )
     const stated = range === undefined ? undefined : range.end - range.start + 1
     if (stated !== undefined && contentLength !== undefined && Number(contentLength) !== stated)
@@ -211,7 +211,7 @@ export function createUploads(
         throw new OciError(
           429,
           'TOOMANYREQUESTS',
-          `${staging.count()} uploaded blobs are waiting for a manifest; push it before uploading more`,
+          `${staging.count()} uploaded blobs are waiting for a manifest; push their manifests before uploading more`,
         )
       const session: Session = {
         id: randomUUID(),
@@ -239,7 +239,11 @@ export function createUploads(
         const actual = algorithmOf(name) === 'sha256' ? `sha256:${digest}` : await orEnd(session, sha512Of(session))
         if (actual !== name) {
           end(session)
-          throw new OciError(400, 'DIGEST_INVALID', `the content has digest ${actual}, not ${name}`)
+          throw new OciError(
+            400,
+            'DIGEST_INVALID',
+            `the uploaded blob has digest ${actual}, but the client specified ${name}`,
+          )
         }
         await orEnd(session, writer.finish(session.blob))
         await orEnd(session, staging.add(name, { digest, refs: session.blob.refs }))

@@ -27,10 +27,10 @@ import { memberFinder } from './member-finder.ts'
 const CONCURRENCY = 32
 /** The maximum number of hosts with the same group and images that are asked which apps share a Unix user. */
 const MAX_ALIKE = 16
-/** After this long without a quorum, the cached ledger value is used. */
+/** The time limit for reading a ledger from a quorum. After that, the cached value is used. */
 const LEDGER_TIMEOUT_MS = 3_000
 
-const CATCHES_UP = '; it catches up later'
+const CATCHES_UP = '; it catches up with the rollout when it returns'
 
 type Verdict = Omit<CheckedHost, 'node' | 'name'>
 
@@ -72,14 +72,14 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
         problem: null,
         hasLayer,
         leftOut: 'down',
-        notes: [`it is ${member.status}, so it was not checked${catchesUp ? CATCHES_UP : ''}`],
+        notes: [`the host is ${member.status}, so it was not checked${catchesUp ? CATCHES_UP : ''}`],
       }
     if (perApp && !readsAppLedger(member))
       return {
         problem: null,
         hasLayer,
         leftOut: 'too-old',
-        notes: ["its fleetd is too old for the group's ledger, so it is left out"],
+        notes: ["the host's fleetd is too old for the group's ledger, so the host is left out of the rollout"],
       }
     if (canBeAsked(member))
       return askHost(member, question, signal).catch(error => ({
@@ -88,7 +88,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       }))
     if (question.release === undefined && !question.restart) return { problem: null, hasLayer, notes: [] }
     return {
-      problem: `its fleetd ${member.version} is too old for ${question.restart ? 'restarts' : 'releases'}; upgrade it`,
+      problem: `the host's fleetd ${member.version} is too old for ${question.restart ? 'restarts' : 'releases'}; upgrade it`,
       hasLayer,
       notes: [],
     }
@@ -206,9 +206,10 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
  * intermittent hosts, which stay listed as alive for minutes.
  */
 function withoutAnswer({ code, message }: FleetError, mayLeaveOut: boolean): Omit<Verdict, 'hasLayer'> {
-  if (code !== 'unavailable' && code !== 'timeout') return { problem: `it could not be checked: ${message}`, notes: [] }
+  if (code !== 'unavailable' && code !== 'timeout')
+    return { problem: `the host could not be checked: ${message}`, notes: [] }
   const notes = [
-    `it did not answer, so it was not checked${mayLeaveOut ? CATCHES_UP : '; if it is down, it catches up later'}`,
+    `the host did not answer, so it was not checked${mayLeaveOut ? CATCHES_UP : '; if it is down, it catches up with the rollout when it returns'}`,
   ]
   return { problem: null, notes, ...(mayLeaveOut ? { leftOut: 'out-of-range' } : {}) }
 }

@@ -52,7 +52,10 @@ export async function assertDeployerMayRun(
     assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
     const actual = `${manifest.name}:${manifest.version}`
     if (version !== actual)
-      throw new FleetError('refused', `the plan calls its image ${version}, but the image is ${actual}; draft it again`)
+      throw new FleetError(
+        'refused',
+        `the plan calls its image ${version}, but the image is ${actual}; create the plan again`,
+      )
   } catch (error) {
     planRefused(audit.note, statement, plan, error)
     throw error
@@ -69,7 +72,7 @@ export function assertMembersSupportPolicy(
   if (need?.kind === 'policy')
     throw new FleetError(
       'refused',
-      `cannot change the policy through this daemon, because that would fork it: the daemon ${need.reason}; upgrade fleetd and fleetctl`,
+      `cannot change the policy through this daemon, because that would create two conflicting policies: the daemon ${need.reason}; upgrade fleetd and fleetctl`,
     )
   const next = attempt(() => open(POLICY, trust.demand().fleet, statement))
   if (next !== undefined) assertPolicyUnderstood(trust.demand().policy, next.body, cluster.members()?.members() ?? [])

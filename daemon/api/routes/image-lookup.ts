@@ -52,7 +52,7 @@ export function imageFinder({ images, copyOrders }: Pick<ImageDeps, 'images' | '
       if (toFleetError(error).code !== 'not-found') throw error
       throw new FleetError(
         'not-found',
-        `image ${JSON.stringify(reference)} is not known on this host, and fetching it from peers needs its full digest; get that on a host that has it: fleetctl image inspect ${reference}`,
+        `image ${JSON.stringify(reference)} is not known on this host, and fetching it from peers needs its full digest; look up the digest on a host that has the image: fleetctl image inspect ${reference}`,
       )
     }
   }

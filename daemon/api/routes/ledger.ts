@@ -20,7 +20,7 @@ export function ledgerHandlers({ cluster, rollouts }: Deps) {
       trust.demand()
       const value = await rollouts.groups.read(group, signal)
       if (value === null)
-        throw new FleetError('no-quorum', `cannot read the ledger of group ${group}: too few voters answer`)
+        throw new FleetError('no-quorum', `cannot read the ledger of group ${group}: too few voters answered`)
       const named = (node: NodeId) => ({ node, name: nameOf(node) })
       const { phase, reason } = rollouts.rollouts.statusIn(value)
       return {

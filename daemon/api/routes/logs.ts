@@ -64,7 +64,10 @@ export function logHandlers({ cluster, host, rollouts: { groups, plans } }: Deps
           .filter(({ job }) => job === (query.job ?? job))
       }
       if (query.job !== undefined && query.follow !== 'true' && hosts().length === 0)
-        throw new FleetError('not-found', `no recent run of ${query.job} has output here; see "fleetctl jobs ${app}"`)
+        throw new FleetError(
+          'not-found',
+          `found no output from a recent run of ${query.job}; see "fleetctl jobs ${app}"`,
+        )
       if (query.job === undefined && hosts().length === 0) {
         const subject = only === undefined ? `no host of group ${group} has` : `${only.name} does not have`
         throw new FleetError('not-found', `${subject} app ${app}; see "fleetctl status"`)

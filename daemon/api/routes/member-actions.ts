@@ -33,7 +33,7 @@ export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signa
   const { members } = memberFinder(cluster)
   let addresses: readonly Address[]
   if ('token' in join) {
-    if (!isToken(join.token)) throw new FleetError('bad-input', 'not an invite token')
+    if (!isToken(join.token)) throw new FleetError('bad-input', 'the given value is not an invite token')
     const token = readToken(cluster, join.token)
     await cluster.enter(token)
     addresses = token.bootstrap

@@ -45,7 +45,10 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
   return {
     'GET /v1/info': info,
     'GET /v1/version': () => ({ version: node.version, api: 1, node: process.version }),
-    'GET /readyz': () => ({ ready: true, reason: trust.authority() === undefined ? 'it belongs to no fleet yet' : '' }),
+    'GET /readyz': () => ({
+      ready: true,
+      reason: trust.authority() === undefined ? 'this daemon has not joined a fleet yet' : '',
+    }),
     async 'GET /v1/checkup'(_, signal) {
       // Test DNS by resolving this node's own name, which exists only once the node is a member with an IP address.
       const { v4, v6 } = hostsOf(cluster.members()?.find(network.self)?.addresses ?? [])
@@ -54,7 +57,7 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
     },
     async 'POST /v1/claim'({ body: { chain, token } }) {
       if (trust.authority() !== undefined)
-        throw new FleetError('refused', `this daemon is a member of fleet ${trust.demand().fleet.slice(0, 12)} already`)
+        throw new FleetError('refused', `this daemon is already a member of fleet ${trust.demand().fleet.slice(0, 12)}`)
       const parsed = parseToken(token, wallClock())
       if (Buffer.compare(chain[0]!, parsed.chain[0]!) !== 0)
         throw new FleetError('bad-input', 'the invite token and the policy belong to different fleets')

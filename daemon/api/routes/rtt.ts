@@ -12,7 +12,11 @@ export const estimatedRtt = (a: MemberSnapshot | undefined, b: MemberSnapshot): 
  * `bad-input` if they are the same node, and `not-found` if a coordinate is missing.
  */
 export function rttOf(self: NodeId, from: MemberSnapshot, to: MemberSnapshot): Rtt {
-  if (from.id === to.id) throw new FleetError('bad-input', `both nodes are ${from.name}; name two different nodes`)
+  if (from.id === to.id)
+    throw new FleetError(
+      'bad-input',
+      `cannot measure the round-trip time from ${from.name} to itself; name two different nodes`,
+    )
   const estimatedRttMs = estimatedRtt(from, to)
   const measured = from.id === self ? to.rttMs : to.id === self ? from.rttMs : null
   const rttMs = measured ?? estimatedRttMs

@@ -143,7 +143,10 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
       await auditRefusal(audit, 'secret-refused', `a change to a secret of group ${group}`, async () => {
         entry = openNewEntry(authority, body.statement, body.payload ?? null, deps.node.now())
         if (entry.statement.body.group !== group)
-          throw new FleetError('bad-input', `the statement is for group ${entry.statement.body.group}, not ${group}`)
+          throw new FleetError(
+            'bad-input',
+            `the signed secret change is for group ${entry.statement.body.group}, not ${group}`,
+          )
         if (entry.payload === null) await assertUnused(deps, entry.statement.body, signal)
       })
       const { id, body: secret } = entry.statement

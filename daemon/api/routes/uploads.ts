@@ -109,7 +109,7 @@ async function makeRoom(retention: Retention, bytes: number): Promise<void> {
   const limit =
     used + bytes > quota
       ? `the store uses ${mib(used)} of its quota of ${mib(quota)}; raise --quota`
-      : `the disk has ${mib(free)} left, of which --min-free keeps ${mib(minFree)}; free some space`
+      : `the disk has ${mib(free)} left, and --min-free reserves ${mib(minFree)}; free some space`
   throw new FleetError(
     'no-space',
     `the daemon has no room for ${mib(bytes)} of new chunks: ${limit}, or remove an image ("fleetctl image list")`,

@@ -18,7 +18,7 @@ export interface SerfQuery {
   /** Tag filters. Each regular expression must match the tag's whole value. */
   readonly tags: Readonly<Record<string, string>>
   readonly ack: boolean
-  /** 0 selects a default that grows with the fleet's size. */
+  /** The query timeout. 0 selects a default that grows with the fleet's size. */
   readonly timeoutMs: number
 }
 

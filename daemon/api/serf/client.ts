@@ -26,7 +26,7 @@ export interface SerfClient {
 /** Queries that were streamed to a client and await its response. Each gets an id for the `respond` command. */
 export interface PendingQueries {
   add(query: IncomingQuery, now: Millis): number
-  /** Undefined for an unknown query, or after its deadline. */
+  /** Looks up a pending query. Returns undefined if the id is unknown or the query's deadline has passed. */
   find(id: number, now: Millis): IncomingQuery | undefined
 }
 

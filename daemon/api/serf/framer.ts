@@ -34,7 +34,7 @@ export function createFramer(limit: () => number): (chunk: Uint8Array) => Genera
     if (token === undefined) return false
     // Every element takes at least one byte, so an oversized count is rejected before the elements arrive.
     if (at - start + token.bytes + token.values > max)
-      throw new FleetError('too-large', `a message is over the limit of ${max} bytes`)
+      throw new FleetError('too-large', `an RPC message is over the limit of ${max} bytes`)
     if (at + token.bytes > end) return false
     at += token.bytes
     if (remaining.length > 0) remaining[remaining.length - 1]! -= 1

@@ -27,7 +27,10 @@ const UNSPECIFIED = new Uint8Array(16)
 /** A member on the wire: Go's struct `Member`, field by field. */
 export interface SerfMember {
   readonly Name: string
-  /** 4 or 16 bytes, as in Go's net.IP. `::` for a member with only a DNS name, as some clients require an address. */
+  /**
+   * The IP address in 4 or 16 bytes, as in Go's net.IP. A member with only a DNS name gets `::`, because some clients
+   * require an address.
+   */
   readonly Addr: Uint8Array
   readonly Port: number
   readonly Tags: Readonly<Record<string, string>>

@@ -7,7 +7,8 @@ export type WebAccess = 'owner' | 'all'
 const peerUser = createPeerUsers()
 const peers = new WeakMap<Socket, Promise<number | undefined>>()
 
-const OPEN_TO_ALL = 'set "webAccess: all" in the configuration of fleetd to show them to every local user and app'
+const OPEN_TO_ALL =
+  'set "webAccess: all" in the configuration of fleetd to show this information to every local user and app'
 
 /** Returns a message that explains why a connection's access is restricted, or undefined if it has full access. */
 export async function restrictionOf(socket: Socket, access: WebAccess): Promise<string | undefined> {

@@ -62,7 +62,7 @@ async function readOwners(proc: string, wanted: ReadonlySet<string>): Promise<Ow
           owners.set(row, [...(owners.get(row) ?? []), Number(uid)])
       }
     } catch (error) {
-      // A kernel without IPv6 has no tcp6.
+      // Ignore a missing file: a kernel without IPv6 has no /proc/net/tcp6.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
     }
   }

@@ -19,7 +19,7 @@ export interface Web {
 export interface WebInit {
   /** `HOST:PORT` on loopback, `off`, or undefined for DEFAULT_WEB. */
   readonly address: string | undefined
-  /** Defaults to `owner`. */
+  /** Which local users may see private data such as app output. Defaults to `owner`. */
   readonly access?: WebAccess | undefined
   readonly api: Pick<Api, 'answer'>
   /** The directory of the built page. Defaults to `page` next to the program. */

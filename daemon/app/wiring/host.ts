@@ -62,7 +62,7 @@ export interface HostParts {
   /** Feature flags that this host announces in addition to those of its fleetd version. */
   readonly features: readonly string[]
   start(): void
-  /** Call before the host joins its fleet as a member of this group. */
+  /** Prepares the host for membership in `group`. Call it before the host joins its fleet. */
   enterGroup(group: string): Promise<void>
   /** Drains the host and stops its programs. Only `stop` may follow. Resolves to a list of any problems. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
@@ -105,7 +105,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const { services, promises, drift, secrets, evidence } = shared
   const consents = await openConsents(context, layers)
   const jobs = createJobs(node, { layers, ledger, isOutOfService: state.isOutOfService })
-  /** Called when a layer or the drain has changed. */
+  /** Updates services, health, host promises and jobs after a layer or the host's drain state has changed. */
   const onChange = (): void => {
     for (const [name, driver] of layers.drivers) services.release(name, driver.settings())
     health.changed()

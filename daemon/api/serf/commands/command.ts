@@ -14,7 +14,7 @@ export interface Reply {
 }
 
 export interface Command {
-  /** Undefined for a command without a body. */
+  /** The schema of the request body. Undefined for a command without a body. */
   readonly body: z.ZodType | undefined
   /** The body to send with an error: clients that expect a body read one even then. */
   readonly empty: unknown

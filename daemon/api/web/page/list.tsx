@@ -43,7 +43,7 @@ export function List<T>({ label, items, columns, keyOf, open }: ListProps<T>) {
   const start = Math.max(0, Math.min(first, items.length - seen) - BEYOND)
   const end = Math.min(items.length, start + seen + STEP + 2 * BEYOND)
 
-  /** Takes the scrolled element as an argument, because the event may arrive after the list is unmounted. */
+  /** Updates the first visible row. It uses the event's target, because the list may already be unmounted. */
   const onScroll = ({ currentTarget }: { readonly currentTarget: HTMLElement }): void => {
     const at = Math.floor(currentTarget.scrollTop / height.row)
     setFirst(at - (at % STEP))

@@ -4,7 +4,7 @@ import { createFleetReader, type Fleet, NOBODY } from './fleet.ts'
 
 /** Milliseconds before reopening a stream that the daemon refused. */
 const RETRY = 3_000
-/** Seconds that the daemon may spend on a polled request, and on a submitted document. */
+/** The daemon's time limits in seconds: for a poll, the first load of a long list, and a document submission. */
 const WAIT_SECONDS = { poll: 5, first: 120, send: 10 }
 /** Milliseconds before retrying a failed one-off request. */
 const ONCE_MORE = 30_000

@@ -102,7 +102,7 @@ function CellView({ cell, pitch }: { cell: Cell; pitch: number }) {
     const column = Math.floor(((event.clientX - marks.left) / marks.width) * columns)
     const row = Math.floor(((event.clientY - marks.top) / marks.height) * rows)
     const member = column >= 0 && column < columns && row >= 0 ? members[row * columns + column] : undefined
-    // A keyboard activation has no coordinates.
+    // Follow the link as usual if no icon was clicked. A keyboard activation (`detail` 0) has no coordinates.
     if (event.detail === 0 || member === undefined) return
     event.preventDefault()
     location.hash = memberLink(member.id)

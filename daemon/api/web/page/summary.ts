@@ -15,7 +15,7 @@ export interface Cell {
 export interface FleetMap {
   readonly zones: readonly string[]
   readonly groups: readonly string[]
-  /** Undefined for an empty cell. */
+  /** Returns the cell for a zone and group, or undefined if it has no members. */
   cell(zone: string, group: string): Cell | undefined
   /** The number of members in the largest cell. */
   readonly most: number

@@ -46,7 +46,7 @@ export function AppsView({ fleet }: { fleet: Fleet }) {
 }
 
 function AppCard({ fleet, app }: { fleet: Fleet; app: AppView }) {
-  // An app without a placement runs on every host, so only those with a problem are worth naming.
+  // An app without a placement runs on every host, so list only the hosts that have a problem.
   const listed = worstFirst(fleet, app).filter(({ problem }) => problem !== null || app.placement !== undefined)
   return (
     <li class="card">

@@ -73,10 +73,11 @@ function Layer({ layer, image, since, until, marks, compared }: LayerDrift) {
 }
 
 function comparison(compared: LayerDrift['compared'], now: number): string {
-  if (compared === null) return 'it has not been checked for drift yet'
+  if (compared === null) return 'the layer has not been checked for drift yet'
   const { error, total, files, bytes, at } = compared
   if (error !== null) return `the drift check failed: ${error}`
-  const found = total === 0 ? 'it matches its image' : `it differs from its image in ${plural(total, 'place')}`
+  const found =
+    total === 0 ? 'the layer matches its image' : `the layer differs from its image in ${plural(total, 'place')}`
   return `${found} (${plural(files, 'file')}, ${bytesOf(bytes)}, looked at ${at > now - 1_000 ? 'now' : `${ageOf(now - at)} ago`})`
 }
 
