@@ -23,7 +23,7 @@ export function agentImageProblem(
   { release, labels }: Pick<Manifest, 'release' | 'labels'>,
   architecture: string,
 ): string | undefined {
-  if (release !== undefined) return 'it is the release of an app, and this layer is fleetd itself'
+  if (release !== undefined) return 'the image is the release of an app, but this layer runs fleetd itself'
   const builtFor = labels[ARCHITECTURE_LABEL] ?? architecture
-  return builtFor === architecture ? undefined : `it is for ${builtFor}, and this host is ${architecture}`
+  return builtFor === architecture ? undefined : `the image is built for ${builtFor}, but this host is ${architecture}`
 }

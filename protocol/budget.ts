@@ -15,6 +15,6 @@ export function budgetOf(policy: Policy, group: string, size: number): number | 
   return budget === undefined ? undefined : amountOf(budget, size)
 }
 
-/** How long a host of the group may be gone before the voters reclaim it, in milliseconds. Undefined: they never do. */
+/** How long a host may be down before the voters reclaim its permits, in milliseconds. Undefined means never. */
 export const reclaimAfterOf = (policy: Policy, group: string): number | undefined =>
   (policy.groups[group] ?? policy.groups['*'])?.reclaimAfter

@@ -2,8 +2,8 @@ import { hash } from 'node:crypto'
 import { decode, encode } from './codec.ts'
 import { FleetError } from './errors.ts'
 
-// The difference between two versions of a small message, as a msgpack list: bytes to insert, and pairs of an offset and
-// a length to copy from the base. It has no checksum, since what it encodes is signed or checked by its id.
+// Encodes the difference between two versions of a small message as a msgpack list of literal bytes and (offset,
+// length) ranges to copy from the old version. No checksum is needed: the message is verified by its signature or id.
 
 /** The block size for indexing the old message. Any shared byte sequence of at least twice this size is found. */
 const BLOCK_BYTES = 8
@@ -81,7 +81,8 @@ export function applyDelta(base: Uint8Array, delta: Uint8Array, maxBytes: number
   for (let at = 0; at < parts.length; at++) {
     const piece = parts[at] instanceof Uint8Array ? (parts[at] as Uint8Array) : copyOf(base, parts[at], parts[++at])
     bytes += piece.byteLength
-    if (bytes > maxBytes) throw new FleetError('too-large', `the result of a delta exceeds ${maxBytes} bytes`)
+    if (bytes > maxBytes)
+      throw new FleetError('too-large', `the message decoded from a delta exceeds ${maxBytes} bytes`)
     pieces.push(piece)
   }
   return Buffer.concat(pieces, bytes)

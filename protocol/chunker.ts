@@ -34,7 +34,7 @@ export function cut(data: Uint8Array, from = 0): number {
 
 /** The position after the first byte in [start, end) at which the hash matches the mask, or 0. */
 function findCut(view: DataView, start: number, end: number, mask: number): number {
-  // Locals that are known to be integers, and one load for four bytes, make this twice as fast.
+  // Using integer-typed locals and reading four bytes at a time makes this loop twice as fast.
   const gear = GEAR
   const bits = mask | 0
   const last = end | 0

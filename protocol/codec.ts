@@ -42,7 +42,7 @@ function unpack(bytes: Uint8Array): unknown {
 export function* decodeList(bytes: Uint8Array): Generator<unknown> {
   const tag = bytes[0] ?? 0
   let at = tag >> 4 === 0x9 ? 1 : tag === 0xdc ? 3 : tag === 0xdd ? 5 : Number.POSITIVE_INFINITY
-  if (at > bytes.byteLength) throw new FleetError('corrupt', 'message is not a list')
+  if (at > bytes.byteLength) throw new FleetError('corrupt', 'malformed message: expected a msgpack list')
   const count = at === 1 ? tag & 0x0f : bytes.subarray(1, at).reduce((sum, byte) => sum * 256 + byte, 0)
   for (let index = 0; index < count; index++) {
     const start = at

@@ -16,7 +16,7 @@ export interface Coordinate {
 }
 
 export const COORDINATE_DIMENSIONS = 8
-/** The initial and largest error. */
+/** The maximum value of a coordinate's `error`, which is also its initial value. */
 export const COORDINATE_ERROR_MAX = 1.5
 /** The upper bound of a round trip and of each component of a coordinate, in seconds. */
 export const COORDINATE_SPAN = 10

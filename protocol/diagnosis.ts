@@ -44,7 +44,7 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
   if (status !== 'alive' && status !== 'suspect') {
     const state = status === undefined ? 'is no longer a member' : status === 'left' ? 'has left' : 'is down'
     const isSwitching = status === 'failed' && permit !== undefined && host.layers?.some(isReplacingSystem) === true
-    const holding = isSwitching ? 'is rebooting into another system image and holds' : `${state} and holds`
+    const holding = isSwitching ? 'is rebooting into a different system image and holds' : `${state} and holds`
     const problem = permit === undefined ? state : `${holding} permit ${permit.token}`
     if (reclaimAfterMs !== undefined && (status === 'failed' || permit !== undefined))
       return found(
@@ -56,27 +56,41 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
       return found(
         'down',
         problem,
-        'bring it back or, to continue without it until it returns',
+        'bring the host back or, to let rollouts continue while it is down',
         `fleetctl force-leave ${reference}`,
       )
     const writeOff = `fleetctl node write-off ${reference} --reason gone`
     if (isSwitching)
-      return found('down', problem, 'it should return by itself; only if it is permanently gone', writeOff)
-    return found('down', problem, 'bring it back or, if it is certainly down', writeOff)
+      return found(
+        'down',
+        problem,
+        'wait for the host to finish rebooting or, only if it is permanently gone',
+        writeOff,
+      )
+    return found('down', problem, 'bring the host back or, if you are certain that it is down', writeOff)
   }
   if (host.isWrittenOff === true) {
     const problem = 'was written off, and gets no updates or traffic'
-    return found('written-off', problem, 'switch it off or, to use it again', `fleetctl node readmit ${reference}`)
+    return found(
+      'written-off',
+      problem,
+      'switch the host off or, to use it again',
+      `fleetctl node readmit ${reference}`,
+    )
   }
   if (permit === undefined)
-    return found('unhealthy', 'fails its checks', 'repair it; to see which check fails', 'fleetctl status')
+    return found('unhealthy', 'fails its checks', 'repair the host; to see which check fails', 'fleetctl status')
   if (permit.kind === 'drain')
     return found('drained', 'is drained', 'to put it back into service', `fleetctl node undrain ${reference}`)
-  const advice = 'let its update agent finish and release the permit'
+  const advice = "wait for the host's update agent to finish and release the permit"
   return found('rebooting', `holds permit ${permit.token} for a reboot`, advice)
 }
 
-const ORDER_ADVICE = { resume: 'to go on', undo: 'to roll it back', abort: 'to end it without rolling back' }
+const ORDER_ADVICE = {
+  resume: 'to resume the rollout',
+  undo: 'to roll it back',
+  abort: 'to end the rollout without rolling back',
+}
 
 export const orderRemedy = (
   verb: keyof typeof ORDER_ADVICE,
@@ -108,7 +122,7 @@ export const distinctLosses = (lost: readonly GroupVoters[]): GroupVoters[] =>
   lost.filter(each => each.offline !== true || each === lost.find(({ offline }) => offline))
 
 export function quorumLoss(lost: GroupVoters): string {
-  if (lost.offline === true) return 'this device is offline, so only its own state is current'
+  if (lost.offline === true) return 'this device is offline, so its information about other hosts may be out of date'
   if (lost.cutOff === true)
     return `this host has reached no other member of the fleet, so it cannot read the ledger of group ${lost.group}`
   const silent = silentVoters(lost)

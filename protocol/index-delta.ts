@@ -33,7 +33,8 @@ export function encodeIndexDelta(index: readonly ChunkRef[], base: readonly Chun
 /** Rebuilds an index of `chunks` entries, which the caller must check against its manifest. Throws `corrupt`. */
 export function applyIndexDelta(delta: Uint8Array, base: readonly ChunkRef[], chunks: number): Uint8Array {
   const view = Buffer.from(delta.buffer, delta.byteOffset, delta.byteLength)
-  const invalid = (): FleetError => new FleetError('corrupt', 'the chunk index does not fit its base image')
+  const invalid = (): FleetError =>
+    new FleetError('corrupt', 'the chunk index delta is malformed or does not match its base image')
   const index = Buffer.alloc(chunks * INDEX_ENTRY_BYTES)
   let filled = 0
   for (let at = 0; at < view.byteLength; ) {

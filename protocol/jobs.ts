@@ -4,8 +4,8 @@
 export const PRE_DEPLOY = 'preDeploy'
 
 /**
- * `stopped`: fleetd ended it early, because its host or its release went away. `lost`: its host died or stayed
- * unreachable, so the outcome is unknown.
+ * The outcomes of a job run. `stopped`: fleetd ended the run early, because its host or release went away. `lost`: its
+ * host died or stayed unreachable, so the result is unknown.
  */
 export const RUN_OUTCOMES = ['exited', 'timeout', 'out-of-memory', 'stopped', 'not-started', 'lost'] as const
 

@@ -22,6 +22,6 @@ export const mayBeKey = (value: string): boolean =>
 /** Whether a value given as a token file's path could instead be the token itself. */
 export const mayBeToken = (value: string): boolean => keyContentOf(value) !== undefined || !PATH.test(value)
 
-/** An error message for a value that names no file and must not be shown. */
+/** Builds the error for a setting that is not a readable file. It omits the value, which may be a secret. */
 export const notAFile = (setting: string, what: 'key' | 'token'): string =>
-  `${setting} names no file that can be read (the value is not shown, as it may be the ${what} itself); save the ${what} in a file with mode 0600 and give its path`
+  `${setting} is not the path of a readable file (the value is not shown, as it may be the ${what} itself); save the ${what} in a file with mode 0600 and give its path`

@@ -221,7 +221,7 @@ export function indexBytes(manifest: Manifest): number {
   if (bytes > LIMITS.chunkIndex)
     throw new FleetError(
       'too-large',
-      `image ${manifest.name}:${manifest.version} has ${manifest.chunks} chunks, more than an index of ${LIMITS.chunkIndex} bytes holds`,
+      `image ${manifest.name}:${manifest.version} has ${manifest.chunks} chunks, so its chunk index would exceed the limit of ${LIMITS.chunkIndex} bytes`,
     )
   return bytes
 }
@@ -249,7 +249,7 @@ export function assertIndex(bytes: Uint8Array, manifest: Manifest): void {
   if (size !== manifest.size)
     throw new FleetError(
       'corrupt',
-      `the chunks of ${manifest.name}:${manifest.version} add up to ${size} bytes, not ${manifest.size}`,
+      `the chunks of ${manifest.name}:${manifest.version} add up to ${size} bytes, but its manifest says ${manifest.size}`,
     )
 }
 

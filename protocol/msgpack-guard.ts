@@ -30,7 +30,7 @@ export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
 
   const skip = (length: number): void => {
     at += length
-    if (at > bytes.byteLength) throw new FleetError('corrupt', 'message is cut short')
+    if (at > bytes.byteLength) throw new FleetError('corrupt', 'message is truncated')
   }
   /** Reads an unsigned big-endian number of 1, 2 or 4 bytes. */
   const length = (size: number): number => {
@@ -39,7 +39,7 @@ export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
   }
   const enter = (count: number): void => {
     // Each value takes at least one byte, so a short message cannot claim a huge count.
-    if (count > bytes.byteLength - at) throw new FleetError('corrupt', 'message is cut short')
+    if (count > bytes.byteLength - at) throw new FleetError('corrupt', 'message is truncated')
     if (count === 0) return
     values += count
     if (values > maxValues) throw new FleetError('corrupt', `message has more than ${maxValues} values`)

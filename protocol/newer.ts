@@ -49,7 +49,7 @@ export const enumOr = <E extends z.ZodEnum>(known: E, fallback: z.output<E>) =>
 /** An object schema that preserves fields from newer fleetd versions, although its type omits them. */
 export const openObject = <S extends z.ZodRawShape>(shape: S) => z.looseObject(shape) as unknown as z.ZodObject<S>
 
-/** The fields of an `openObject` that this release does not know. */
+/** Returns the fields of an `openObject` value that this fleetd version does not know. */
 export const unknownFields = (schema: z.ZodObject, value: object | undefined): Record<string, unknown> =>
   Object.fromEntries(Object.entries(value ?? {}).filter(([key]) => !Object.hasOwn(schema.shape, key)))
 

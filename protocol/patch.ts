@@ -81,7 +81,7 @@ export function applyPatch(patch: Uint8Array, pieces: readonly Uint8Array[], len
     const piece = isRest ? rest.subarray(taken, taken - number) : pieces[number]
     const isShort = isRest && piece?.byteLength !== -number
     if (piece === undefined || isShort || at + piece.byteLength > length)
-      throw new FleetError('corrupt', 'invalid chunk patch: a step is out of range')
+      throw new FleetError('corrupt', 'invalid chunk patch: it copies data that is out of range')
     if (isRest) taken += piece.byteLength
     chunk.set(piece, at)
     at += piece.byteLength

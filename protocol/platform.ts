@@ -66,7 +66,7 @@ export function bestMatch<T extends { readonly platform: Platform }>(
     ?.offer
 }
 
-/** Like `bestMatch`, and a 64-bit host falls back to a 32-bit image. */
+/** Like `bestMatch`, but lets a 64-bit host fall back to a 32-bit image. */
 export function bestForHost<T extends { readonly platform: Platform }>(
   offers: readonly T[],
   host: Platform,

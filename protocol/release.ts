@@ -18,7 +18,7 @@ export const releaseSchema = z.strictObject({
   secrets: recordOf(secretName, digest, LIMITS.releaseSecrets),
   /** Tags that a host must have to run the release, as regular expressions. Also applies to hosts that join later. */
   select: recordOf(z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern), LIMITS.tagPatterns),
-  /** Set on the empty release that `undeploy` rolls out. It says what becomes of FLEET_DATA. */
+  /** Set only on the empty release that `undeploy` rolls out. It says whether FLEET_DATA is kept or deleted. */
   undeploy: z.enum(['keep-data', 'purge']).optional(),
 })
 export type Release = z.infer<typeof releaseSchema>
@@ -26,7 +26,7 @@ export type Release = z.infer<typeof releaseSchema>
 /** The versions of the empty releases that `undeploy` rolls out. No other release may have them. */
 export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } as const
 
-/** Whether `name:version` is that of a release that `undeploy` rolls out. */
+/** Whether a `name:version` label identifies one of the empty releases that `undeploy` rolls out. */
 export const isUndeployment = (version: string | null): boolean =>
   Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
 

@@ -66,6 +66,6 @@ export function scheduleProblem(schedule: string): string | undefined {
   }
   if (times.length === 0) return 'the schedule never matches an existing date'
   return times.some((at, index) => at - (times[index - 1] ?? Number.NEGATIVE_INFINITY) < MIN_INTERVAL_MS)
-    ? `expected times that are at least ${MIN_INTERVAL_MS / 1000} s apart; in a schedule with six fields, the first field is seconds`
+    ? `expected scheduled runs that are at least ${MIN_INTERVAL_MS / 1000} s apart; in a schedule with six fields, the first field is seconds`
     : undefined
 }

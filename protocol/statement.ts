@@ -189,7 +189,8 @@ function verifiedSigners(
   const signers: PublicKey[] = []
   for (const [signer, signature] of signatures) {
     const key = Buffer.from(signer).toString('hex') as PublicKey
-    if (signers.includes(key)) throw new FleetError('corrupt', `${domain}: signed twice by one key`)
+    if (signers.includes(key))
+      throw new FleetError('corrupt', `${domain}: the statement is signed twice by the same key`)
     if (!verifySignature(key, signed, signature))
       throw new FleetError('unauthorized', `${domain}: a signature does not verify`)
     signers.push(key)

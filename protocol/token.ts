@@ -49,7 +49,7 @@ export function formatToken({
   const content = encode([packChain(chain), invite.bytes, key.seed, bootstrap])
   const isReadable = chainSchema.safeParse(chain).success && encode(chain).byteLength <= MAX_CHAIN_BYTES
   if (content.byteLength > MAX_TOKEN_BYTES || !isReadable)
-    throw new FleetError('too-large', `the ${chain.length} policy versions of this fleet do not fit an invite token`)
+    throw new FleetError('too-large', `the ${chain.length} policy versions of this fleet do not fit in an invite token`)
   return PREFIX + Buffer.from(content).toString('base64url')
 }
 

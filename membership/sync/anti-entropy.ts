@@ -9,7 +9,7 @@ import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table
  * LIMITS.linkFrame, because verifying this much already blocks the event loop for about 20 ms.
  */
 const FRAME_BYTES = 64 * 1024
-/** Limit on the answer to one `want`: a link's send queue holds no more. The remainder is requested again. */
+/** The size limit of the reply to one `want` frame, set by a link's send queue. The peer requests the rest again. */
 const ANSWER_BYTES = 2 * 1024 * 1024
 /** The number of keys per `keys` or `offer` frame. A `keys` frame may exceed it, because buckets are not split. */
 const KEYS_PER_FRAME = 256
@@ -113,7 +113,7 @@ export function lackedBy(table: TableDigests, theirs: Pick<Keys, 'members' | 'do
 const compareRanks = (a: Rank, b: Rank): number => a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || a[3] - b[3]
 const newer = (a: Rank | null, b: Rank | null): boolean => a !== null && (b === null || compareRanks(a, b) > 0)
 
-/** True if `key` names a statement that `known` does not cover. */
+/** Whether a peer's summary of a member (`key`) has a statement that is missing from our summary (`known`). */
 function lacks(known: Key | undefined, key: Key): boolean {
   if (known === undefined || newer(key.record, known.record) || newer(key.vitals, known.vitals)) return true
   return compareRanks(known.record, key.record) === 0 && key.claims.some(claim => !known.claims.includes(claim))
@@ -170,9 +170,9 @@ export const claimItems = (entry: MemberEntry): Item[] => [
 export interface Puller {
   /** Queues the ids that are not requested yet. Returns the `want` to send, unless one to this peer is in flight. */
   ask(now: Millis, peer: NodeId, names: Names): Frame | undefined
-  /** The peer has answered its `want` in full. Returns the next one. */
+  /** Records that the peer has fully answered its `want` request. Returns the next request to send, if any. */
   answered(now: Millis, peer: NodeId): Frame | undefined
-  /** The link is down: its pending members and documents may be requested from other peers. */
+  /** Forgets a disconnected peer, so that items pending from it can be requested from other peers. */
   drop(peer: NodeId): void
   /** Expires overdue requests. True if any request was abandoned since the last call. */
   missed(now: Millis): boolean

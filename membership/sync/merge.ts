@@ -150,7 +150,7 @@ export function createMerger(init: MergerInit): Merger {
         // Ignore an incarnation that this run never signed. If it exists, its record will arrive too; if not, a forged
         // suspicion must not drive the epoch up.
         if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
-        // Count once per incarnation: further suspicions say nothing new about local health.
+        // Penalize local health only once per incarnation: further suspicions add no information.
         if (localNode.nextAt() > now + profile.probeInterval && overlay.mayObserve(item.observer, self))
           awareness.refuted()
         return localNode.refute(now)

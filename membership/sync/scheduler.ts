@@ -43,7 +43,7 @@ export interface SyncScheduler {
   fetch(now: Millis, peer: NodeId, node: NodeId): void
   /** Stops requesting a superseded document for a day. */
   forget(now: Millis, document: Digest): void
-  /** The policy changed: requests rejected documents again soon. */
+  /** Schedules rejected documents to be requested again soon. Call it after a policy change. */
   reconsider(now: Millis): void
   /** Syncs with a random neighbour soon, or after the current burst. */
   syncSoon(now: Millis): void
@@ -64,7 +64,7 @@ export interface SyncSchedulerInit {
   readonly open: MembershipInit['open']
   readonly links: () => ReadonlyMap<NodeId, unknown>
   send(peer: NodeId, frame: Frame): void
-  /** Like `send`, but the frame does not replace a heartbeat. */
+  /** Like `send`, but the frame does not count as a heartbeat. */
   sendAside(peer: NodeId, frame: Frame): void
   publish(kind: Item[0], bytes: Uint8Array, nextReportOf?: NodeId): void
   /** True for a member that is only kept so that late gossip does not reintroduce it. */
@@ -248,7 +248,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
       }
     },
     wake(now) {
-      // Resume an abandoned pull with any neighbour.
+      // If a request was abandoned, sync with a random neighbour to fetch what is still missing.
       if (puller.missed(now)) syncSoon(now)
       if (now >= roundAt) {
         roundAt = now + profile.syncInterval / 2 + random.int(profile.syncInterval)

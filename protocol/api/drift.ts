@@ -70,7 +70,7 @@ export const consentSchema = z.object({
   /** The plan that used this consent, and the only one it is valid for. Null: valid for the next plan. */
   plan: digest.nullable(),
   reason: text,
-  /** The operators who gave it. */
+  /** The operators who gave the consent. */
   by: text,
 })
 export type ConsentView = z.infer<typeof consentSchema>

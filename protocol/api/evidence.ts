@@ -22,7 +22,7 @@ export const evidenceListSchema = z.object({
   ),
 })
 export type EvidenceList = z.infer<typeof evidenceListSchema>
-/** `digest` may be an unambiguous prefix. */
+/** A reference to an evidence bundle, by its digest or an unambiguous prefix. */
 export const evidenceRef = z.strictObject({
   digest: z.string().regex(/^[0-9a-f]{4,64}$/, 'expected a digest or a digest prefix'),
 })

@@ -18,7 +18,7 @@ export type VersionInfo = z.infer<typeof versionSchema>
 export const serviceStateSchema = z.object({
   ...serviceSchema.shape,
   health,
-  /** 0 means that the instance is about to stop and must get no traffic. */
+  /** The instance's share of traffic. 0 means that it is about to stop and must get no traffic. */
   weight,
 })
 export type ServiceStateView = z.infer<typeof serviceStateSchema>
@@ -41,7 +41,7 @@ export const infoSchema = z.object({
   api: list(z.string()),
   /** SHA-256 of the API's TLS certificate. Absent without TLS. */
   apiFingerprint: z.string().optional(),
-  /** The taints of its layers: `manual`, `drift`, `hotfix`, `age` or `promise`. */
+  /** The taints on this node's layers: `manual`, `drift`, `hotfix`, `age` or `promise`. */
   taint: list(z.string()),
   dataDir: z.string(),
   /** `0.1` if the data directory was created by fleetd 0.1. */
@@ -108,7 +108,7 @@ export const membersChangeSchema = z.object({
 })
 export type MembersChange = z.infer<typeof membersChangeSchema>
 
-/** `to` defaults to this node. */
+/** The two nodes of a round-trip time query. `to` defaults to this node. */
 export const rttQuerySchema = z.strictObject({ from: nodeRef, to: nodeRef.optional() })
 const rttEnd = z.object({ node: nodeId, name: label })
 export const rttSchema = z.object({

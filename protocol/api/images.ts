@@ -69,7 +69,10 @@ export type KeptFor = z.infer<typeof keptFor>
 export const copiesSchema = z.object({
   /** The requested number of replicas. */
   wanted: counter,
-  /** The members chosen to hold one; fewer than `wanted` if too few are eligible. `whole`: the replica is complete. */
+  /**
+   * The members chosen to hold a replica; fewer than `wanted` if too few are eligible. `whole` is true if the member's
+   * replica is complete.
+   */
   keepers: list(z.object({ node: nodeId, name: label, zone: label, whole: z.boolean() })),
 })
 export type Copies = z.infer<typeof copiesSchema>
@@ -84,7 +87,7 @@ export const imageSchema = z.object({
   chunks: counter,
   /** How many verified chunks this node has. The image is complete when this equals `chunks`. */
   held: counter,
-  /** True when a publisher of the policy signed its digest. */
+  /** True if a publisher listed in the policy has signed the image's digest. */
   endorsed: z.boolean(),
   /** A pinned image is never garbage collected on this node. */
   pinned: z.boolean(),
@@ -99,7 +102,7 @@ export type ImageList = z.infer<typeof imagesSchema>
 
 export const imageDetailSchema = imageSchema.extend({
   manifest: manifestSchema,
-  /** The publishers that signed it. */
+  /** The publishers that signed the image. */
   endorsers: list(publicKey),
 })
 export type ImageDetail = z.infer<typeof imageDetailSchema>
@@ -156,7 +159,7 @@ export const fetchProgressSchema = z.object({
   /** Bytes per second. */
   rate: z.number().nonnegative(),
   etaSeconds: z.number().nonnegative().nullable(),
-  /** How many peers it is being fetched from. */
+  /** The number of peers that the image is being fetched from. */
   peers: counter,
 })
 export type FetchProgress = z.infer<typeof fetchProgressSchema>
@@ -219,7 +222,7 @@ export const importedSchema = z.object({
       generation: counter,
       /** True if this node's ledger accepted the plan. A plan for another group is only forwarded. */
       started: z.boolean(),
-      /** Why it was not started. */
+      /** Why the plan was not started. */
       reason: z.string(),
     }),
   ),

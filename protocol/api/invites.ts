@@ -37,7 +37,7 @@ export type InviteView = z.infer<typeof inviteViewSchema>
 
 export const INVITE_ROUTES = {
   'GET /v1/invites': {
-    summary: 'List invites, oldest first, with the hosts that each admitted',
+    summary: 'List invites, oldest first, with the hosts that joined with each invite',
     result: z.object({ invites: list(inviteViewSchema) }),
   },
   'POST /v1/invites': {
@@ -46,7 +46,7 @@ export const INVITE_ROUTES = {
     result: z.object({}),
   },
   'POST /v1/invites/revocations': {
-    summary: 'Submit the signed revocation of an invite, which keeps new hosts out',
+    summary: 'Submit a signed revocation of an invite, so that no more hosts can join with the invite',
     ...sized(LIMITS.inviteRevocation),
     result: z.object({}),
   },

@@ -28,7 +28,7 @@ export type JobView = z.infer<typeof jobSchema>
 
 export const JOB_ROUTES = {
   'GET /v1/jobs/:group/:app': {
-    summary: "List the last runs of an app's jobs, and the times that were missed",
+    summary: "List the recent runs of an app's jobs, and the scheduled runs that were missed",
     params: z.strictObject({ group: label, app: label }),
     result: z.object({ group: label, app: label, jobs: list(jobSchema) }),
   },

@@ -4,7 +4,7 @@ import { type KeyPair, verifySignature } from '../keys.ts'
 /** The HTTP authentication scheme of a client that proves its key: `Authorization: Fleet-Key PUBLIC-KEY.SIGNATURE`. */
 export const KEY_SCHEME = 'Fleet-Key'
 
-/** A TLS 1.3 connection. Both of its ends export the same bytes, and no other connection does (RFC 9266). */
+/** A TLS 1.3 connection. Both ends export the same keying material, which is unique to the connection (RFC 9266). */
 export interface TlsSession {
   exportKeyingMaterial(length: number, label: string, context: Buffer): Buffer
 }

@@ -16,7 +16,7 @@ export const hostPromiseViewSchema = z.object({
   reason: z.string(),
   /** The fraction of the last 24 hours in which the promise held, from 0 to 1. Null if there is no data yet. */
   kept: z.number().min(0).max(1).nullable(),
-  /** When it was last broken, and when a repair last began. */
+  /** When the promise was last broken, and when a repair last began. */
   brokenAt: time.nullable(),
   repairedAt: time.nullable(),
 })

@@ -19,7 +19,7 @@ export const queryRequestSchema = z.strictObject({
   payload: payloadOf(LIMITS.queryPayload).default(new Uint8Array()),
   /** The names or ids of the nodes to query. */
   nodes: z.array(nodeRef).max(LIMITS.queryNodes).default([]),
-  /** RE2 expressions over the whole value of a tag. */
+  /** Maps each tag name to an RE2 expression that the tag's whole value must match. */
   tags: tagPatterns.default({}),
   groups: z.array(label).max(LIMITS.queryLabels).default([]),
   zones: z.array(label).max(LIMITS.queryLabels).default([]),

@@ -37,7 +37,7 @@ export const ROUTES = {
   },
   'GET /v1/members': { summary: 'List the members known to this daemon', result: fleet.membersSchema },
   'GET /v1/members/watch': {
-    summary: 'Stream all members, then every change',
+    summary: 'Stream the full member list, followed by every membership change',
     events: fleet.membersChangeSchema,
     lossless: true,
   },
@@ -80,9 +80,12 @@ export const ROUTES = {
     maxBody: MIB,
     result: fleet.joinedSchema,
   },
-  'POST /v1/leave': { summary: "Hand on this node's votes, leave the fleet and stop the daemon", result: leftSchema },
+  'POST /v1/leave': {
+    summary: "Transfer this node's voter roles, leave the fleet and stop the daemon",
+    result: leftSchema,
+  },
   'POST /v1/shutdown': {
-    summary: 'Drain this host, then stop its programs and the daemon. It stays a member',
+    summary: 'Drain this host, then stop its programs and the daemon. The host remains a fleet member',
     events: z.object({ step: z.string() }),
     result: z.object({ problems: z.array(z.string()).readonly() }),
   },
@@ -160,7 +163,7 @@ export const ROUTES = {
     result: images.fetchProgressSchema,
   },
   'POST /v1/images/:ref/spare': {
-    summary: 'Have a second member fetch an image that only one live member has',
+    summary: 'Replicate an image to a second member, if only one live member has it',
     params: image,
     body: images.spareCopyRequestSchema,
     events: images.spareCopyProgressSchema,
@@ -251,7 +254,7 @@ export const ROUTES = {
     result: rollouts.draftSchema,
   },
   'GET /v1/rollouts/:group/watch': {
-    summary: "Stream the status of a group's rollout, starting with the current one",
+    summary: "Stream the current status of a group's rollout, followed by every change",
     params: group,
     query: rollouts.appQuerySchema,
     events: rollouts.rolloutStatusSchema,
@@ -277,7 +280,7 @@ export const ROUTES = {
     result: keep.driftReportViewSchema,
   },
   'GET /v1/evidence': {
-    summary: 'List the evidence that reachable members have saved of replaced slots',
+    summary: 'List the evidence (logs and changed files) that reachable members saved before replacing a slot',
     query: evidence.evidenceQuerySchema,
     result: evidence.evidenceListSchema,
   },
@@ -297,7 +300,8 @@ export const ROUTES = {
     result: audit.auditListSchema,
   },
   'GET /v1/audit/verify': {
-    summary: "Verify one or all members' audit logs against their hash chains and the heads that peers store",
+    summary:
+      "Verify one or all members' audit logs against their hash chains and the signed checkpoints that peers store",
     query: audit.auditVerifyQuerySchema,
     result: audit.auditVerifiedSchema,
   },
@@ -307,7 +311,7 @@ export const ROUTES = {
     result: audit.auditPageSchema,
   },
   'GET /v1/why/:node': {
-    summary: 'Explain from its audit log why a node runs what it runs',
+    summary: "Explain why a node runs its current images, based on the node's audit log",
     params: z.strictObject({ node: nodeRef }),
     result: audit.whySchema,
   },

@@ -42,13 +42,13 @@ const group = z.strictObject({ group: label })
 
 export const SECRET_ROUTES = {
   'GET /v1/secrets/:group': {
-    summary: "List the names and current versions of a group's secrets. No route returns a value",
+    summary: "List the names and current versions of a group's secrets. The API never returns secret values",
     params: group,
     /** `unreachable` lists the group's members that did not answer, and so may have secrets that are not listed. */
     result: z.object({ secrets: list(secretViewSchema), unreachable: list(z.string()) }),
   },
   'GET /v1/secrets/:group/:name/draft': {
-    summary: 'Get the fields that the next statement about a secret must carry over',
+    summary: 'Get the existing hosts and versions of a secret, which are needed to sign a change to it',
     params: z.strictObject({ group: label, name: secretName }),
     result: secretDraftSchema,
   },

@@ -30,7 +30,7 @@ export type ServicesView = z.infer<typeof servicesViewSchema>
 const dnsQuerySchema = z.strictObject({
   /** A DNS message, as in RFC 8484. */
   query: z.base64url().max(2048),
-  /** How the response will reach its client, which limits its size. */
+  /** The transport to the DNS client. It determines the maximum size of the response. */
   transport: z.enum(['udp', 'tcp']),
 })
 const dnsResponseSchema = z.object({

@@ -35,7 +35,7 @@ const manifest = document(LIMITS.manifest)
 // Routes that carry bytes or read a whole image answer with a stream, so that clients apply no answer timeout to them.
 export const UPLOAD_ROUTES = {
   'POST /v1/uploads/missing': {
-    summary: 'List which chunks of a partial chunk index this daemon lacks, without storing anything',
+    summary: 'Given part of a chunk index, list the chunks that this daemon lacks. Stores nothing',
     ...indexPart,
   },
   'POST /v1/uploads/open': {
@@ -77,7 +77,7 @@ export const UPLOAD_ROUTES = {
     result: z.object({ digest, manifest: manifestSchema }),
   },
   'POST /v1/uploads/reuse': {
-    summary: 'Add an unsigned image with the content of another, fetching that one first if necessary',
+    summary: 'Add an unsigned image that reuses the content of a source image, fetching the source first if necessary',
     body: z.strictObject({ source: digest, manifest }),
     maxBody: 2 * LIMITS.manifest,
     events: progressSchema,

@@ -12,7 +12,7 @@ const groupVotersSchema = z.object({
   recover: z.string().nullable(),
   /** This host follows a plan under its local ledger, which needs no voter. */
   local: z.boolean(),
-  /** No majority answers, but this host has reached no other member, so it cannot tell whether the quorum is lost. */
+  /** Set if this host has reached no other member, so it cannot tell whether the silent voters mean a lost quorum. */
   cutOff: z.boolean().optional(),
   /** Set if this host is intermittent and reaches neither a voter nor an always-on member. Implies `cutOff`. */
   offline: z.boolean().optional(),

@@ -48,7 +48,7 @@ export interface AuditReport {
   readonly last: number
   /** The number of intact entries. */
   readonly entries: number
-  /** Signed heads that were compared with the log. */
+  /** The number of signed checkpoints (heads) that were compared with the log. */
   readonly heads: number
   /** The problems in the order in which they were found, up to `MAX_PROBLEMS`. */
   readonly problems: readonly AuditProblem[]
@@ -106,7 +106,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
       if (entry.seq - from > begun) report(from + 1, `${span(from + 1, entry.seq - 1)} missing or damaged`)
       const links = broken.at(-1)!
       if (entry.seq - from === 1 && broken.length === 1 && ![links.stated, links.actual].includes(entry.previous))
-        report(entry.seq, `it does not follow from entry ${from}: the hash chain is broken`)
+        report(entry.seq, `the entry does not follow from entry ${from}: the hash chain is broken`)
       return
     }
     if (expected === undefined) return
@@ -114,7 +114,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
     else if (entry.seq < expected)
       report(entry.seq, `the entry comes after entry ${expected - 1}: out of order or duplicated`)
     else if (entry.previous !== tip)
-      report(entry.seq, `it does not follow from entry ${entry.seq - 1}: one of the two was replaced`)
+      report(entry.seq, `the entry does not follow from entry ${entry.seq - 1}: one of the two was replaced`)
   }
 
   return {
@@ -132,7 +132,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
         if (head.hash !== read.actual)
           report(
             entry.seq,
-            `it is not the entry that this node signed at ${timeOf(head.at)} (${head.hash.slice(0, 12)}): the log was rewritten`,
+            `this is not the entry that this node signed at ${timeOf(head.at)} (${head.hash.slice(0, 12)}): the log was rewritten`,
           )
       }
       if (entry.kind === 'log-trimmed') trimmed.set(Number(entry.detail.to), entry.detail.hash ?? '')
@@ -146,8 +146,8 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
       const end = last?.seq ?? 0
       if (broken.length > 0) report(end + 1, DAMAGED)
       if (first !== undefined && first.seq > 1 && trimmed.get(first.seq - 1) !== first.previous)
-        report(1, `${span(1, first.seq - 1)} missing, and no log-trimmed entry accounts for that`)
-      // Report a truncation once, using the newest head past the end.
+        report(1, `${span(1, first.seq - 1)} missing, and no log-trimmed entry accounts for the gap`)
+      // Report a truncation only once, using the newest signed head that points past the end of the log.
       const beyond = heads.filter(head => head.seq > end).sort((a, b) => b.seq - a.seq)[0]
       if (beyond !== undefined && beyond.seq > end + broken.length)
         report(

@@ -61,7 +61,7 @@ export const auditEntrySchema = z.object({
   seq: counter.min(1),
   /** The node's wall-clock time when it wrote the entry. */
   at: time,
-  kind: z.string().regex(/^[a-z][a-z-]{0,31}$/, 'expected the kind of an entry'),
+  kind: z.string().regex(/^[a-z][a-z-]{0,31}$/, 'expected an audit entry kind, such as plan-accepted'),
   /** The group, layer, node or image that the entry is about. */
   subject: z.string().max(256),
   /** The operator keys that signed the action, `fleetctl` on this host, or '' if the node acted on its own. */

@@ -147,7 +147,7 @@ export function genesisVotersOf({ chain }: Authority, group: string): readonly N
 export const mayOrderCopies = ({ policy }: Authority, { signers }: Statement<CopiesOrder>): boolean =>
   signers.some(key => policy.operators.includes(key) || policy.publishers.includes(key))
 
-/** Throws `unauthorized` when the policy does not let this node take pushes. */
+/** Throws `unauthorized` if the policy does not let this node accept registry pushes. */
 export function assertMayPush(authority: Authority, node: NodeId): void {
   if (authority.policy.pushes !== 'publishers') return
   const key = keyOf(node)
@@ -167,7 +167,7 @@ function assertThreshold(statement: Statement<Policy>, policy: Policy): void {
   if (policy.threshold > policy.operators.length)
     throw new FleetError(
       'unauthorized',
-      `policy ${policy.version}: threshold ${policy.threshold} is more than its ${policy.operators.length} operators`,
+      `policy ${policy.version}: the signature threshold ${policy.threshold} is more than its ${policy.operators.length} operators can meet`,
     )
   const lacking = signaturesMissing(policy, statement)
   if (lacking > 0) {

@@ -52,8 +52,10 @@ function imageProblem(
   if (signed === undefined) return manifest.release === undefined ? undefined : 'nobody has signed this release'
   if (isPublisher(authority, signed) || !wasEverDeployer(authority, signed.signers)) return undefined
   if (!isDeployerOf(authority, signed.signers, manifest))
-    return 'the deployer key that signed it has no grant for its name, its layer or one of its secrets'
-  return manifest.release?.layer === layer ? undefined : `its deployer signed it for layer ${manifest.release?.layer}`
+    return "the deployer key that signed the image has no grant for the image's name, its layer or one of its secrets"
+  return manifest.release?.layer === layer
+    ? undefined
+    : `the deployer signed the release for layer ${manifest.release?.layer} only`
 }
 
 function planProblem(
@@ -64,14 +66,14 @@ function planProblem(
 ): string | undefined {
   const { name, release } = manifest
   if (!isGranted(authority, planners, { app: name, layer, group }))
-    return `the deployer key that signed the plan may not deploy ${name} there`
-  if (release !== undefined && release.layer !== layer) return `it is a release for layer ${release.layer}`
+    return `the deployer key that signed the plan may not deploy ${name} to that layer and group`
+  if (release !== undefined && release.layer !== layer) return `the image is a release for layer ${release.layer} only`
   if (signed === undefined) return 'nobody has signed this image'
   // Let a deployer roll back to a publisher's release: the publisher chose the program, so no secret is exposed.
   if (isPublisher(authority, signed)) return undefined
   return isGranted(authority, [...planners, ...signed.signers], { ...useOf(manifest), layer, group })
     ? undefined
-    : `it uses a secret that its deployer may not use in group ${group}`
+    : `the release uses a secret that its deployer may not use in group ${group}`
 }
 
 /**

@@ -1,7 +1,7 @@
 import { type NodeId, type PublicKey, publicKeyOf } from '../ids.ts'
 import type { Policy } from '../statements/policy.ts'
 
-/** Every key that may sign something in a fleet. */
+/** Returns the keys of all operators, publishers, deployers and members of a fleet. */
 export const keysOfFleet = (policy: Policy, members: readonly { readonly id: NodeId }[]): ReadonlySet<PublicKey> =>
   new Set([
     ...policy.operators,

@@ -28,7 +28,7 @@ export function openRecord(authority: Authority, bytes: Uint8Array, now: Millis)
   assertSelfSigned(record, record.body.node)
   const { node, invite } = checkCertificate(authority, record.body.certificate, now)
   if (node !== record.body.node)
-    throw new FleetError('unauthorized', 'the record carries the certificate of another node')
+    throw new FleetError('unauthorized', "the member record contains a different node's certificate")
   const body = withUnreadTags(record.body, invite.body)
   assertWithinInvite(body, invite.body)
   if (body.replaces !== undefined) assertLaunched(authority, node, body.replaces)
@@ -61,7 +61,10 @@ function assertLaunched(
     launch.body.node !== replaced ||
     launch.body.host !== host
   )
-    throw new FleetError('unauthorized', `node ${node} claims to replace ${replaced}, which did not request it`)
+    throw new FleetError(
+      'unauthorized',
+      `node ${node} claims to replace ${replaced}, which did not request that replacement`,
+    )
 }
 
 /** Verifies a statement that a node signed about itself, and that the node is not revoked. */
@@ -139,7 +142,8 @@ export function openPush(authority: Authority, bytes: Uint8Array, now: Millis): 
   const push = open(PUSH, authority.fleet, bytes)
   assertSelfSigned(push, push.body.node)
   const { node } = checkCertificate(authority, push.body.certificate, now)
-  if (node !== push.body.node) throw new FleetError('unauthorized', 'the push carries the certificate of another node')
+  if (node !== push.body.node)
+    throw new FleetError('unauthorized', "the registry push contains a different node's certificate")
   assertMayPush(authority, node)
   assertNotFromTheFuture({ ...push, clock: push.body.at }, now)
   return push

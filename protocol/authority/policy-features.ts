@@ -8,21 +8,21 @@ type Members = Parameters<typeof assertDeployersUnderstood>[2]
 
 const MAX_NAMED = 10
 
-/** Throws `refused` if the next policy turns on something that a member does not support, or loses a setting. */
+/** Throws `refused` if the next policy enables a feature that a member lacks, or drops a setting by accident. */
 export function assertPolicyUnderstood(current: Policy, next: Policy, members: Members): void {
   assertDeployersUnderstood(current, next, members)
   if (current.signedOrders === true && next.signedOrders === undefined)
     throw new FleetError(
       'refused',
-      `policy ${next.version} leaves out signedOrders, as fleetctl 0.1 does; upgrade fleetctl and make the change again`,
+      `policy ${next.version} leaves out signedOrders, probably because fleetctl 0.1 wrote it; upgrade fleetctl and make the change again`,
     )
   if (mayHaveDroppedDeployers(current, next))
     throw new FleetError(
       'refused',
-      `policy ${next.version} leaves out all deployers, as fleetctl 0.1 does; upgrade fleetctl and make the change again, or remove them first with "fleetctl policy edit --remove-deployer"`,
+      `policy ${next.version} leaves out all deployers, possibly because fleetctl 0.1 wrote it; upgrade fleetctl and make the change again, or remove the deployers first with "fleetctl policy edit --remove-deployer"`,
     )
   if (current.signedOrders !== true && next.signedOrders === true)
-    assertAllHave(members, 'signed-orders', 'signedOrders', 'pass on signed orders')
+    assertAllHave(members, 'signed-orders', 'signedOrders', 'forward signed orders')
   if (!reclaims(current) && reclaims(next)) assertAllHave(members, 'app-ledger', 'reclaimAfter', 'reclaim permits')
 }
 

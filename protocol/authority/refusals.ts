@@ -29,23 +29,27 @@ const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; readonly
     remedy: 'stop fleetd, empty its data directory and join with a new invite',
   },
   expired: {
-    cause: "this node's invite has expired or its signer was removed, and the member has no record of this node",
+    cause:
+      "this node's invite has expired or its signer was removed, and the contacted member has no record of this node",
     remedy: JOIN_AGAIN,
   },
   'invite-revoked': { cause: "an operator has revoked this node's invite", remedy: JOIN_AGAIN },
-  'invite-used': { cause: "this node's invite is for one host, and another has used it", remedy: JOIN_AGAIN },
+  'invite-used': {
+    cause: "this node's invite is single-use, and a different host has already used it",
+    remedy: JOIN_AGAIN,
+  },
   'token-expired': {
     cause: "the invite has expired by this host's clock",
     remedy: `if "date" shows the wrong time here, correct the clock and join again; otherwise ${JOIN_AGAIN}`,
   },
   'own-clock': {
     cause:
-      "the invite has expired by the member's clock, and this host's clock is wrong: it is before the invite was made",
+      "the invite has expired by the member's clock, and this host's clock is wrong: it shows a time before the invite was created",
     remedy: `correct this host's clock (timedatectl set-ntp true); then ${JOIN_AGAIN}`,
   },
   'member-clock': {
     cause: "the invite has expired by the member's clock but not by this host's, so one of the two clocks is wrong",
-    remedy: `compare "date" on both hosts and correct the wrong one (timedatectl set-ntp true); if that was this host's, ${JOIN_AGAIN}`,
+    remedy: `compare "date" on both hosts and correct the wrong clock (timedatectl set-ntp true); if this host's clock was wrong, ${JOIN_AGAIN}`,
   },
   invalid: {
     cause: "the member cannot verify this node's certificate, and may lack the policy that names the invite's signer",
@@ -53,7 +57,7 @@ const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; readonly
   },
   unexplained: {
     cause:
-      "the member hung up on seeing this node's certificate, as fleetd 0.1 does if the node is revoked or its invite has expired",
+      "the member closed the connection after receiving this node's certificate; fleetd 0.1 does this if the node is revoked or its invite has expired",
     remedy: `unless this node was revoked, ${JOIN_AGAIN}`,
   },
 }

@@ -33,7 +33,7 @@ export function assertMayStartRun(
   manifest: Manifest,
 ): void {
   if (caller === undefined || !order.signers.includes(caller))
-    throw new FleetError('unauthorized', 'the request does not come from a key that signed it; it may be a replay')
+    throw new FleetError('unauthorized', "the caller's key did not sign this run request; it may be a replay")
   assertMaySignRun(policy, caller, order.body, manifest)
   const missing = runApprovalsMissing(policy, order, manifest)
   if (missing > 0)

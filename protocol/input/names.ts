@@ -4,6 +4,6 @@
 /** Converts `v1.2.3+build5` to `v1.2.3_build5`, as Helm does for registries. Also accepts `name:version`. */
 export const storedVersion = (version: string): string => version.replaceAll('+', '_')
 
-/** `acme/shop` and `@acme/shop` become `acme_shop`: an app's name is also a directory and a part of a URL. */
+/** Converts `acme/shop` or `@acme/shop` to `acme_shop`, because an app's name is used in paths and URLs. */
 export const storedAppName = (name: string): string =>
   /^@?\w[\w.-]*(\/\w[\w.-]*)+$/.test(name) ? name.replace('@', '').replaceAll('/', '_') : name

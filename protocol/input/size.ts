@@ -14,5 +14,5 @@ export function parseSize(text: string): number | undefined {
 /** Returns an error hint if the text is an ambiguous size, and undefined otherwise. */
 export function sizeAmbiguity(text: string): string | undefined {
   if (/\d,\d/.test(text)) return 'expected a size without a comma, such as 1.5G or 1500M'
-  return /(bits?|bps)(\/s)?$/i.test(text) ? 'expected bytes, not bits: 8 Mbit/s is 1MB' : undefined
+  return /(bits?|bps)(\/s)?$/i.test(text) ? 'expected bytes, not bits: for 8 Mbit/s, write 1MB' : undefined
 }

@@ -28,7 +28,7 @@ interface Anchor {
   isUsed?: true
 }
 
-const QUOTE_IT = 'to keep it, put the value in quotes'
+const QUOTE_IT = 'to keep the text, put the value in quotes'
 
 const offsetOf = (node: Node): number => node.range?.[0] ?? 0
 
@@ -64,7 +64,10 @@ export function review(contents: unknown, text: string): Review {
     if (anchor !== undefined) anchor.isUsed = true
     if (anchor?.size !== undefined) return anchor.size
     const unknown = `unknown alias *${name}: there is no anchor &${name} above it; put a value that starts with * in quotes`
-    found.problems.push([offsetOf(alias), anchor === undefined ? unknown : `alias *${name} is inside its own anchor`])
+    found.problems.push([
+      offsetOf(alias),
+      anchor === undefined ? unknown : `alias *${name} is circular: it is inside its own anchor`,
+    ])
     return { values: 0, characters: 0 }
   }
 
@@ -103,7 +106,7 @@ function reviewScalar(scalar: Scalar, text: string, { problems, warnings }: Revi
   const at = offsetOf(scalar)
   // Bytes in another encoding do no harm in a comment, so only keys and values are checked.
   if (typeof scalar.value === 'string' && scalar.value.includes('\ufffd'))
-    problems.push([at, 'it is not UTF-8; save the file with that encoding'])
+    problems.push([at, 'the file is not UTF-8; save it with UTF-8 encoding'])
   if (scalar.value === null && scalar.source === '' && /^[ \t]*#[^\s#]/.test(text.slice(at, at + 80)))
     warnings.push([at, `the value is empty, because # starts a comment; ${QUOTE_IT}`])
 }

@@ -53,7 +53,7 @@ export function parseYamlDocument(
 /** Rejects a file with too many tokens, brackets or aliases. It runs only the lexer, which needs almost no memory. */
 function assertSmall(file: string, text: string): void {
   const refusal = (excess: string): FleetError =>
-    new FleetError('bad-input', `${file}: it is too large for a settings file: it has more than ${excess}`)
+    new FleetError('bad-input', `${file}: the settings file is too large: it has more than ${excess}`)
   let [tokens, depth, aliases] = [0, 0, 0]
   for (const token of new Lexer().lex(text)) {
     if (token === '[' || token === '{') depth += 1

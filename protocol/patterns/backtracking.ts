@@ -50,7 +50,7 @@ function matchInProcess(pattern: string, values: readonly string[], signal?: Abo
 
 function failureOf(pattern: string, cause: Error & { readonly code?: unknown }): FleetError {
   const subject = `the pattern ${JSON.stringify(pattern)}`
-  const remedy = 'write it in RE2 syntax, without look-around, back-references or large repeat counts'
+  const remedy = 'write the pattern in RE2 syntax, without look-around, back-references or large repeat counts'
   // A code such as ENOMEM means that the process did not start.
   return typeof cause.code === 'string'
     ? new FleetError('internal', `cannot start a process to match ${subject}: ${cause.code}; ${remedy}`, { cause })

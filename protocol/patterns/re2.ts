@@ -79,5 +79,5 @@ function effortOf(pattern: string): number {
 const tooLarge = (): FleetError =>
   new FleetError(
     'bad-input',
-    'the patterns are too large together; use fewer or shorter patterns, or smaller repeat counts',
+    'the combined patterns are too large; use fewer or shorter patterns, or smaller repeat counts',
   )

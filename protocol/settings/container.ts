@@ -30,7 +30,7 @@ export function portProblem(template: string): string | undefined {
   if (address !== undefined && !isAddress(address)) return 'expected an IP address before the ports, not a name'
   const inside = countPorts(target)
   const outside = published ? countPorts(published) : inside
-  if (inside === 0 || outside === 0) return 'expected ports from 1 to 65535, and the lower end of a range first'
+  if (inside === 0 || outside === 0) return 'expected ports from 1 to 65535, with any range written as LOW-HIGH'
   return inside > 1 && outside > 0 && inside !== outside
     ? 'expected host and container port ranges of the same length'
     : undefined
@@ -64,7 +64,7 @@ export function volumeProblem(template: string): string | undefined {
   if (options.includes('ro') && options.includes('rw')) return 'expected ro or rw, not both'
   return options.every(option => VOLUME_OPTIONS.includes(option))
     ? undefined
-    : `expected options among ${VOLUME_OPTIONS.join(', ')}`
+    : `expected each volume option to be one of ${VOLUME_OPTIONS.join(', ')}`
 }
 
 const numberOrText = z.union([z.number(), text])
@@ -127,5 +127,5 @@ export const containerFields = {
   ports: z.array(portSchema).max(64).default([]),
   volumes: z.array(volumeSchema).max(64).default([]),
   /** False turns the image's HEALTHCHECK off. */
-  healthcheck: z.boolean({ error: 'expected true or false; write a check of your own under "checks"' }).optional(),
+  healthcheck: z.boolean({ error: 'expected true or false; to define a custom health check, use "checks"' }).optional(),
 }

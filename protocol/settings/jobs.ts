@@ -46,7 +46,7 @@ export const jobFields = {
     .refine(jobs => Object.keys(jobs).length <= LIMITS.jobs, `expected at most ${LIMITS.jobs} jobs`)
     .refine(
       jobs => !Object.hasOwn(jobs, PRE_DEPLOY),
-      `${PRE_DEPLOY} cannot be the name of a job; move it to the top level`,
+      `${PRE_DEPLOY} cannot be the name of a job; move it to the top level of the file`,
     )
     .optional(),
 }

@@ -12,7 +12,7 @@ import { command, commandLine, relativePath, text, variableName, writablePath } 
 
 /** Settings common to all drivers. Times are milliseconds after parsing. */
 export const layerFields = {
-  /** Added to the daemon's environment for everything that the layer runs. */
+  /** Variables added to the daemon's environment for every process that the layer runs. */
   env: z.record(variableName, text).default({}),
   hooks: z
     .strictObject({
@@ -49,7 +49,7 @@ export const layerFields = {
 /** Settings for a layer whose program fleetd supervises, as a process or in a container. */
 export const programFields = {
   ...layerFields,
-  /** A name or a numeric id, optionally followed by `:group`. For a container, a user inside it. */
+  /** The user to run as: a name or numeric id, with an optional `:group`. For a container, a user in the container. */
   user: z
     .string()
     .regex(/^[A-Za-z0-9_][A-Za-z0-9_.$-]{0,63}(:[A-Za-z0-9_][A-Za-z0-9_.$-]{0,63})?$/, 'expected USER or USER:GROUP')

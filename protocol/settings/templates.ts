@@ -8,7 +8,7 @@ export interface Reference {
 
 export type TemplatePart = string | Reference
 
-/** The last alternative matches a `${` that starts no valid reference. */
+/** Matches `$$` or a variable reference. The last alternative catches a malformed `${`. */
 const TOKEN = /\$\$|\$([A-Za-z_]\w*)|\$\{([A-Za-z_]\w*)(?::-([^${}]*))?\}|\$\{/g
 
 /** The variables that a program gets by default, in addition to `run.env`, its secrets and the FLEET_ variables. */

@@ -21,7 +21,7 @@ const NOT_INSIDE = 'expected a path within the slot, such as var/cache'
 
 export const relativePath = text.min(1).max(1024).refine(staysInside, NOT_INSIDE)
 
-/** Like `relativePath`, and may start with `./` or end with a slash. */
+/** Like `relativePath`, but may start with `./` or end with a slash. */
 export const writablePath = text
   .max(1024)
   .transform(path => path.replace(/^\.\//, ''))

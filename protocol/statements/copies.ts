@@ -7,7 +7,7 @@ import { digest } from './fields.ts'
 /** An operator or publisher sets how many replicas of an image the fleet keeps. The newest order per image wins. */
 export const copiesOrderSchema = z.object({
   image: digest,
-  /** Copied from the manifest, which the assigned nodes may not have yet. */
+  /** The image's name and version, repeated here because the assigned nodes may not have the manifest yet. */
   name: imageName,
   version: imageVersion,
   /** 0 cancels replication. */

@@ -24,7 +24,7 @@ export const policyGroupSchema = openObject({
     .min(1)
     .max(7)
     .refine(voters => voters.length % 2 === 1, 'expected an odd number of voters')
-    .refine(voters => new Set(voters).size === voters.length, 'the genesis voters name a node twice'),
+    .refine(voters => new Set(voters).size === voters.length, 'genesisVoters lists the same node twice'),
 })
 
 /** A key that may deploy some apps to some groups, and do nothing else. */

@@ -5,8 +5,8 @@ import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, reason, recordOf, time } from './fields.ts'
 
 /**
- * Epochs per era. Within an era, each epoch is closed by a majority of its voters. An operator's recovery starts a new
- * era when that majority is lost. The era is the epoch's high digits; the first epoch of all is 1.
+ * The number of ledger epochs in an era. Normally a majority of voters closes each epoch; if that majority is lost, an
+ * operator's recovery starts a new era. An epoch's high digits are its era. A new ledger starts at epoch 1.
  */
 export const ERA = 1_000_000
 export const eraOf = (epoch: number): number => Math.floor(epoch / ERA)
@@ -55,12 +55,15 @@ export const recoverySchema = z
     ({ voters, lost }) => voters.every(node => !lost.includes(node)),
     'a lost voter cannot be one of the new voters',
   )
-  .refine(({ lost, fenced }) => lost.every(node => fenced.includes(node)), 'every lost voter must be written off')
+  .refine(
+    ({ lost, fenced }) => lost.every(node => fenced.includes(node)),
+    'the recovery must write off every lost voter',
+  )
   .refine(
     ({ members, fenced }) =>
       new Set(members.map(({ node }) => node)).size === members.length &&
       members.every(({ node }) => !fenced.includes(node)),
-    'members must be distinct and not written off',
+    "the recovery's member list must not contain duplicates or written-off nodes",
   )
 export type Recovery = z.infer<typeof recoverySchema>
 export const RECOVERY: StatementKind<Recovery> = {

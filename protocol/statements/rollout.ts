@@ -88,7 +88,7 @@ export type Placement = z.infer<typeof placementSchema>
 export const planSchema = z
   .object({
     group: label,
-    /** The plan's number in its group; only grows. */
+    /** The plan's sequence number in its group. Each new plan has a higher number. */
     generation: z.number().int().min(1),
     layer: label,
     image: digest,
@@ -153,10 +153,10 @@ export const planSchema = z
     assignment: z.array(nodeId).max(LIMITS.replicas).optional(),
     reason,
   })
-  .refine(plan => new Set(plan.roster).size === plan.roster.length, 'the roster names a node twice')
+  .refine(plan => new Set(plan.roster).size === plan.roster.length, "the plan's roster lists the same node twice")
   .refine(
     ({ placement, assignment }) => (placement?.replicas == null) === (assignment === undefined),
-    'a plan has an assignment if and only if it sets a number of replicas',
+    'a plan must set both a replica count and a host assignment, or neither',
   )
   .refine(plan => plan.canary <= plan.roster.length, 'the plan has more canaries than nodes')
   .refine(
@@ -183,12 +183,12 @@ export const planSchema = z
   )
   .refine(
     plan => plan.coordination === 'group' || plan.preDeploy === undefined,
-    'a pre-deploy command cannot be used with local coordination, because it takes voters to ensure that it runs only once',
+    'a pre-deploy command cannot be used with local coordination, because voters are needed to ensure that the command runs only once',
   )
   .refine(
     ({ zones, roster }) =>
       zones === null || (zones.of.length === roster.length && zones.of.every(zone => zone < zones.names.length)),
-    'each node of the roster needs its zone',
+    'the plan must give a valid zone for each node in its roster',
   )
 export type Plan = z.infer<typeof planSchema>
 export const PLAN: StatementKind<Plan> = { domain: 'fleetd/plan/1', schema: planSchema, maxBytes: LIMITS.plan }
@@ -197,14 +197,17 @@ export const PLAN: StatementKind<Plan> = { domain: 'fleetd/plan/1', schema: plan
 export const orderSchema = z
   .object({
     group: label,
-    /** 0: the group has had no rollout yet. */
+    /** The rollout generation that the order applies to, or 0 if the group has had no rollout yet. */
     generation: z.number().int().min(0),
     verb: z.enum(['pause', 'resume', 'promote', 'abort', 'undo', 'write-off', 'readmit']),
     /** The node to write off or readmit. */
     node: nodeId.optional(),
     reason,
   })
-  .refine(({ generation, verb }) => generation > 0 || isNodeVerb(verb), 'the group has had no rollout yet')
+  .refine(
+    ({ generation, verb }) => generation > 0 || isNodeVerb(verb),
+    'the order requires a rollout, but the group has had no rollout yet',
+  )
 export type Order = z.infer<typeof orderSchema>
 export const ORDER: StatementKind<Order> = { domain: 'fleetd/order/1', schema: orderSchema, maxBytes: LIMITS.order }
 

@@ -74,7 +74,7 @@ async function run<T>(
 ): Promise<T | undefined> {
   // Load child_process at run time: the fleetctl bundle stubs out static imports of it, to start faster.
   const { spawn } = process.getBuiltinModule('node:child_process')
-  // Relative entries are dropped: they would find programs in the source directory.
+  // Drop relative PATH entries, which could run programs from the source directory.
   const PATH = `${process.env.PATH ?? '/usr/bin:/bin'}:/usr/sbin:/sbin`
     .split(':')
     .filter(directory => directory.startsWith('/'))

@@ -40,9 +40,10 @@ const CREDENTIAL_NAME = anyOf(
 /** Paths that get no credentials warning. Examples and libraries' test keys would drown out the real warnings. */
 const HARMLESS = /\.(example|sample|template|dist)$|(^|\/)(node_modules|site-packages|vendor)\//
 
-const KEY_LEFT_OUT = "left out, because an image never holds a fleet's private key; keep keys outside the source"
+const KEY_LEFT_OUT =
+  "left out, because an image must not contain a fleet's private key; keep keys outside the source directory"
 const LIKELY_CREDENTIALS =
-  'may hold credentials, and every member of the fleet can read an image; leave it out and use "fleetctl secret set"'
+  'may hold credentials, and every member of the fleet can read an image; exclude the file and use "fleetctl secret set"'
 
 export interface CredentialRules {
   /** Whether a key belongs to a member or is in the policy. Called only for key formats not specific to fleetd. */
@@ -92,7 +93,7 @@ export async function assertNoKey(file: FileEntry, rules: CredentialRules, warni
   if (rules.keepCredentials !== true && (await screen(file, searchedBytesOf(file), rules, warnings)) === 'key')
     throw new FleetError(
       'refused',
-      `an image cannot hold ${quote(file.path)}: it contains a fleet's private key; name another source`,
+      `an image cannot hold ${quote(file.path)}: it contains a fleet's private key; build the image from a different file`,
     )
 }
 

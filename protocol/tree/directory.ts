@@ -15,7 +15,7 @@ import { assertFits } from './size-limit.ts'
 import { openTree } from './tree.ts'
 import { quote, Warnings } from './warnings.ts'
 
-/** The walk is synchronous, and lets signals and timers run after this many entries. */
+/** The number of entries after which the synchronous directory walk yields, so that signals and timers can run. */
 const ENTRIES_PER_TURN = 2048
 
 /** Decides whether a path goes into the image. `search` excludes a directory but looks inside for paths to keep. */
@@ -122,11 +122,14 @@ function childrenOf(directory: string, isExcluded: boolean): Dirent[] {
 
 function add(walk: Walk, path: string): void {
   if (walk.kept.push(path) > MAX_ENTRIES)
-    throw new FleetError('too-large', `${quote(walk.prefix)} has more than ${MAX_ENTRIES} entries; leave some out`)
+    throw new FleetError(
+      'too-large',
+      `${quote(walk.prefix)} has more than ${MAX_ENTRIES} entries, the limit for an image; exclude some files`,
+    )
   assertPath(path, walk.prefix + path)
 }
 
-/** The entry for anything but a regular file. */
+/** Builds the entry for a directory or symbolic link. Throws `refused` for a socket, pipe or device. */
 function entryOf(location: string, path: string, info: BigIntStats): SourceEntry {
   if (info.isDirectory()) return { type: 'directory', path, mode: Number(info.mode) }
   const refused = (why: string): FleetError =>

@@ -35,7 +35,7 @@ export function assertPath(path: string, shown: string): void {
   const refuse = (why: string): never => {
     throw new FleetError('refused', `an image cannot hold ${quote(shown)}: ${why}; rename it or leave it out`)
   }
-  // Decoding leaves this character in place of invalid bytes.
+  // UTF-8 decoding replaces invalid bytes with U+FFFD.
   if (path.includes('\ufffd') || path.includes('\0')) refuse('its name is not valid UTF-8')
   const bytes = Buffer.byteLength(path)
   if (bytes > MAX_PATH_BYTES) refuse(`its path is longer than ${MAX_PATH_BYTES} bytes`)

@@ -4,8 +4,8 @@ import type { Warnings } from './warnings.ts'
 const SHEBANG_BYTES = 1024
 const LINK = 'an absolute symbolic link into the source directory will not resolve on a host; make it relative'
 const SCRIPT =
-  'the #! line names an interpreter in the source directory, which a host does not have; ' +
-  'start it through the interpreter, as in "venv/bin/python -m MODULE"'
+  'the #! line names an interpreter in the source directory, which will not exist on a host; ' +
+  'start the script through the interpreter, as in "venv/bin/python -m MODULE"'
 
 /** Warns about links and scripts that work only where they were built. `roots` name the source directory. */
 export function warnOfReferences(entries: readonly SourceEntry[], roots: readonly string[], warnings: Warnings): void {

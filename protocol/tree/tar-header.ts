@@ -83,7 +83,7 @@ function paxRecords({ name, linkname }: TarHeader): Buffer {
   return Buffer.from(paxRecord('path', name) + (linkname === '' ? '' : paxRecord('linkpath', linkname)))
 }
 
-/** A record starts with its own length, which counts the digits of that number too. */
+/** Formats a PAX record. It starts with its total length, including the digits of the length itself. */
 function paxRecord(key: string, value: string): string {
   const rest = ` ${key}=${value}\n`
   const bytes = Buffer.byteLength(rest)

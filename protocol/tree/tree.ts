@@ -49,7 +49,7 @@ export function warnOfMode(type: 'file' | 'directory', path: string, mode: numbe
   if (type === 'directory' && (mode & 0o002) !== 0)
     warnings.add('a world-writable directory is read-only on a host, unless it is listed under "writable"', path)
   if (type === 'file' && (mode & 0o100) === 0 && (mode & 0o011) !== 0)
-    warnings.add('a file that its owner cannot execute is not executable on a host', path)
+    warnings.add("a file without the owner's execute permission will not be executable on a host", path)
 }
 
 /** An entry in the tar: its header, its content, and zeros up to the next block. */

@@ -7,7 +7,7 @@ export interface Cause {
   readonly steps: readonly AuditEntry[]
 }
 
-/** Entry kinds that describe the node's state instead of one replacement. */
+/** The kinds of audit entry that describe the node's condition, rather than a step in replacing an image. */
 const MARKS: readonly string[] = ['taint', 'drift', 'hotfix', 'promise', 'repair']
 
 /**

@@ -1,6 +1,6 @@
 import { type AuditTail, type Digest, LIMITS, type Millis } from '../../protocol/index.ts'
 
-/** A stored head of another node's audit log. */
+/** A stored head (signed checkpoint) of another node's audit log. */
 export interface StoredHead extends AuditTail {
   readonly epoch: number
   readonly at: Millis
@@ -11,7 +11,7 @@ export interface StoredHead extends AuditTail {
 /** The stored heads of one node's audit log: the consistent heads, oldest first, and those that contradict them. */
 export interface HeadList {
   readonly heads: readonly StoredHead[]
-  /** Each one proves that the node rewrote its log or was restored from an old copy. */
+  /** Contradicting heads. Each proves that the node rewrote its log or was restored from an old copy. */
   readonly conflicts: readonly StoredHead[]
 }
 

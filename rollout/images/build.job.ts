@@ -3,7 +3,7 @@ import { FleetError, toFleetError } from '../../protocol/errors.ts'
 import type { ChunkRef, EarlierPacking, PublicKey } from '../../protocol/index.ts'
 import { cutTree, readDirectory, readPlainFile, type Tree } from '../../protocol/tree/index.ts'
 
-/** Chunks go to the daemon in batches of up to this size, because syncs dominate the cost. */
+/** The maximum size of a chunk batch sent to the daemon. Chunks are batched because fsync dominates the cost. */
 const BATCH_BYTES = 2 * 1024 * 1024
 /** The maximum number of batches in flight: being collected, written or synced. */
 const MAX_BATCHES = 3

@@ -25,7 +25,7 @@ export interface BuildRequest {
   readonly requires?: Manifest['requires'] | undefined
   readonly barrier?: boolean | undefined
   readonly reversible?: boolean | undefined
-  /** A file with the private half of one of these keys is left out, whatever its format. */
+  /** The fleet's public keys. A file that contains a matching private key is excluded, whatever its format. */
   readonly fleetKeys?: ReadonlySet<PublicKey>
   /** The store may hold images that fleetd 0.1 built. */
   readonly wasUpgradedFromFirst?: boolean
@@ -40,7 +40,7 @@ export interface BuiltImage {
   readonly warnings: readonly string[]
 }
 
-/** New chunks are written in batches of up to this size, because syncs dominate the cost. */
+/** The maximum size of a batch of new chunks. Writes are batched because fsync dominates the cost. */
 const BATCH_BYTES = 1024 * 1024
 /** The maximum number of batches in flight: being collected, written or synced. */
 const MAX_BATCHES = 3

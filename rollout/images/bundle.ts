@@ -257,7 +257,7 @@ function indexFromDelta(delta: Uint8Array, head: BundleHead, manifest: Manifest,
   if (known !== undefined) return encodeIndex(known)
   throw new FleetError(
     'refused',
-    `cannot import the bundle: it was exported with --since image ${head.since!.slice(0, 12)}, which is not on this host; import that one first, or export the image without --since`,
+    `cannot import the bundle: it was exported with --since image ${head.since!.slice(0, 12)}, which is not on this host; import that base image first, or export the image without --since`,
   )
 }
 

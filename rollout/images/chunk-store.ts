@@ -19,7 +19,7 @@ export interface Chunks {
   readonly put: Packs['put']
   /** Reads a chunk and verifies its digest. Undefined if absent. A damaged chunk is removed, and `corrupt` thrown. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
-  /** Like `get`, but a matching CRC-32 is enough. */
+  /** Like `get`, but checks only the chunk's CRC-32 instead of its digest. */
   read(chunk: Digest): Promise<Buffer | undefined>
   readonly readMany: Packs['readMany']
   /**

@@ -55,7 +55,11 @@ function onNewSystem(state: BootState, { stage, reachedIn }: Trial, boot: string
   if (reachedIn === boot) return [save(state)]
   // The reboot to the old system came back to the new one. Accept it, since another reboot would do the same.
   if (stage === 'abandoned') return [save(accept(state)), STOP_TIMER]
-  return fail(state, 'the machine was reset during the trial, and its boot loader did not fall back', true)
+  return fail(
+    state,
+    'the machine was reset during the trial boot, but its boot loader did not fall back to the old system',
+    true,
+  )
 }
 
 function onOldSystem(state: BootState, { stage, armedIn }: Trial, boot: string): BootStep[] {
@@ -64,11 +68,19 @@ function onOldSystem(state: BootState, { stage, armedIn }: Trial, boot: string):
       return disarm(state)
     case 'armed':
       return armedIn === boot
-        ? fail(state, 'the machine is still on the old system: fleetd restarted, but the kernel did not', true)
-        : fail(state, 'the boot loader fell back to the old system: the new one did not boot as far as fleetd', false)
+        ? fail(
+            state,
+            'the machine is still on the old system: fleetd restarted, but the requested reboot did not happen',
+            true,
+          )
+        : fail(state, 'the boot loader fell back to the old system: the new system failed before fleetd started', false)
     case 'started':
     case 'committing':
-      return fail(state, 'the boot loader fell back to the old system: the machine was reset during the trial', true)
+      return fail(
+        state,
+        'the boot loader fell back to the old system: the machine was reset during the trial boot',
+        true,
+      )
     default:
       return [save(state), backTo(state.good)]
   }
@@ -114,7 +126,7 @@ function arm(state: BootState, token: number, boot: string): BootStep[] {
   ]
 }
 
-/** Calls off a trial that has not begun. */
+/** Cancels a trial boot that has not started yet. */
 export const disarm = (state: BootState): BootStep[] =>
   state.trial?.stage === 'arming' || state.trial?.stage === 'armed'
     ? [backTo(state.good), save({ ...state, trial: null })]
@@ -140,7 +152,7 @@ const abandon = (state: BootState, boot: string): BootStep[] => [
   { type: 'reboot' },
 ]
 
-/** Drops the record of a trial that is over, so that it cannot count against the next one. */
+/** Deletes the record of a finished trial boot, so that its result cannot affect the next trial. */
 export function forgetTrial(state: BootState): BootStep[] {
   if (state.trial === null || isOnTrial(state)) return []
   const called = disarm(state)

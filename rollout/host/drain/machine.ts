@@ -48,7 +48,7 @@ export type DrainInput =
 export type DrainEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'ask-permit' }
-  /** Reply after fsync. Null deletes the intent and gets no reply. */
+  /** Writes the intent to disk and replies after fsync. Null deletes the intent and gets no reply. */
   | { readonly type: 'persist'; readonly intent: DrainIntent | null }
   /** Stop routing traffic to this host and run the drain hooks. May be repeated. */
   | { readonly type: 'leave' }
@@ -229,7 +229,7 @@ export function createDrain(init: {
           return setIntent({
             ...intent,
             act: 'release',
-            failure: `back in service but still unhealthy: ${input.reason}`,
+            failure: `the host was still unhealthy after the drain ended: ${input.reason}`,
           })
         return retry(now, `back in service, waiting to become healthy: ${input.reason}`, POLL_MS.well)
       case 'released':

@@ -56,11 +56,12 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   const desired = desiredOf(input)
   if (desired.type === 'stop' && desired.cause !== 'failed') return { state: 'unselected', reason: desired.reason }
   if (target === undefined || status?.digest === target) return undefined
-  if (isUnselected(input)) return { state: 'unselected', reason: "the target's plan does not select it" }
+  if (isUnselected(input))
+    return { state: 'unselected', reason: 'the plan for the target image does not select this host' }
   const isWrittenOff = isFenced(value, member.id)
   if (member.status !== 'alive' && member.status !== 'suspect')
     return isWrittenOff
-      ? { state: 'held', reason: 'it was written off' }
+      ? { state: 'held', reason: 'the host was written off' }
       : { state: 'down', reason: `it is ${member.status}` }
   const permit = drainsOf(value).get(member.id)
   if (isWrittenOff || permit !== undefined) {
@@ -69,7 +70,7 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   }
   if (!isOver(value.phase))
     return { state: 'rollout', reason: input.report?.explanation || `generation ${value.generation} is ${value.phase}` }
-  if (status === undefined) return { state: 'converging', reason: 'it has not created the layer yet' }
+  if (status === undefined) return { state: 'converging', reason: 'the host has not created the layer yet' }
   return whyHeld(input, target) ?? progressOf(input, status)
 }
 
@@ -127,18 +128,22 @@ function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined 
   if (desired.type === 'stay') return held(desired.reason)
   const index = positionOf(input)
   if (value.phase === 'done' && index >= 0 && hasBit(value.failed, index))
-    return held(`it failed in generation ${value.generation}; repair it and roll the target out again`)
+    return held(
+      `the host failed in generation ${value.generation}; repair the host and roll out the target image again`,
+    )
   return member.features.includes('converge')
     ? undefined
-    : held('its fleetd is too old to catch up by itself; upgrade it, or start a rollout to update it')
+    : held(
+        "the host's fleetd is too old to catch up automatically; upgrade fleetd, or start a rollout to update the host",
+      )
 }
 
 function progressOf(input: ConvergenceInput, { state }: Pick<LayerStatus, 'state'>): Standing {
   const { member, report, blocked } = input
   const remedy = `fleetctl rollout explain ${member.name}`
   if (blocked !== undefined && state === 'waiting')
-    return { state: 'stuck', reason: `it waits for a permit, and ${blocked.message}`, remedy }
-  const reason = report?.explanation || `its layer is ${state}`
+    return { state: 'stuck', reason: `the host is waiting for a permit: ${blocked.message}`, remedy }
+  const reason = report?.explanation || `the host's layer is ${state}`
   // Gossip may be stale, so report a member as stuck only if it has answered a direct query.
   const isStuck =
     report !== undefined &&
@@ -159,5 +164,5 @@ export function remedyForHeld(value: AppState, plans: PlanLookup, current: Diges
   const image = isOnAborted && !isReversible ? last.image : target
   const force = isDenied(value, image) ? ' --force' : ''
   const command = `fleetctl rollout start --group ${group} --layer ${layer} --image ${image}${force}`
-  return { advice: 'to bring all hosts to one image', command }
+  return { advice: 'to put all hosts on the same image', command }
 }

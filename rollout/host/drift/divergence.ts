@@ -63,7 +63,7 @@ export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): Laye
     }
     if (standing !== undefined && standing.state !== 'unselected' && !accepted.includes(host.digest))
       return [{ ...host, since, ...standing }]
-    const reason = `its configured run settings have changed; apply them with "fleetctl restart ${layer}"`
+    const reason = `the host's configured run settings have changed; apply them with "fleetctl restart ${layer}"`
     return status?.settingsChanged === true ? [{ ...host, since: null, reason }] : []
   })
   return {

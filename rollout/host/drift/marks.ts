@@ -27,7 +27,7 @@ export function withMark(marks: readonly SlotMark[], mark: SlotMark): SlotMark[]
 /** The kinds of taint to publish to other members, deduplicated and sorted. */
 export const taintsOf = (marks: readonly SlotMark[]): string[] => [...new Set(marks.map(({ why }) => why))].sort()
 
-/** Merges a slot's taints into one input for the replacement machine; null if there are none. */
+/** Merges a slot's taints into one input for the replacement state machine; null if there are none. */
 export function markOf(
   marks: readonly SlotMark[],
   now: Millis,
