@@ -14,7 +14,7 @@ const MAX_UNSIGNED_LEAD_MS = 366 * 86_400_000
  * advancing.
  */
 const MAX_WAIT_MS = 15 * 3_600_000
-/** How often the time is saved, and so how much of it a killed daemon can forget. */
+/** How often the trusted time is saved, which limits how far it can fall back after a crash. */
 const SAVE_INTERVAL_MS = 10 * 60_000
 const FILE = 'time'
 const schema = z.tuple([fields.time, fields.time])

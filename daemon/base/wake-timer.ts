@@ -11,7 +11,7 @@ export interface WakeTimer {
   cancel(): void
 }
 
-/** With `unref`, the timer does not keep the process alive. */
+/** Creates a timer that calls `wake`. With `unref`, the timer does not keep the process alive. */
 export function createWakeTimer(now: () => number, wake: () => void, { unref = false } = {}): WakeTimer {
   let timer: NodeJS.Timeout | undefined
   return {

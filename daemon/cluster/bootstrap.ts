@@ -27,7 +27,7 @@ export async function bootstrap(
     await lifecycle.enter(createFleetGenesis(await loadOrCreateOperatorKey(operatorKey), network.self, now()))
     log.info(
       { fleet: trust.demand().fleet, operatorKey },
-      'created a new fleet; only its operator key can change it, so keep the key safe',
+      'created a new fleet; keep the operator key safe, because the fleet cannot be managed without it',
     )
   }
   for (const invite of settings.join.filter(isToken)) await joinWithInvite(node, lifecycle, invite)
@@ -63,6 +63,6 @@ async function assertNeverJoined({ dataDir }: NodeContext): Promise<void> {
   if ((await dataDir.readFile('group')) === undefined) return
   throw new FleetError(
     'corrupt',
-    `${dataDir.path}/state/fleet is missing, and this node has been in a fleet; start fleetd with --join and a new invite: the node keeps its identity and its data`,
+    `${dataDir.path}/state/fleet is missing, but this node has been in a fleet before; start fleetd with --join and a new invite: the node keeps its identity and its data`,
   )
 }

@@ -50,7 +50,7 @@ export function createFleetDocuments(init: {
     // Only warn about dropped deployers: an older daemon has accepted this policy, so refusing it would fork the chain.
     if (chain.length > 1 && mayHaveDroppedDeployers(chain.at(-2)!.body, policy))
       log.warn(
-        `policy ${policy.version} leaves out all deployers, as fleetctl 0.1 does; if that was not meant, add them again with "fleetctl policy edit --add-deployer"`,
+        `policy ${policy.version} leaves out all deployers, possibly because it was written by fleetctl 0.1; if this was unintended, add them again with "fleetctl policy edit --add-deployer"`,
       )
     audit.note({
       kind: 'policy',

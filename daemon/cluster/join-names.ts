@@ -82,13 +82,13 @@ async function followName(init: JoinNamesInit, name: Address, signal: AbortSigna
     } catch (error) {
       const { message } = error as Error
       if (message !== lastFailure && !signal.aborted)
-        init.log.warn({ name }, `join by name will be retried: ${message}`)
+        init.log.warn({ name }, `failed to join by DNS name, will retry: ${message}`)
       lastFailure = message
     }
   }
 }
 
-/** The records that do not lead to a live member, as far as this node knows. Also drops expired answers. */
+/** Returns the DNS records that are not known to belong to a live member. Also drops expired entries from `answers`. */
 function unknownRecords(init: JoinNamesInit, records: readonly Address[], answers: Answers): readonly Address[] {
   const alive = init.members().filter(({ status }) => status === 'alive')
   const ids = new Set(alive.map(({ id }) => id))

@@ -54,7 +54,7 @@ export interface JoinLifecycle {
 
 /** Computes this node's labels, some of which may be dictated by its invite. */
 export interface LabelBinder {
-  /** Throws `unauthorized` if the invite has another value for a configured tag. */
+  /** Throws `unauthorized` if the invite sets a configured tag to a different value. */
   assertAllowedBy(token: InviteToken): void
   /** Combines the configuration, the tags set at run time and the invite. `check` may veto the result. */
   bind(check: (labels: NodeLabels) => Promise<void>): Promise<NodeLabels>
@@ -291,7 +291,9 @@ function subscribe({ subscriptions, documents, directory }: NodeContext, events:
   documents.onRevocation(node => events()?.revoked(node))
 }
 
-/** The signed claim to be the successor of the host that launched this one. Throws `refused` for another fleet. */
+/**
+ * Signs this host's claim to replace the host that launched it. Throws `refused` if the token is for a different fleet.
+ */
 function claimPredecessor({ trust, network, now }: NodeContext, token: LaunchToken): SelfRecord['replaces'] {
   const { fleet, body } = token.launch
   if (fleet !== trust.demand().fleet)

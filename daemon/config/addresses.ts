@@ -57,7 +57,7 @@ export const advertisedAddress = address(
 ).refine(text => {
   const completed = completeAddress(text, { port: PEER_PORT })
   return parseEndpoint(completed)?.port !== 0 && !isWildcard(completed)
-}, 'expected an address that others can dial, with its port')
+}, 'expected an address that others can dial, not a wildcard address or port 0')
 
 /**
  * The schema of a `join` value. A mistyped invite is never treated as a host name, which would leak to logs and DNS.

@@ -44,7 +44,7 @@ function command(version: string): Command {
     .exitOverride()
     .optionsGroup('Configuration:')
     .option('--config <file>', 'Read settings and `layers` from this YAML file; later files win (repeatable)', collect)
-    .option('--check-config', 'Validate the configuration and the files that it names, and exit')
+    .option('--check-config', 'Validate the configuration and the files that it refers to, then exit')
     .version(version, '--version', 'Print the version and exit')
     .helpOption('--help', 'Print this help and exit')
   for (const [heading, options] of Object.entries(OPTIONS)) {

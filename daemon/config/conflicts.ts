@@ -25,21 +25,21 @@ function* accessConflicts(config: Config): Generator<string> {
 
 function* networkConflicts(config: Config): Generator<string> {
   if (config.advertise.some(text => parseEndpoint(text)?.port === 0))
-    yield 'advertise needs HOST:PORT with an explicit port when listen uses port 0'
+    yield 'advertise needs HOST:PORT with an explicit port when the listen setting uses port 0 (a random port)'
   if (config.interface.length > 0 && config.advertise.length > 0)
     yield 'interface and advertise both choose the addresses to advertise; set only one'
   if (config.interface.length > 0 && !config.listen.every(isWildcard))
-    yield 'interface has no effect on a listen address that names a host; remove one of them, or listen on 0.0.0.0:PORT'
+    yield 'interface has no effect when listen is set to a specific address; remove one of the two settings, or listen on 0.0.0.0:PORT'
 }
 
 function* layerConflicts({ layers, stateful, services, promises }: Config): Generator<string> {
   for (const [name, { driver }] of Object.entries(layers))
     if (stateful && driver === 'instance')
-      yield `layers.${name}: this host is stateful, and the instance driver destroys a host along with its disks; use the machine, exec, service or process driver`
+      yield `layers.${name}: this host is stateful, so it cannot use the instance driver, which destroys a host along with its disks; use the machine, exec, service or process driver`
   const machine = Object.keys(layers).find(name => layers[name]!.driver === 'machine')
   for (const [name, { driver }] of Object.entries(layers))
     if (machine !== undefined && name !== machine && ['machine', 'agent', 'instance'].includes(driver))
-      yield `layers.${name}: layer ${machine} replaces the whole system, with its fleetd, so the host cannot also have a layer with the ${driver} driver`
+      yield `layers.${name}: layer ${machine} replaces the whole system, including fleetd, so the host cannot also have a layer with the ${driver} driver`
   const known = Object.keys(layers).join(', ') || 'none'
   for (const [section, entries] of Object.entries({ services, promises }))
     for (const [name, { layer }] of Object.entries<{ layer?: string | undefined }>(entries))

@@ -141,11 +141,11 @@ async function saveTags(store: TagStore, configured: Tags, tags: Tags): Promise<
   ])
 }
 
-/** Describes the first configured tag for which the invite has another value. */
+/** Describes the first configured tag that the invite sets to a different value. */
 function tagConflict(configured: Tags, bound: Tags): string | undefined {
   const key = Object.keys(configured).find(name => bound[name] !== configured[name])
   if (key === undefined) return undefined
-  return `tag ${key}=${configured[key]} is configured, and this host's invite has ${key}=${bound[key]}, which takes precedence; remove the tag from the configuration, or ask for another invite`
+  return `tag ${key}=${configured[key]} is configured, but this host's invite has ${key}=${bound[key]}, which takes precedence; remove the tag from the configuration, or ask for another invite`
 }
 
 function assertNoConflict(configured: Tags, bound: Tags): void {

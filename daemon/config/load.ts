@@ -67,6 +67,6 @@ function assertOneDataDir(sources: readonly ConfigSource[]): void {
   if (first === last) return
   throw new FleetError(
     'bad-input',
-    `dataDir is ${first} in one place and ${last} in another; the directory holds the node's identity, so set the same one everywhere (for systemd: systemctl edit fleetd, Environment=FLEETD_DATA_DIR=...)`,
+    `dataDir is ${first} in one configuration source but ${last} in another; the directory holds the node's identity, so set the same path everywhere (for systemd: systemctl edit fleetd, Environment=FLEETD_DATA_DIR=...)`,
   )
 }

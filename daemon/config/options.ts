@@ -30,13 +30,13 @@ export const OPTIONS = {
       key: 'zone',
       flags: '--zone <zone>',
       kind: 'text',
-      help: 'Set the failure and cost domain, such as a rack, a site or a ship (default: default)',
+      help: "Set this node's zone: a location such as a rack, site or ship, whose hosts may fail together and exchange data cheaply (default: default)",
     },
     {
       key: 'group',
       flags: '--group <group>',
       kind: 'text',
-      help: 'Set the group; apps are deployed to a group (default: default)',
+      help: 'Set the group that this node belongs to; apps are deployed per group (default: default)',
     },
     { key: 'tag', flags: '--tag <k=v>', kind: 'tags', help: 'Add a tag to this node (repeatable)' },
     {
@@ -49,13 +49,13 @@ export const OPTIONS = {
       key: 'releases',
       flags: '--releases',
       kind: 'switch',
-      help: 'Run the releases that "fleetctl deploy" sends to the group (default, unless the data directory was created before releases existed)',
+      help: 'Run the releases that "fleetctl deploy" sends to the group (default, unless a fleetd without release support created the data directory)',
     },
     {
       key: 'releases',
       flags: '--no-releases',
       kind: 'switch',
-      help: "Run only the layers in this host's configuration",
+      help: "Refuse deployed releases, and run only the layers defined in this host's configuration",
     },
     {
       key: 'agentLayer',
@@ -107,7 +107,7 @@ export const OPTIONS = {
       key: 'reapAfter',
       flags: '--reap-after <time>',
       kind: 'text',
-      help: 'List failed and left members for this long; a failed member counts against the disruption budgets of its apps while it is listed (default: 24h)',
+      help: 'Keep failed and left members in the member list for this long; a failed member counts against the disruption budgets of its apps while it is listed (default: 24h)',
     },
   ],
   Network: [
@@ -127,7 +127,7 @@ export const OPTIONS = {
       key: 'interface',
       flags: '--interface <name>',
       kind: 'list',
-      help: "Advertise only the addresses of this network interface (repeatable; default: all but container bridges, the default route's first)",
+      help: 'Advertise only the addresses of this network interface (repeatable; default: all interfaces except container bridges, starting with the one that has the default route)',
     },
     {
       key: 'lanOnly',
@@ -172,7 +172,7 @@ export const OPTIONS = {
       key: 'handlerConcurrency',
       flags: '--handler-concurrency <n>',
       kind: 'number',
-      help: 'Run at most this many handler scripts at once; each handler runs one at a time (default: 8)',
+      help: 'Run at most this many handler scripts at once; a single handler never runs concurrently with itself (default: 8)',
     },
   ],
   Images: [
@@ -256,7 +256,7 @@ export const OPTIONS = {
       key: 'webAccess',
       flags: '--web-access <who>',
       kind: 'text',
-      help: "Show app output, run settings, events and audit logs on the web page to root and the daemon's user (owner), or to every local user and app (all) (default: owner)",
+      help: 'Choose who can see app output, run settings, events and audit logs on the web page: "owner" for root and the daemon\'s user, or "all" for every local user and app (default: owner)',
     },
     {
       key: 'serfRpc',

@@ -118,7 +118,7 @@ const rate = z.string().transform((text, context): number => {
   if (bytes !== undefined && bytes >= LIMITS.lowestRate) return bytes
   context.addIssue({
     code: 'custom',
-    message: sizeAmbiguity(text) ?? `expected bytes per second, such as 4MiB, at least ${LIMITS.lowestRate} bytes`,
+    message: sizeAmbiguity(text) ?? `expected bytes per second, such as 4MiB (minimum: ${LIMITS.lowestRate} bytes)`,
   })
   return z.NEVER
 })
@@ -133,7 +133,10 @@ const budget = z.string().transform((text, context): ByteBudget => {
   const window = duration.safeParse(time)
   if (bytes !== undefined && window.success && window.data >= MIN_BUDGET_WINDOW_MS)
     return { bytes, window: window.data }
-  context.addIssue({ code: 'custom', message: 'expected a size and a time of at least a minute, such as 500MiB/24h' })
+  context.addIssue({
+    code: 'custom',
+    message: 'expected SIZE/PERIOD with a period of at least a minute, such as 500MiB/24h',
+  })
   return z.NEVER
 })
 

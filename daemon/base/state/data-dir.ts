@@ -138,7 +138,7 @@ export async function viewDataDir(dir: string): Promise<DataDirView> {
 /** Refuses to run as root in a service user's directory: that user could not read the files that root writes. */
 async function assertOwn(path: string): Promise<void> {
   const key = await stat(join(path, 'node.key')).catch(() => undefined)
-  // Under systemd the unit chooses the user, so root is intended.
+  // Only refuse a manual start. Under systemd the unit sets the user, so running as root is intentional.
   const isByHand = process.geteuid?.() === 0 && process.env.INVOCATION_ID === undefined
   if (key === undefined || key.uid === 0 || !isByHand) return
   throw new FleetError(

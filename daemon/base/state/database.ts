@@ -27,7 +27,7 @@ export interface OpenDatabase extends Database {
 
 type Store = Level<string, Uint8Array>
 
-/** Opens the database and reads all of it, because LevelDB finds a damaged table only then. */
+/** Opens the database and reads every key, because LevelDB detects a damaged table only when reading it. */
 async function openLevel(folder: string): Promise<Store | undefined> {
   const level: Store = new Level(folder, { valueEncoding: 'view' })
   try {
@@ -120,7 +120,7 @@ function asDatabaseError(error: unknown, folder: string): FleetError {
   if (found.code === 'no-space' || !DAMAGE.test(found.message)) return found
   return new FleetError(
     'corrupt',
-    `the database in ${folder} is damaged (${found.message}); stop fleetd and delete that folder, and its content is fetched again from other members`,
+    `the database in ${folder} is damaged (${found.message}); stop fleetd and delete that folder; after a restart, fleetd fetches the data again from other members`,
     { cause: error, detail: { file: folder } },
   )
 }

@@ -38,7 +38,7 @@ export async function readFormat(path: string): Promise<number | undefined> {
   if (format > NEWEST_FORMAT)
     throw new FleetError(
       'refused',
-      `${path} was written by a newer fleetd (format ${format}; this build understands up to ${NEWEST_FORMAT}); run the newer fleetd, or use another --data-dir; if none has ever run here, delete ${file}`,
+      `${path} was written by a newer fleetd (format ${format}; this build understands up to ${NEWEST_FORMAT}); run the newer fleetd, or use another --data-dir; if no newer fleetd has ever run here, delete ${file}`,
       { detail: { found: format, understood: NEWEST_FORMAT } },
     )
   return format

@@ -64,7 +64,7 @@ export interface Stores {
     load(group: string): Promise<Uint8Array | undefined>
     save(group: string, ledger: Uint8Array): Promise<void>
   }
-  /** The replacement that each layer has committed to, so that it resumes after a crash. */
+  /** The in-progress image replacement of each layer, stored so that it can resume after a crash. */
   readonly intent: {
     load(layer: string): Promise<Uint8Array | undefined>
     /** Null removes the intent. */

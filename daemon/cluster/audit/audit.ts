@@ -22,7 +22,7 @@ const RETRY_MS = 5_000
  * s. The rest are only counted. At that rate, filling the log to its size limit takes a year.
  */
 const OUTSIDER_RATE = { burst: 3_000, rate: 1, each: 50 }
-/** Retention by age and size. The size holds half a million entries, more than a node normally writes in that time. */
+/** The audit log's maximum age and size. The size fits half a million entries, normally more than 400 days' worth. */
 const RETENTION = { time: 400 * 86_400_000, bytes: 256 * 1024 * 1024 }
 /** How often retention is applied. */
 const TRIM_INTERVAL_MS = 6 * 60 * 60_000
@@ -126,7 +126,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
       held = 0
       put({
         kind: 'log-overflow',
-        text: `dropped ${count} audit entries triggered by other parties: rate limit exceeded`,
+        text: `dropped ${count} audit entries about incoming requests, such as refused plans: rate limit exceeded`,
       })
     }
     put(given)

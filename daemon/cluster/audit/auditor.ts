@@ -106,7 +106,10 @@ export function createAuditor(init: AuditorInit): Auditor {
       yield* lines
       // A dishonest node must not be able to keep this loop running forever.
       if (after !== null && !isAfter(after, next))
-        throw new FleetError('corrupt', 'the node returned an audit log page that does not advance')
+        throw new FleetError(
+          'corrupt',
+          "cannot read the rest of the node's audit log: the node returned a page that does not advance the read position",
+        )
       next = after
     }
   }

@@ -16,7 +16,7 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Database } from '../../base/state/index.ts'
 import { messageParser } from '../incoming.ts'
 
-/** Received heads are stored in one write after this delay. */
+/** How long received audit log heads are buffered, so that they are stored in one write. */
 const WRITE_DELAY_MS = 5_000
 /** The number of pending changes that triggers an immediate write, since a larger write would block the event loop. */
 const MAX_PENDING = 256
@@ -81,7 +81,10 @@ export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise
   }
 
   function warn(node: NodeId, error: unknown): void {
-    log.warn({ node, reason: toFleetError(error).message }, 'failed to load stored audit log heads')
+    log.warn(
+      { node, reason: toFleetError(error).message },
+      "failed to load the stored checkpoints (heads) of a node's audit log",
+    )
   }
 
   function isValid(node: NodeId, { bytes }: StoredHead): boolean {
@@ -103,7 +106,11 @@ export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise
     dirty.clear()
     return inTurn(async () => {
       if (entries.length > 0)
-        await db.putAll(entries).catch(error => log.error({ err: error }, 'failed to store audit log heads'))
+        await db
+          .putAll(entries)
+          .catch(error =>
+            log.error({ err: error }, "failed to store the signed checkpoints (heads) of members' audit logs"),
+          )
     })
   }
 
@@ -130,7 +137,14 @@ export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise
     delete(node) {
       for (const each of [lists, unchecked, dirty]) each.delete(node)
       void inTurn(() =>
-        db.del(PREFIX + node).catch(error => log.error({ err: error, node }, 'failed to delete audit log heads')),
+        db
+          .del(PREFIX + node)
+          .catch(error =>
+            log.error(
+              { err: error, node },
+              "failed to delete the stored checkpoints (heads) of a former member's audit log",
+            ),
+          ),
       )
     },
     close: write,

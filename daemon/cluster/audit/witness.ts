@@ -23,7 +23,7 @@ import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
  * log a new policy at the same moment.
  */
 const PUBLISH_MS = { every: 30_000, after: 2_000, each: 50 }
-/** Minimum interval for republishing the head for new neighbours. */
+/** The minimum interval at which this node republishes its audit log head for new neighbours. */
 const REPUBLISH_MS = 60_000
 /**
  * The kinds of entry that every host logs during a rollout. To limit gossip, the new log head is attached to the host's
@@ -34,7 +34,7 @@ const ROUTINE_KINDS: ReadonlySet<string> = new Set<AuditKind>([
   ...(['staged', 'permit-taken', 'activated', 'healthy', 'permit-returned'] as const),
 ])
 const ROUTINE_MS = { each: 10_000, most: 3_600_000 }
-/** Limit on nodes whose heads are kept. A fleet that replaces hosts daily reaches it eventually. */
+/** The maximum number of nodes whose audit log heads are stored. A fleet that replaces hosts daily will reach it. */
 const MAX_NODES = 8_192
 
 /** Publishes the signed head of this node's audit log, and stores the heads that other nodes publish. */

@@ -37,7 +37,10 @@ interface Peer {
 }
 
 export interface CheckupRunner {
-  /** Takes a few seconds if a peer does not answer. Rejects only on abort or if disk usage cannot be read. */
+  /**
+   * Runs the checkup, which takes a few seconds if a peer does not answer. Rejects only on abort or if disk usage
+   * cannot be read.
+   */
   run(signal: AbortSignal): Promise<CheckupReport>
 }
 

@@ -28,7 +28,7 @@ const MAX_ANSWER_BYTES = 128
 /** Throws `corrupt` for a malformed reply. */
 export function answerOf(bytes: Uint8Array): PeerAnswer {
   const answer = check(answerSchema, decode(bytes, MAX_ANSWER_BYTES))
-  if (!answer.success) throw new FleetError('corrupt', 'malformed checkup reply from peer')
+  if (!answer.success) throw new FleetError('corrupt', 'the peer sent a malformed checkup reply to "fleetctl doctor"')
   return answer.data
 }
 

@@ -74,8 +74,8 @@ export interface EventsInit {
 }
 
 /**
- * Runs the events machine on the network and the disk. Events are journaled before they are announced, so that a crash
- * neither repeats nor loses one. This node's own events are fsynced before they are published.
+ * Connects the events state machine to the network and the disk. Events are journaled before they are announced, so
+ * that a crash neither repeats nor loses one. This node's own events are fsynced before they are published.
  */
 export async function createEvents(init: EventsInit): Promise<Events> {
   const { network, trust, now, log } = init

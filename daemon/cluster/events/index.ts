@@ -1,5 +1,5 @@
-// Connects the user event machine (membership/events) to the network and the disk.
+// Connects the user event state machine (membership/events) to the network and the disk.
 // Events are journaled before they are announced, so a restart neither repeats nor loses one.
-// Ordering is decided by the machine, not here.
+// The state machine decides their order.
 export { createEvents, type Events } from './events.ts'
 export type { NewEvent } from './outbox.ts'

@@ -31,7 +31,7 @@ export interface Invites {
   list(): Promise<InviteView[]>
   /** Records an operator's statement and sends it to the other members. Resolves once it is on disk. */
   submit(kind: 'invite' | 'revocation', statement: Uint8Array): Promise<void>
-  /** Records that a node was admitted with an invite. It counts at once, before it is on disk. */
+  /** Records that a node was admitted with an invite. The use takes effect immediately, before it is on disk. */
   admitted(use: InviteFact): void
   linkUp(peer: NodeId): void
   membersChanged(): void
@@ -44,7 +44,7 @@ export interface InvitesInit {
   readonly files: InviteFiles
   readonly trust: Pick<Trust, 'self' | 'authority' | 'demand'>
   readonly directory: Pick<MemberDirectory, 'all' | 'members'>
-  /** Must reach members that are not neighbours. */
+  /** The network, whose `request` must be able to reach any member, not only direct neighbours. */
   readonly network: Pick<Network, 'serve' | 'request' | 'links'>
   readonly audit: Pick<Audit, 'note'>
   readonly now: () => Millis
@@ -62,7 +62,7 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
     try {
       return openInviteFact(trust.demand(), kind, statement)
     } catch (error) {
-      log.debug({ kind, reason: toFleetError(error).message }, 'dropped a statement about an invite')
+      log.debug({ kind, reason: toFleetError(error).message }, 'dropped an invite record that failed verification')
       return undefined
     }
   }
@@ -143,8 +143,8 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
 function notRecorded({ invite }: InviteFact, result: 'full' | 'stale'): FleetError {
   const cause =
     result === 'full'
-      ? `the fleet already keeps ${LIMITS.invites} invites or more; use a shorter --ttl, since an invite is kept until 30 days after it expires`
-      : "it has expired by the daemon's clock, or its signer was removed, so it admits no new host"
+      ? `the fleet has reached its limit of ${LIMITS.invites} stored invites; use a shorter --ttl in future, since an invite is kept until 30 days after it expires`
+      : "it has expired by the daemon's clock, or its signer was removed from the policy, so no new host can join with it"
   return new FleetError('refused', `cannot record invite ${invite.id.slice(0, 12)}: ${cause}`)
 }
 

@@ -35,7 +35,7 @@ export async function loadItems(files: InviteFiles, restore: (item: Item) => boo
   } catch (error) {
     cause = toFleetError(error).message
   }
-  log.warn(`failed to load all of state/${FILE}: ${cause}; fetching the list of invites again from peers`)
+  log.warn(`failed to load some invites from state/${FILE}: ${cause}; fetching the list of invites again from peers`)
 }
 
 /** Returns a function that saves `items()`. Calls made during a write share the next one, and failures are retried. */

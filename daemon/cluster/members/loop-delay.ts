@@ -2,7 +2,7 @@ import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 
 /** Sampling interval, half of MIN_STALL_MS. */
 const SAMPLE_MS = 125
-/** Shorter delays are not reported. */
+/** The shortest event loop delay that is reported as a stall. */
 const MIN_STALL_MS = 250
 /** Delay sampling starts when the event loop was busy for this long between two calls to `worst`. */
 const BUSY_MS = 100

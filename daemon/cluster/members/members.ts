@@ -120,7 +120,7 @@ const DUPLICATE_LOG_INTERVAL_MS = 60_000
 /** Delay before retrying a document that could not be stored or applied. */
 const STORE_RETRY_MS = 10_000
 
-/** Runs the membership machine on the network: verifies its inputs and performs its effects. */
+/** Runs the membership state machine on the network: verifies its inputs and performs its effects. */
 export async function createMembers(init: MembersInit): Promise<Members> {
   const { network, trust, store, now, exactNow, log } = init
   let own = init.record
@@ -247,7 +247,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       if (!machine.hasRoomFor(document))
         throw new FleetError(
           'refused',
-          'cannot store the signed document: the fleet has reached its limit for this kind of document (20,000 or 64 MiB); use a new fleet for further groups',
+          'cannot store the signed document: the fleet has reached its limit for this kind of document (20,000 documents or 64 MiB); create a new fleet for any additional groups',
         )
       await store.documents.add(documentId(document), document)
       input({ type: 'document', bytes: document })
@@ -255,7 +255,9 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     dropDocument(document) {
       const id = documentId(document)
       input({ type: 'forget', id })
-      store.documents.remove(id).catch(error => log.warn({ err: error }, 'failed to delete a stored document'))
+      store.documents
+        .remove(id)
+        .catch(error => log.warn({ err: error }, 'failed to delete a signed fleet document from disk'))
     },
     retryRejected: () => input({ type: 'policy' }),
     revoked: node => input({ type: 'revoked', node }),
@@ -291,7 +293,10 @@ async function applyDocument(
       return await init.onDocument(document, before)
     } catch (error) {
       if (signal.aborted) return
-      log.error({ err: error }, 'failed to store or apply a document, so it is not in effect yet; retrying in 10s')
+      log.error(
+        { err: error },
+        'failed to store or apply a signed fleet document, so it is not in effect yet; retrying in 10s',
+      )
       await pause(STORE_RETRY_MS, signal)
     }
   }

@@ -41,7 +41,7 @@ const OVERTAKEN_MS = { perMember: 100, most: 10_000 }
 
 /** Supplies and receives the signed audit log heads that are attached to health reports. */
 export interface HeadCarrier {
-  /** Signs this node's head if its log has grown. The caller must gossip it. */
+  /** Signs and returns the head of this node's audit log if the log has grown. The caller must gossip the head. */
   takeOwn(): Uint8Array | undefined
   gossip(statement: Uint8Array): GossipVerdict
 }

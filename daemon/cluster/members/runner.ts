@@ -35,7 +35,7 @@ export interface Runner {
   stop(): void
 }
 
-/** Steps the membership machine, and connects it to its timer and the network. */
+/** Drives the membership state machine, and connects it to its timer and the network. */
 export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (effect: LocalEffect) => void): Runner {
   const { network, exactNow, log } = init
   const stopping = new AbortController()

@@ -57,7 +57,10 @@ export function createVerifier(
     try {
       return verify(kind, bytes)
     } catch (error) {
-      log.debug({ kind, reason: toFleetError(error).message }, 'dropped a statement that failed verification')
+      log.debug(
+        { kind, reason: toFleetError(error).message },
+        'dropped a signed gossip message that failed verification',
+      )
       return undefined
     }
   }

@@ -127,10 +127,13 @@ export function createAsker(init: AskerInit): Asker {
     async ask(outgoing, on, signal) {
       signal.throwIfAborted()
       if (outbox.size >= MAX_RUNNING)
-        throw new FleetError('unavailable', `this daemon has ${MAX_RUNNING} queries running; wait until one has ended`)
+        throw new FleetError(
+          'unavailable',
+          `cannot start the query: this daemon has ${MAX_RUNNING} queries running, which is the limit; retry when one has ended`,
+        )
       const query = compose(outgoing)
       const matches = await matcherOf(Object.values(query.body.tags), LIMITS.tagPattern)
-      // Only internal queries end early. A handler may use the whole timeout.
+      // Only internal queries end once all recipients acknowledge. Others wait, as a handler may use the whole timeout.
       const awaited = query.body.name.startsWith('_') ? await recipientsOf(query.body, matches, signal) : undefined
       signal.throwIfAborted()
       if (inbox.hear(now(), query) === 'too-often')

@@ -71,7 +71,7 @@ export function createReturnPath({ inbox, now, handOver, stranded }: ReturnPathI
       // Copy the answers, so that they do not keep a larger, uncounted buffer alive.
       const queue = [...(queues.get(from) ?? []), ...answers.map(answer => new Uint8Array(answer))]
       if (!hasRoom(answers) || weightOf(queue) > MAX_SENDER_BYTES)
-        throw new FleetError('unavailable', 'cannot forward answers: too many are queued on this node')
+        throw new FleetError('unavailable', 'cannot forward query answers: too many are queued on this node')
       held += weightOf(answers)
       queues.set(from, queue)
       if (waiting.has(query)) return

@@ -42,7 +42,7 @@ export const encodeBatch = ({ query, answers }: Batch): Uint8Array => encode([qu
 /** Decodes a batch of query answers. Throws `corrupt` or `too-large`. */
 export function decodeBatch(bytes: Uint8Array): Batch {
   const parsed = check(schema, decode(bytes, LIMITS.rpcMessage, MAX_BATCH + 2))
-  if (!parsed.success) throw new FleetError('corrupt', `not a batch of answers: ${issueText(parsed.issue)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `malformed batch of query answers: ${issueText(parsed.issue)}`)
   const [query, answers] = parsed.data
   return { query, answers }
 }

@@ -39,7 +39,7 @@ export async function assertRoomForPolicy(
   if (await fits([...chain, next].map(({ bytes }) => bytes))) return
   throw new FleetError(
     'refused',
-    `cannot apply policy ${next.body.version}: an invite token holds every policy of the fleet, and there is room only for policies that remove a key; for other changes, move the hosts to a new fleet`,
+    `cannot apply policy ${next.body.version}: the policy history, which must fit in an invite token, is nearly full, so there is room only for policies that remove a key; for other changes, move the hosts to a new fleet`,
   )
 }
 

@@ -11,7 +11,7 @@ import { BUCKETS, type Roll, rollSchema } from './roll.ts'
 const SERVICE = 'roll'
 const parse = messageParser('message about past members')
 const summarySchema = z.array(z.number().int().min(0)).length(BUCKETS)
-/** Keeps a reply within LIMITS.rpcMessage. */
+/** The maximum number of node ids in a reply, which keeps it within LIMITS.rpcMessage. */
 const IDS_PER_REPLY = 16_000
 const MAX_REQUESTS_PER_PEER = 16
 /** A sync round ends after two successful exchanges; peers on fleetd 0.1 always fail. Rounds run only on request. */

@@ -8,7 +8,9 @@ const FILE = 'roll'
 export const BUCKETS = 256
 /** Validates only the format of node ids. That is enough, since admission also needs the node's key and certificate. */
 export const rollSchema = z.array(z.string().regex(/^[1-9A-HJ-NP-Za-km-z]{52}$/)).max(LIMITS.roll)
-/** Changes are saved at once, but after a save the next waits this long plus 1 ms per node, to keep writes rare. */
+/**
+ * The minimum pause between saves, extended by 1 ms per node to keep writes rare. The first change is saved at once.
+ */
 const SAVE_PAUSE_MS = 50
 const SAVE_RETRY_MS = 10_000
 

@@ -167,7 +167,11 @@ export function createTrust(init: TrustInit): Trust {
       try {
         const admitted = checkCertificate(authority, shown, now())
         if (admitted.node !== node)
-          return { admitted: false, refusal: 'invalid', reason: 'the peer presented the certificate of another node' }
+          return {
+            admitted: false,
+            refusal: 'invalid',
+            reason: 'the peer presented a certificate that belongs to a different node',
+          }
         const refusal = refusalOf(admitted, dialled)
         if (refusal === undefined) {
           recordUse(admitted)
@@ -215,7 +219,7 @@ export function createTrust(init: TrustInit): Trust {
         if (authority !== undefined)
           throw new FleetError(
             'refused',
-            `this daemon is a member of fleet ${short(authority.fleet)} and the token is for fleet ${short(token.fleet)}; a daemon changes fleets only with an empty data directory`,
+            `this daemon is a member of fleet ${short(authority.fleet)}, but the token is for fleet ${short(token.fleet)}; to change fleets, restart it with an empty data directory`,
           )
         const joined = authorityFrom(token.chain)
         await store.saveMembership({ chain: token.chain, certificate: made.bytes })

@@ -24,7 +24,7 @@ export function parseFlags(argv: readonly string[], { problems }: Report): Agent
     if (name === undefined) {
       // Do not echo the argument: it may be a secret key that a stray space has separated from its flag.
       problems.push(
-        `unexpected argument after ${previous}; quote a value with spaces, and write a switch as -flag=false`,
+        `unexpected argument after ${previous}; quote values that contain spaces, and write boolean flags as -flag=false`,
       )
       continue
     }

@@ -96,7 +96,7 @@ function syntaxErrors(text: string, tokens: readonly Token[], error: Error): str
 }
 
 function mistakeIn(token: string, next: string): string | undefined {
-  if (token === ',' && /^[}\]]/.test(next)) return 'JSON allows no comma before a closing bracket'
+  if (token === ',' && /^[}\]]/.test(next)) return 'JSON does not allow a comma before a closing bracket'
   if (/^[,:]/.test(token) && /^[,:}\]]/.test(next)) return 'a value is missing'
   if (/^[{[,:]/.test(token)) return undefined
   if (/^(\/[/*]|#)/.test(token)) return 'JSON has no comments'

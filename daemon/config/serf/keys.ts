@@ -8,12 +8,13 @@ export interface SerfKey {
   readonly ignored?: string
 }
 
-const NO_SHARED_KEY = 'traffic is always encrypted, with a key for each node; an invite admits a host'
-const FIXED_SIZE = 'size limits are fixed, and larger than Serf allows'
+const NO_SHARED_KEY =
+  'traffic is always encrypted with per-node keys, and hosts join with an invite instead of a shared key'
+const FIXED_SIZE = "fleetd's size limits are fixed, and are higher than Serf's maximums"
 const NO_SYSLOG = 'fleetd logs to standard error, which systemd sends to the journal'
 const NO_PUSH = "metrics are not pushed; Prometheus can scrape /metrics on fleetd's API"
 const RETRIES = 'fleetd retries a join until it succeeds, with its own back-off'
-const MDNS = 'mDNS has no settings of its own'
+const MDNS = "fleetd's mDNS discovery can only be turned on or off"
 
 export const KEYS = {
   node_name: { kind: 'text', flag: 'node', effect: 'Sets --name' },
@@ -26,7 +27,11 @@ export const KEYS = {
   discover: { kind: 'text', flag: 'discover', effect: 'Enables mDNS, which is otherwise off, as in Serf' },
   start_join: { kind: 'list', flag: 'join', effect: 'Adds an address or an invite token to --join' },
   retry_join: { kind: 'list', flag: 'retry-join', effect: 'Adds an address or an invite token to --join' },
-  replay_on_join: { kind: 'switch', flag: 'replay', effect: 'Runs the handlers for events from before the first join' },
+  replay_on_join: {
+    kind: 'switch',
+    flag: 'replay',
+    effect: 'Runs event handlers for user events that were fired before this node first joined',
+  },
   profile: { kind: 'text', flag: 'profile', effect: 'Sets --profile' },
   event_handlers: { kind: 'list', flag: 'event-handler', effect: 'Adds to --event-handler' },
   log_level: { kind: 'text', flag: 'log-level', effect: 'Sets --log-level' },
@@ -39,7 +44,11 @@ export const KEYS = {
   encrypt_key: { kind: 'text', flag: 'encrypt', ignored: NO_SHARED_KEY },
   keyring_file: { kind: 'text', flag: 'keyring-file', ignored: NO_SHARED_KEY },
   protocol: { kind: 'number', flag: 'protocol', ignored: "fleetd does not speak Serf's gossip protocol" },
-  snapshot_path: { kind: 'text', flag: 'snapshot', ignored: 'peers and events are always kept, in --data-dir' },
+  snapshot_path: {
+    kind: 'text',
+    flag: 'snapshot',
+    ignored: 'fleetd always saves peers and events in --data-dir, so it needs no snapshot file',
+  },
   rejoin_after_leave: { kind: 'switch', flag: 'rejoin', ignored: 'a daemon always rejoins its fleet when it starts' },
   retry_interval: { kind: 'text', flag: 'retry-interval', ignored: RETRIES },
   retry_max_attempts: { kind: 'number', flag: 'retry-max', ignored: RETRIES },

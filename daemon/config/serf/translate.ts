@@ -94,10 +94,12 @@ function usesInterface(settings: readonly Setting[], { notices }: Report): boole
   const given = lastOf(settings, 'interface')
   if (given === undefined) return false
   if (lastOf(settings, 'advertise') !== undefined || ![EVERY_INTERFACE, '::'].includes(bindOf(settings)?.host ?? '')) {
-    notices.push(`${given.where} is ignored: bind or advertise already names the address`)
+    notices.push(`${given.where} is ignored: bind or advertise already sets a specific address`)
     return false
   }
-  notices.push(`${given.where} chooses the addresses to advertise; to listen only there, set bind`)
+  notices.push(
+    `${given.where} chooses the addresses to advertise, but fleetd still listens on all interfaces; set bind to restrict listening`,
+  )
   return true
 }
 
@@ -115,7 +117,7 @@ function tagsOf(settings: readonly Setting[], report: Report): Record<string, un
   const [file, role] = [lastOf(settings, 'tags_file'), lastOf(settings, 'role')]
   if (file !== undefined) {
     if (given.length > 0) report.problems.push(`${file.where}: cannot be combined with ${given[0]!.where}; remove one`)
-    report.notices.push(`${file.where} is only read: tags that change at run time are kept in --data-dir`)
+    report.notices.push(`${file.where} is only read, never written: fleetd saves run-time tag changes in --data-dir`)
     given.push(...readTagsFile(String(file.value), report))
   }
   if (role !== undefined) given.push({ ...role, tag: 'role' })
@@ -142,7 +144,10 @@ function handlersOf(settings: readonly Setting[], report: Report): string[] {
   const specs = new Set<string>()
   for (const setting of settings.filter(({ key }) => key === 'event_handlers')) {
     const spec = String(setting.value)
-    if (specs.has(spec)) report.notices.push(`${setting.where} repeats ${quoted(spec)}, which runs only once per event`)
+    if (specs.has(spec))
+      report.notices.push(
+        `${setting.where} repeats ${quoted(spec)}; the duplicate is ignored, so the handler runs only once per event`,
+      )
     else if (isValid('eventHandler', [spec], setting, report)) specs.add(spec)
   }
   return [...specs]

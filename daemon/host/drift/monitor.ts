@@ -182,7 +182,10 @@ async function collectEvidence(
       .diff(monitored, digest, directory, signal)
       .then(found => withContent(found, directory))
       .catch(error => {
-        log.warn({ layer, reason: toFleetError(error).message }, 'drift scan failed; saving evidence without it')
+        log.warn(
+          { layer, reason: toFleetError(error).message },
+          'drift scan failed; saving the evidence bundle without the list of changed files',
+        )
         return null
       })
   const isLeft = image !== undefined

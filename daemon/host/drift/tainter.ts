@@ -71,7 +71,7 @@ export function createTainter({ note, latest, log }: TainterInit): Tainter {
           break
         }
         default:
-          throw new FleetError('refused', `${body.act} is not a taint or hotfix order`)
+          throw new FleetError('refused', `unsupported action ${body.act}: expected a taint or hotfix order`)
       }
     },
   }

@@ -27,7 +27,7 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
       init.log.info({ slot }, `layer ${init.layer}: exiting so that the launcher starts ${next}`)
       init.restart?.()
       await ended(signal)
-      throw new FleetError('unavailable', 'the daemon is being replaced')
+      throw new FleetError('unavailable', 'the daemon is exiting so that a different fleetd version can start')
     }
 
     return {
@@ -111,10 +111,13 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
  */
 function assertLaunched(directory: string, { FLEET_LAUNCHER }: NodeJS.ProcessEnv): void {
   if (FLEET_LAUNCHER !== undefined && resolve(FLEET_LAUNCHER) === resolve(directory)) return
-  const found = FLEET_LAUNCHER === undefined ? 'it was not' : `it was started for ${FLEET_LAUNCHER}`
+  const found =
+    FLEET_LAUNCHER === undefined
+      ? 'it was not'
+      : `the launcher was started for a different directory, ${FLEET_LAUNCHER}`
   throw new FleetError(
     'bad-input',
-    `a layer with driver agent needs fleetd to be started by fleetd-launcher, and ${found}; start it with: fleetd-launcher ${directory} fleetd FLAGS`,
+    `a layer with driver agent needs fleetd to be started by fleetd-launcher, but ${found}; start it with: fleetd-launcher ${directory} fleetd FLAGS`,
   )
 }
 

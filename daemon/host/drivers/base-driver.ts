@@ -77,7 +77,7 @@ export interface SuccessorMember {
 export interface DriverRunner {
   /** Adopts or starts the current slot's program. Stops leftovers if nothing should run. */
   start(): Promise<void>
-  /** The runner is not used afterwards. */
+  /** Shuts the runner down. It is not used afterwards. */
   stop(leaveRunning: boolean): Promise<void>
   /** Stops the program because the host shuts down. Absent if there is no program that fleetd could stop. */
   halt?(): Promise<void>
@@ -92,7 +92,7 @@ export interface DriverRunner {
   settle?(failed: boolean): Promise<void>
   readonly system?: SystemSteps
   readonly tasks?: Driver['tasks']
-  /** Cleans up after an incomplete flip, returning to what is still current. */
+  /** Cleans up after an incomplete flip by returning to the image that is still recorded as current. */
   resume?(): Promise<void>
   /** Prepares an image after it is unpacked and before its slot is sealed. */
   prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
@@ -236,7 +236,12 @@ export function createBaseDriver(
         if (unpack !== undefined)
           await slots
             .repair(image, unpack, signal, scratch)
-            .catch(error => log.error({ err: error, image }, 'cannot restore a slot from its image; using it as it is'))
+            .catch(error =>
+              log.error(
+                { err: error, image },
+                "cannot restore a slot's files from its image; continuing with the existing files, which may be modified",
+              ),
+            )
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
         if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)
         else if (restartFor !== restartedFor || active().outdated !== undefined) await runner.restart()
@@ -277,7 +282,11 @@ export function createBaseDriver(
 }
 
 function assertRestorable({ system }: DriverRunner, layer: string): void {
-  if (system?.isRestorable !== true) throw new FleetError('refused', `layer ${layer} has no undo command`)
+  if (system?.isRestorable !== true)
+    throw new FleetError(
+      'refused',
+      `cannot restore the originally installed system: layer ${layer} has no undo command`,
+    )
 }
 
 /** What checks and hooks need to know about a layer. */
@@ -337,7 +346,7 @@ function createHooks({ slots, runner, active, shellFor }: RunningLayer, log: Log
     const { directory: cwd } = slots.current()
     if (cwd === undefined) return { answer: 'ok', reason: 'nothing is installed yet' }
     const shell = shellFor(image, cwd)
-    if (shell === undefined) return { answer: 'ok', reason: 'the program cannot be started, so it has no hooks' }
+    if (shell === undefined) return { answer: 'ok', reason: 'skipped the hook because the program cannot be started' }
     return runLayerHook(name, active().hooks, { ...shell, signal }, log)
   }
 

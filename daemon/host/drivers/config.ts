@@ -86,7 +86,7 @@ const machineSchema = z.strictObject({
     .transform(both => both as [string, string]),
   boot: z
     .union([z.literal('systemd-boot'), bootCommands], {
-      error: 'expected systemd-boot, or the four commands booted, try, commit and back',
+      error: 'expected systemd-boot, or the four commands "booted", "try", "commit" and "back"',
     })
     .default('systemd-boot'),
   /** Where systemd-boot's entries are mounted. */
@@ -103,7 +103,7 @@ export type MachineConfig = z.infer<typeof machineSchema>
 /** systemd runs the program, from an operator's unit that refers to a link to the current slot. */
 const serviceSchema = z.strictObject({
   driver: z.literal('service'),
-  unit: z.string().regex(/^[A-Za-z0-9:_.\\@-]{1,255}$/, 'expected the name of a unit, such as shop.service'),
+  unit: z.string().regex(/^[A-Za-z0-9:_.\\@-]{1,255}$/, 'expected the name of a systemd unit, such as shop.service'),
   /** The systemd instance that manages the unit. */
   scope: z.enum(['system', 'user']).default('system'),
   /** The link to the current slot. Defaults to DATA_DIR/layers/NAME/current. */

@@ -91,7 +91,10 @@ export interface DriverShutdown {
   drainHost(signal: AbortSignal): Promise<HookAnswer>
   /** Stops the program, if fleetd runs one, until the next daemon starts it. */
   halt(): Promise<void>
-  /** Undoes `drainHost` by the undrain hook, or else by a restart unless `isRestarted`. Throws `unavailable`. */
+  /**
+   * Undoes `drainHost` by running the undrain hook. Without a hook, restarts the program unless `isRestarted`. Throws
+   * `unavailable`.
+   */
   undrainHost(options: { isRestarted: boolean }, signal: AbortSignal): Promise<void>
 }
 
@@ -214,9 +217,12 @@ export interface Surge {
 export const busy = (reason: string): FleetError => new FleetError('unavailable', reason, { detail: { busy: true } })
 
 export const notRemovable = (layer: string): FleetError =>
-  new FleetError('refused', `cannot empty layer ${layer}: fleetd does not run its program`)
+  new FleetError(
+    'refused',
+    `cannot empty layer ${layer}: only layers whose program fleetd supervises can be undeployed`,
+  )
 
-/** Classifies a failed flip for the replacement machine. */
+/** Classifies a failed flip for the replacement state machine. */
 export function flipFailure(error: unknown): { why: 'busy' | 'refused' | 'failed'; reason: string } {
   const { code, message, detail } = toFleetError(error)
   return { why: detail.busy === true ? 'busy' : code === 'refused' ? 'refused' : 'failed', reason: message }

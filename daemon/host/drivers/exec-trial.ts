@@ -111,8 +111,8 @@ function failureOf({ image, reboots, starts, isRollback }: Trial, booted: Digest
   if (booted !== undefined && booted !== image && !isRollback)
     return `the boot loader fell back: the host booted ${shortNameOf(booted)}`
   if (reboots > MAX_REBOOTS[isRollback ? 'rollback' : 'forward'])
-    return `the host has rebooted ${reboots} times without completing the switch; its boot loader probably fell back`
+    return `the host has rebooted ${reboots} times without completing the switch; its boot loader probably fell back to the previous image`
   return starts > MAX_STARTS && !isRollback
-    ? `fleetd has started ${starts} times during the switch and its checks`
+    ? `fleetd has started ${starts} times during the switch to the new image and its health checks; the host may be in a restart loop`
     : undefined
 }

@@ -179,7 +179,7 @@ class ExecRunner implements DriverRunner {
       await slots.correct(null)
       await slots.correct(slots.find(booted) ?? null)
     } catch (error) {
-      this.unrecorded = `the host has booted ${shortNameOf(booted)}, and cannot record that: ${flipFailure(error).reason}`
+      this.unrecorded = `the host has booted ${shortNameOf(booted)}, but fleetd cannot record that on disk: ${flipFailure(error).reason}`
     }
   }
 
@@ -211,7 +211,7 @@ class ExecRunner implements DriverRunner {
     try {
       await runInstallCommand(this.config[step], { name: step, detached: this.detached, ...this.shell(image, cwd) })
     } catch (error) {
-      // A busy command has changed nothing.
+      // A command that reported `busy` has changed nothing, so the previous pending state is restored.
       const { why, reason } = flipFailure(error)
       if (why === 'busy') await this.savePending(before)
       else if (image === INSTALLED_SYSTEM && ++this.failedRestores >= RESTORE_ATTEMPTS)

@@ -82,7 +82,7 @@ export function createHandover(config: InstanceConfig, init: DriverInit, old: Ol
       if (before !== null && before.image !== image)
         throw new FleetError(
           'refused',
-          `host ${before.host} was launched with another image and must be terminated first`,
+          `replacement host ${before.host} was already launched with a different image and must be terminated first`,
         )
       const host =
         before?.host ?? `${succession.name.replace(/-[0-9a-f]{6}$/, '').slice(0, 56)}-${randomBytes(3).toString('hex')}`

@@ -155,7 +155,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
   }
 }
 
-/** A new host fetches its own image and the previous one, whose replicas may vanish with the old hosts. */
+/** Fetches a new host's own image and the previous image, because their replicas may vanish with the old hosts. */
 async function fetchOwnImages(
   succession: Succession,
   image: Digest,
@@ -168,7 +168,7 @@ async function fetchOwnImages(
       await succession.fetch(image, signal)
       break
     } catch (error) {
-      log.warn({ err: error }, `layer ${layer}: failed to fetch this host's own image; retrying`)
+      log.warn({ err: error }, `layer ${layer}: failed to fetch the image that this host was launched from; retrying`)
       await sleep(FETCH_RETRY_MS, undefined, { signal }).catch(() => undefined)
     }
   }

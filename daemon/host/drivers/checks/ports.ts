@@ -62,7 +62,7 @@ export function sharedPort(a: PortUser, b: PortUser, isLocal: (host: string) => 
       const endpoint = endpointOf(check)
       return endpoint !== undefined && isLocal(endpoint.host) ? [{ ...endpoint, url: check.http }] : []
     })
-  // Apps often share their environment, so PORT counts only where a check confirms it.
+  // Apps often share their environment, so treat PORT as bound only if a health check also uses that port.
   const boundBy = (user: PortUser): Published[] => [
     ...publishedBy(user),
     ...checkedBy(user).flatMap(each => (binds(user, each) ? [{ ...each, first: each.port, last: each.port }] : [])),

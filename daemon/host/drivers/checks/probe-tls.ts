@@ -56,7 +56,7 @@ export function explainTlsError(
     const names =
       error.cert?.subjectaltname?.replaceAll(/DNS:|IP Address:/g, '') ?? error.cert?.subject?.CN ?? 'no name'
     const shown = String(names).slice(0, MAX_NAMES_LENGTH)
-    return `the certificate is for ${shown}, not for ${error.host}; set tls.serverName to a name in it`
+    return `the certificate is for ${shown}, not for ${error.host}; set tls.serverName to one of the certificate's names`
   }
   if (/SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|CERT_UNTRUSTED|CERT_SIGNATURE_FAILURE|INVALID_CA/.test(code))
     return tls?.ca === undefined
@@ -67,9 +67,10 @@ export function explainTlsError(
     return "the certificate is not valid yet; check this host's clock, or set tls.skipVerify: true"
   if (/wrong version number|packet length too long/.test(message))
     return 'the server does not speak TLS on this port; use an http:// URL'
-  if (/unrecognized name/.test(message)) return 'the server does not know the requested name; set tls.serverName'
+  if (/unrecognized name/.test(message))
+    return 'the server does not recognize the requested TLS server name (SNI); set tls.serverName'
   if (/certificate required/.test(message))
     return 'the server requires a client certificate; use a tcp or an exec check'
   const alert = /SSL routines:[^:]*:([^:]+)/.exec(message)?.[1]
-  return alert && `the TLS handshake failed (${alert}); if the server selects by name, set tls.serverName`
+  return alert && `the TLS handshake failed (${alert}); if the server requires SNI, set tls.serverName`
 }

@@ -41,7 +41,7 @@ export function accessFor(engine: Engine, user: ContainerUser): Access {
   if (isOlderThan(engine, KEEP_ID_VERSION))
     throw new FleetError(
       'refused',
-      `rootless podman ${engine.version} cannot give uid ${user.uid} its volumes; ` +
+      `rootless podman ${engine.version} cannot give uid ${user.uid} write access to the container's volumes; ` +
         `upgrade to podman ${KEEP_ID_VERSION}, or set "user: root"`,
     )
   return { flags: [`--userns=keep-id:uid=${user.uid},gid=${user.gid}`] }
@@ -52,8 +52,8 @@ function remappedAccess(map: IdMap, user: ContainerUser): Access {
   if (uid === undefined || gid === undefined)
     throw new FleetError(
       'refused',
-      `Docker's userns-remap has no ids for user ${user.uid}:${user.gid}; ` +
-        'set "user" to lower ones, or widen the ranges in /etc/subuid and /etc/subgid',
+      `Docker's userns-remap has no host ids mapped for container user ${user.uid}:${user.gid}; ` +
+        'set "user" to a lower uid and gid, or widen the ranges in /etc/subuid and /etc/subgid',
     )
   // Make the data world-writable: a non-root daemon can neither chown it nor share a group with the container.
   if (!isRoot()) return { mode: OPEN_TO_ALL, flags: [] }
@@ -151,6 +151,6 @@ async function assertEnclosed(path: string): Promise<void> {
   throw new FleetError(
     'refused',
     `under Docker's userns-remap, a fleetd that is not root has to make ${path} writable for all users; ` +
-      `keep them out with "chmod 700 ${dirname(path)}"`,
+      `block other users' access to its parent directory with "chmod 700 ${dirname(path)}"`,
   )
 }

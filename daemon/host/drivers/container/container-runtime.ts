@@ -69,7 +69,7 @@ export class ContainerRuntime implements Runtime {
     if (kind !== 'oci')
       throw new FleetError(
         'refused',
-        `layer ${this.init.layer} runs containers, and image ${image.slice(0, 12)} is a ${kind}; use a container image`,
+        `layer ${this.init.layer} runs containers, but image ${image.slice(0, 12)} is a ${kind}; use a container image`,
       )
     await this.images.stage(await this.engine(), image, slot, signal)
   }
@@ -84,7 +84,7 @@ export class ContainerRuntime implements Runtime {
 
   async invocation(instance: ProgramInstance): Promise<Invocation> {
     const { mounts, ports } = this.plan(instance)
-    // Docker may have restarted with other settings, such as userns-remap.
+    // Probe Docker again, because it may have restarted with different settings, such as userns-remap.
     if (this.found?.name === 'docker') this.found = await probeEngine('docker')
     const image = await this.loaded(instance)
     await mkdir(this.directory, { recursive: true, mode: 0o700 })
@@ -181,7 +181,8 @@ export class ContainerRuntime implements Runtime {
 
 function publishFlag(port: string): string {
   const problem = settings.portProblem(port)
-  if (problem !== undefined) throw new FleetError('refused', `port ${JSON.stringify(port)} on this host: ${problem}`)
+  if (problem !== undefined)
+    throw new FleetError('refused', `invalid port ${JSON.stringify(port)} on this host: ${problem}`)
   // Compose allows an IPv6 address without brackets, and the engines do not.
   return `--publish=${port.toLowerCase().replace(/^([^[]*:.*)(:[\d-]*:[^:]+)$/, '[$1]$2')}`
 }

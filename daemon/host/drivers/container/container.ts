@@ -109,7 +109,7 @@ export class Container {
     return code === KILLED_EXIT_CODE && countMemoryKills() > this.memoryKillsBefore
   }
 
-  /** Deletes its env file and scratch space. */
+  /** Deletes the container's env file and scratch space. */
   async deleteFiles(): Promise<void> {
     await rm(this.envFile, { force: true })
     await clearScratch(this.scratch)
@@ -135,11 +135,14 @@ function settingFlags({ engine, layout }: LoadedImage, run: RunSettings): string
   ]
 }
 
-/** A list replaces the image's CMD, as in Compose. A string is run by the shell instead of ENTRYPOINT and CMD. */
+/**
+ * Builds the image and command arguments. A list replaces the image's CMD, as in Compose. A string is run by the shell
+ * instead of ENTRYPOINT and CMD.
+ */
 const programArguments = (image: string, command: RunSettings['command'] = []): string[] =>
   typeof command === 'string' ? ['--entrypoint=/bin/sh', image, '-c', command] : [image, ...command]
 
-/** Leaves an unchanged file alone, so that a full disk does not prevent a restart. */
+/** Writes a file only if its content differs, so that a full disk does not prevent a restart. */
 export async function writeIfChanged(path: string, content: string): Promise<void> {
   if ((await readFile(path, 'utf8').catch(() => undefined)) !== content) await writeFile(path, content, { mode: 0o600 })
 }

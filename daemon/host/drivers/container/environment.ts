@@ -1,7 +1,7 @@
 import { FleetError } from '../../../../protocol/index.ts'
 import type { ProgramInstance } from '../runtime.ts'
 
-/** Both engines read an env file with a line buffer of 64 KiB. */
+/** The maximum length of an env file line. Podman and Docker read the file with a 64 KiB line buffer. */
 const MAX_LINE_BYTES = 65_000
 
 /**
@@ -28,7 +28,7 @@ export function assertVariableName(name: string): void {
   if (/^[A-Za-z_][\w.-]*$/.test(name)) return
   throw new FleetError(
     'refused',
-    `a container cannot have the variable ${JSON.stringify(name)}; use letters, digits, "_", "." and "-" in its name`,
+    `cannot pass the variable ${JSON.stringify(name)} to a container; use letters, digits, "_", "." and "-" in its name`,
   )
 }
 
@@ -48,7 +48,7 @@ export function containerEnvironment({ env, run }: Pick<ProgramInstance, 'env' |
     } else
       throw new FleetError(
         'refused',
-        `secret ${name} has several lines or is very long, and cannot reach a container safely under that name; ` +
+        `secret ${name} has several lines or is very long, so it cannot be passed to a container safely under its current name; ` +
           `give it a name such as APP_TLS_KEY (ending in ${SECRET_ENDINGS.join(', ')}), or encode it with base64 -w0`,
       )
   }

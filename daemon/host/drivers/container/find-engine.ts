@@ -82,7 +82,7 @@ async function describe(name: Engine['name'], answer: string): Promise<Engine> {
 export const isOlderThan = ({ version }: Pick<Engine, 'version'>, wanted: string): boolean =>
   /^\d+\.\d+/.test(version) && version.localeCompare(wanted, 'en', { numeric: true }) < 0
 
-/** The first engine that works, `preferred` before the other. Throws `refused` if there is none. */
+/** Returns the first container engine that works, trying `preferred` first. Throws `refused` if neither works. */
 export async function findEngine(preferred: string | undefined): Promise<Engine> {
   const problems: string[] = []
   for (const name of preferred === 'docker' ? (['docker', 'podman'] as const) : (['podman', 'docker'] as const)) {

@@ -109,8 +109,8 @@ export async function readLayout(slot: string): Promise<LayoutImage> {
   const others = new Set(offers.map(({ platform }) => platformName(platform)))
   throw new FleetError(
     'refused',
-    `the container image is for ${[...others].join(', ') || 'no platform'}, and this host is ${platformName(host)}; ` +
-      'deploy an image for that platform',
+    `the container image is for ${[...others].join(', ') || 'no platform'}, but this host is ${platformName(host)}; ` +
+      "deploy an image built for this host's platform",
   )
 }
 

@@ -20,7 +20,7 @@ export interface Mount {
 
 const clean = (path: string): string => posix.join('/', path).replace(/(.)\/$/, '$1')
 
-/** What the container mounts, FLEET_DATA included. Throws `refused` for what this host does not allow. */
+/** Lists the container's mounts, including FLEET_DATA. Throws `refused` for a mount that this host does not allow. */
 export function planMounts(
   { run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>,
   data: string,
@@ -35,12 +35,15 @@ export function planMounts(
   for (const { kind, source, target } of mounts) {
     if (target.includes(':')) throw new FleetError('refused', `cannot mount ${target}; use a path without a colon`)
     if (targets.has(target))
-      throw new FleetError('refused', `${target} is mounted twice; keep one volume or writable path`)
+      throw new FleetError(
+        'refused',
+        `${target} is mounted twice in the container; list it only once in "volumes" and "writable"`,
+      )
     targets.add(target)
     if (kind === 'host' && fromRelease && releaseUsers?.includes('root') !== true)
       throw new FleetError(
         'refused',
-        `this host does not let releases mount its path ${source}; ` +
+        `this host does not let releases mount the host path ${source}; ` +
           'use a named volume, or add root to releaseUsers on the host',
       )
   }
@@ -50,7 +53,7 @@ export function planMounts(
 function mountOf(volume: string, data: string): Mount {
   const problem = settings.volumeProblem(volume)
   if (problem !== undefined)
-    throw new FleetError('refused', `volume ${JSON.stringify(volume)} on this host: ${problem}`)
+    throw new FleetError('refused', `invalid volume ${JSON.stringify(volume)} on this host: ${problem}`)
   const { source, ...rest } = settings.splitVolume(volume)
   const mount = { target: clean(rest.target), options: rest.options.filter(option => /^(ro|z|Z)$/.test(option)) }
   if (source === undefined) return { ...mount, kind: 'anonymous', source: '' }
@@ -74,7 +77,7 @@ export async function checkSources(mounts: readonly Mount[], data: string): Prom
     if (kind === 'host' && settings.variablesIn(source).length === 0)
       await lstat(source).catch((error: NodeJS.ErrnoException) => {
         if (error.code === 'ENOENT')
-          throw new FleetError('refused', `there is no ${source} to mount on this host; create it`)
+          throw new FleetError('refused', `cannot mount ${source}: the path does not exist on this host; create it`)
       })
     for (const path of kind === 'data' ? stepsTo(data, source) : [])
       if ((await lstat(path).catch(() => undefined))?.isSymbolicLink())
@@ -116,7 +119,10 @@ async function prepareVolume(
   const volume = openOrCreate(data, source, (access.mode ?? 0o755) & 0o777, access.owner)
   try {
     if (volume === undefined || volume.info.isSymbolicLink())
-      throw new FleetError('refused', `cannot mount ${path} through a file or a link; replace that with a directory`)
+      throw new FleetError(
+        'refused',
+        `cannot mount ${path}: part of the path is a file or a symbolic link; replace that part with a directory`,
+      )
     // Reset the mode, because an earlier container that ran as root may have restricted it.
     if (access.mode !== undefined && volume.info.isDirectory() && volume.info.uid === process.geteuid?.())
       await setMode(volume.path, access.mode)

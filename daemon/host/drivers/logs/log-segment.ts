@@ -42,7 +42,7 @@ export interface SegmentFiles {
 }
 
 export interface LogSegment extends Header, SegmentFiles {
-  /** The position after its last byte. */
+  /** The log position just after the segment's last byte. */
   readonly end: number
   /** The time of the last write to the segment. */
   readonly at: number

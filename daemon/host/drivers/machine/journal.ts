@@ -19,6 +19,7 @@ export const journalOfThisBoot = (): Promise<string> => journalctl('--boot=0', `
  */
 export async function journalOfTrial(armedIn: string): Promise<string> {
   const id = (await journalctl('--boot=-1', '--lines=1', '--output=cat', '--output-fields=_BOOT_ID')).trim()
-  if (id === '' || id === armedIn.replaceAll('-', '')) return 'the new system left no journal\n'
+  if (id === '' || id === armedIn.replaceAll('-', ''))
+    return 'the new system left no journal entries from its trial boot\n'
   return journalctl('--boot=-1', `--lines=${LINES}`, ...MATCHES)
 }

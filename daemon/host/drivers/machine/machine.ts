@@ -27,7 +27,7 @@ import { SLOTS } from './boot-loader.ts'
 import { journalOfThisBoot, journalOfTrial } from './journal.ts'
 import { isTimerRunning } from './kernel-options.ts'
 
-/** How long the daemon may go on running after the reboot command, before the flip counts as failed. */
+/** How long to wait for the host to go down after the reboot command, before the flip counts as failed. */
 const REBOOT_TIMEOUT_MS = 10 * 60_000
 
 /** Returns the image in a slot. The originally installed OS does not count as an image. */
@@ -132,7 +132,7 @@ async function stage(control: BootControl, image: Digest, signal: AbortSignal): 
   await control.loader.assertReady(state.good)
   if (image === INSTALLED_SYSTEM) {
     if (state.slots[idle]?.image === image) return
-    throw new FleetError('refused', 'a later image has overwritten the originally installed system')
+    throw new FleetError('refused', 'cannot roll back: a later image has overwritten the originally installed system')
   }
   if (holds(state, idle, image) && (await control.slots.isIntact(idle, image, signal))) return
   await control.slots.assertFits(idle, image, signal)
@@ -148,13 +148,14 @@ async function flip(
 ): Promise<void> {
   const state = control.state()
   const steps = flipTo(state, { image, token, isRollback }, control.boot)
-  if (steps === 'no-way-back') throw new FleetError('refused', 'the boot loader did not boot the old system')
+  if (steps === 'no-way-back')
+    throw new FleetError('refused', 'the rollback failed: the boot loader did not boot the old system')
   if (steps === 'not-staged') throw new FleetError('not-found', `no slot holds ${shortNameOf(image)}; stage it first`)
   if (steps.length === 0) return
   if (!isOnTrial(state)) await control.loader.assertReady(state.good)
   await control.run(steps, { trialSeconds: Math.ceil((within + patience) / 1000) })
   await pause(REBOOT_TIMEOUT_MS, signal)
-  throw new FleetError('unavailable', 'the machine has not rebooted')
+  throw new FleetError('unavailable', 'the host did not reboot in time after the reboot request')
 }
 
 /** Returns the committed image if the machine unexpectedly booted the other slot instead. */

@@ -22,7 +22,7 @@ export async function deviceOf(name: string): Promise<string> {
   if (device) return device
   throw new FleetError(
     'bad-input',
-    `this host has no partition ${name}; compare "slots" with: lsblk -o +PARTLABEL,PARTUUID`,
+    `this host has no partition ${name}; check the "slots" setting against the output of: lsblk -o +PARTLABEL,PARTUUID`,
   )
 }
 

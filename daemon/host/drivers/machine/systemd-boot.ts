@@ -50,7 +50,10 @@ export class SystemdBoot implements BootLoader {
     const slot = await slotOfRoot(await bootedOptions(), this.partitions)
     if (slot !== undefined) return slot
     const { a, b } = this.partitions
-    throw new FleetError('bad-input', `this host was booted from neither ${a.name} nor ${b.name}`)
+    throw new FleetError(
+      'bad-input',
+      `this host was booted from neither ${a.name} nor ${b.name}; the "slots" setting must include the current root partition`,
+    )
   }
 
   directoryOf(slot: SlotName): string {
@@ -64,7 +67,7 @@ export class SystemdBoot implements BootLoader {
     // Refuse an explicitly chosen entry, because systemd-boot would boot it even if it has no tries left.
     const settings = join(this.root, 'loader/loader.conf')
     if (valuesOf(parseLines(await readFile(settings, 'utf8').catch(() => '')), 'default').length > 0)
-      throw notReady(`${settings} chooses a default entry; remove that line to let fleetd choose`)
+      throw notReady(`${settings} chooses a default entry; remove that line to let fleetd choose the boot entry`)
     for (const [name, verb] of Object.entries(OVERRIDES))
       if (existsSync(variablePath(name)))
         throw notReady(`a boot entry was chosen by hand; to let fleetd choose, run: bootctl ${verb} ""`)
@@ -136,7 +139,10 @@ export class SystemdBoot implements BootLoader {
       valuesOf(lines, 'initrd').every(path => booted.includes(`initrd=${path.replaceAll('/', '\\')}`))
     const entry = theirs.findLast(isBooted) ?? theirs.at(-1)
     if (entry === undefined)
-      throw new FleetError('unavailable', `no entry in ${this.entries} has root=${this.partitions[slot].name}`)
+      throw new FleetError(
+        'unavailable',
+        `cannot find the slot's boot entry: no entry in ${this.entries} has root=${this.partitions[slot].name}`,
+      )
     // Set root= to the configured partition, because the next image may have the same file system UUID or label.
     const options = [`root=${this.partitions[slot].name}`, ...without(optionsOf(entry.lines), 'root')].join(' ')
     const kept = entry.lines.filter(([key]) => !['title', 'version', 'sort-key', 'machine-id', 'options'].includes(key))

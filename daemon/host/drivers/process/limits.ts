@@ -62,7 +62,7 @@ export class LimitGroup {
       return `${unit} has no ${missing} controller; enable this cgroup controller on the kernel command line`
     return access(join(parent, 'cgroup.subtree_control'), constants.W_OK).then(
       () => undefined,
-      () => `fleetd may not write to ${parent}; add it to the unit's ReadWritePaths, and restart fleetd`,
+      () => `fleetd has no permission to write to ${parent}; add it to the unit's ReadWritePaths, and restart fleetd`,
     )
   }
 
@@ -89,7 +89,7 @@ export class LimitGroup {
     return this.path !== undefined && (await procFile(pid, 'cgroup')).includes(`${this.path.slice(CGROUPS.length)}\n`)
   }
 
-  /** Whether the kernel has killed one of its processes for lack of memory since `create`. */
+  /** Whether the kernel has OOM-killed a process in this cgroup since `create`. */
   async ranOutOfMemory(): Promise<boolean> {
     const events = this.path === undefined ? [] : await wordsIn(join(this.path, 'memory.events'))
     return events.some((word, at) => word === 'oom_kill' && events[at + 1] !== '0')
@@ -122,7 +122,7 @@ async function enableControllers(parent: string, controllers: readonly string[])
 
 async function limitMemory(group: string, bytes: number): Promise<void> {
   await writeFile(join(group, 'memory.max'), `${bytes}`)
-  // A program that has lost one of its processes may go on in a broken state, so all of them are killed.
+  // Make an OOM kill end all processes in the cgroup, because the survivors might keep running in a broken state.
   await writeFile(join(group, 'memory.oom.group'), '1')
   // Disable swap, or the program would fill the swap space before the memory limit applied.
   if (existsSync(join(group, 'memory.swap.max'))) await writeFile(join(group, 'memory.swap.max'), '0')

@@ -97,7 +97,12 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
     shell,
     // If the limits cannot be set, start the program without them. `limitProblem` reports this to the operator.
     limit: ({ resources }) =>
-      group.create(resources).catch(error => void log.error({ err: error }, "cannot set the program's limits")),
+      group
+        .create(resources)
+        .catch(
+          error =>
+            void log.error({ err: error }, "cannot set the program's CPU and memory limits; starting it without them"),
+        ),
     async limitProblem({ resources }, pid) {
       const problem = await group.problem(resources)
       const isLimited = resources?.memory !== undefined || resources?.cpus !== undefined

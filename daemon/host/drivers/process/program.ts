@@ -59,7 +59,7 @@ export interface Program {
   adoptOrStart(spec: ProgramSpec, grace: number): Promise<void>
   /** The variables of the program that an earlier daemon left running. */
   leftoverVariables(): Promise<Variables | undefined>
-  /** Stops whatever an earlier daemon left running, and starts nothing. `spec` says how, if that is known. */
+  /** Stops any program that an earlier daemon left running. `spec`, if known, provides the stop method. */
   endLeftover(grace: number, spec?: ProgramSpec): Promise<void>
   /** Resolves when the program runs, or when its first start has failed and a retry is scheduled. */
   start(spec: ProgramSpec): Promise<void>
@@ -85,8 +85,8 @@ interface ProgramInit {
 }
 
 /**
- * Performs the supervisor machine's effects. The program has a session and a log writer of its own, so it outlives
- * the daemon. Its pid is recorded on disk for the next daemon.
+ * Runs a program under the supervisor state machine. The program has its own session and log writer, so it outlives the
+ * daemon. Its pid is recorded on disk for the next daemon.
  */
 export function createProgram(init: ProgramInit): Program {
   const { directory, log, now } = init

@@ -34,7 +34,10 @@ export function createRunRecovery(
     work.then(
       () => true,
       error => {
-        log.error({ err: error }, "failed to record the program's pid; a restarted fleetd has to search for it")
+        log.error(
+          { err: error },
+          "failed to record the program's pid; if fleetd restarts, it will have to search for the process",
+        )
         return false
       },
     )
@@ -57,7 +60,7 @@ export function createRunRecovery(
     const orphans = new RunProcesses({ name, directory, leader: process ?? undefined, isOrphaned: true, stopMethod })
     const pids = (await orphans.scan()).map(({ pid }) => pid)
     if (pids.length === 0) return undefined
-    log.warn({ pids }, 'the program exited and left child processes running; stopping them first')
+    log.warn({ pids }, 'the program exited and left child processes running; stopping them before continuing')
     await orphans.endWithin(grace, signal)
     return undefined
   }

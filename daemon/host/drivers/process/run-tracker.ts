@@ -21,7 +21,7 @@ interface RunTrackerInit {
   readonly log: Logger
 }
 
-/** Follows and ends the processes of the current run, and owns the background work that this takes. */
+/** Tracks and stops the processes of the program's current run, and owns the related background tasks. */
 export class RunTracker {
   private readonly tasks = new Set<Promise<void>>()
   private live: { readonly run: number; readonly pid: number; readonly processes: RunProcesses } | undefined
@@ -62,14 +62,17 @@ export class RunTracker {
     }
   }
 
-  /** Ends the current run by `stop` if that is given and works, and otherwise by signals. */
+  /** Stops the current run by calling `stop`. Falls back to signals if `stop` is absent or fails. */
   async terminate(stop?: () => Promise<void>): Promise<void> {
     const processes = this.live?.processes
     if (processes === undefined) return
     try {
       if (stop !== undefined) await this.stopThroughRuntime(processes, stop)
     } catch (error) {
-      this.init.log.warn({ err: error }, 'cannot stop the program through its runtime; signalling its process')
+      this.init.log.warn(
+        { err: error },
+        'cannot stop the program through its runtime; sending signals to its processes instead',
+      )
     }
     await this.end(processes)
   }
@@ -103,7 +106,9 @@ export class RunTracker {
     const { processes } = this.live
     const done = processes
       .endWithin(grace, this.init.signal)
-      .catch(error => this.init.log.error({ err: error }, 'cannot end the processes that the program left behind'))
+      .catch(error =>
+        this.init.log.error({ err: error }, 'cannot stop the child processes that remained after the program exited'),
+      )
       .finally(() => {
         this.sweep = undefined
       })
