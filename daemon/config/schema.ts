@@ -118,7 +118,9 @@ const rate = z.string().transform((text, context): number => {
   if (bytes !== undefined && bytes >= LIMITS.lowestRate) return bytes
   context.addIssue({
     code: 'custom',
-    message: sizeAmbiguity(text) ?? `expected bytes per second, such as 4MiB (minimum: ${LIMITS.lowestRate} bytes)`,
+    message:
+      sizeAmbiguity(text) ??
+      `expected bytes per second, such as 4MiB; the rate must be at least ${LIMITS.lowestRate} bytes per second`,
   })
   return z.NEVER
 })
