@@ -73,8 +73,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
     offline = names
     ended.abort()
   })
-  let progress = ''
-  if (!context.json) void watchQuorum(context, followed.group, report.note, () => progress, ended.signal)
+  const quorum = context.json ? undefined : watchQuorum(context, followed.group, report.note, ended.signal)
   const showPreDeploy = context.json ? undefined : followPreDeploy(context, report.note)
   let { generation, app } = followed
   /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
@@ -90,7 +89,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         ended.signal,
       )) {
         lostAt = undefined
-        progress = `${status.ok} ${status.permits.map(({ token }) => token)}`
+        const shown = (await quorum?.update(status)) ?? status
         // If the group had no rollout yet, follow the first one that starts.
         if (status.phase !== 'idle') generation ??= status.generation
         app ??= status.app
@@ -98,7 +97,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         const outcome = outcomeOf(status, generation ?? status.generation, followed.untilPaused)
         await showPreDeploy?.(status)
         await (outcome === undefined ? stages.pollUnlessPaused : stages.poll)(status)
-        report.show(status)
+        report.show(shown)
         if (outcome !== undefined) return outcome
       }
       return undefined

@@ -1,5 +1,5 @@
 // Tells a user who starts or follows a rollout that its group has no quorum, instead of leaving them to a timeout.
-import { setTimeout as wait } from 'node:timers/promises'
+import type { GroupVoters, RolloutStatusView } from '../../protocol/api/index.ts'
 import { quorumLoss } from '../../protocol/diagnosis.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
@@ -18,25 +18,63 @@ export async function requireQuorum(context: Context, group: string): Promise<vo
   if (lost !== undefined) throw new FleetError('no-quorum', `no rollout was started: ${quorumError(lost).message}`)
 }
 
+/** Names the missing voters if the rollout is rebooting all of them and none is overdue. Otherwise empty. */
+function rebootingVoters({ voters }: GroupVoters, permits: RolloutStatusView['permits']): string[] {
+  const rebooting = permits.filter(({ rebootBy = 0 }) => Date.now() < rebootBy).map(({ node }) => node)
+  const missing = voters.filter(({ problem }) => problem !== null)
+  return missing.every(({ node }) => rebooting.includes(node)) ? missing.map(({ name }) => name) : []
+}
+
+export interface QuorumWatch {
+  /** Records a status and returns it for display, without its warning about voters if they are only rebooting. */
+  update(status: RolloutStatusView): Promise<RolloutStatusView>
+}
+
 /**
- * Prints a line whenever the group loses its quorum, until the signal aborts. Skips querying the voters while the value
- * of `progress` keeps changing, because ledger writes prove that there is a quorum. Never rejects.
+ * Prints a line whenever the group loses its quorum, until the signal aborts. Skips querying the voters while the
+ * rollout makes progress, because ledger writes prove that there is a quorum.
  */
-export async function watchQuorum(
+export function watchQuorum(
   context: Context,
   group: string,
   print: (line: string) => void,
-  progress: () => string,
   signal: AbortSignal,
-): Promise<void> {
-  let wasLost = false
+): QuorumWatch {
+  let state: 'quorum' | 'rebooting' | 'lost' = 'quorum'
+  let permits: RolloutStatusView['permits'] = []
+  let progress = ''
   let seen: string | undefined
-  while (await wait(INTERVAL_MS, true, { signal }).catch(() => false)) {
-    const hasMoved = seen !== undefined && seen !== progress()
-    seen = progress()
-    const lost = hasMoved ? undefined : (await lostQuorums(context, group)).find(({ local }) => !local)
-    if (lost !== undefined && !wasLost && !signal.aborted)
+
+  async function check(): Promise<void> {
+    const lost = (await lostQuorums(context, group)).find(({ local }) => !local)
+    const rebooting = lost === undefined ? [] : rebootingVoters(lost, permits)
+    const before = state
+    state = lost === undefined ? 'quorum' : rebooting.length > 0 ? 'rebooting' : 'lost'
+    if (lost === undefined || state === before || signal.aborted) return
+    for (const name of rebooting) print(plain(`${name} is rebooting`))
+    if (state === 'lost')
       print(plain(`the rollout goes on by itself wherever a quorum can be reached, but ${quorumError(lost).message}`))
-    wasLost = lost !== undefined
+  }
+
+  async function tick(): Promise<void> {
+    const hasMoved = seen !== undefined && seen !== progress
+    seen = progress
+    if (hasMoved) state = 'quorum'
+    else await check()
+    if (!signal.aborted) timer = setTimeout(tick, INTERVAL_MS)
+  }
+
+  let timer = setTimeout(tick, INTERVAL_MS)
+  signal.addEventListener('abort', () => clearTimeout(timer), { once: true })
+  return {
+    async update(status) {
+      permits = status.permits
+      progress = `${status.ok} ${permits.map(({ token }) => token)}`
+      if (status.stale !== true || permits.every(({ rebootBy }) => rebootBy === undefined)) return status
+      // Progress from before the voters went missing no longer proves a quorum.
+      seen = progress
+      if (state === 'quorum') await check()
+      return state === 'rebooting' ? { ...status, reason: '' } : status
+    },
   }
 }

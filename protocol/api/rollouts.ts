@@ -95,7 +95,14 @@ export const rolloutStatusSchema = z.object({
   passedOver: counter.optional(),
   /** How many roster hosts an operator wrote off. Absent if 0. */
   writtenOff: counter.optional(),
-  permits: list(permitSchema),
+  permits: list(
+    permitSchema.extend({
+      /** Set if this rollout reboots the holder: when it should be back, which is the plan's deadline after `since`. */
+      rebootBy: time.optional(),
+    }),
+  ),
+  /** Set by a watch that repeats the last known status because too few voters answer. `reason` then says only that. */
+  stale: z.literal(true).optional(),
   /**
    * The plan's strategy, if this node has the plan. With `surge`, a permit holder serves until its replacement takes
    * over.

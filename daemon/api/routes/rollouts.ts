@@ -162,6 +162,7 @@ async function* watchRollout(
       if (last === undefined) continue
       status = {
         ...last,
+        stale: true,
         reason: code === 'timeout' ? 'too few voters answer; showing the last known status' : message,
       }
     }

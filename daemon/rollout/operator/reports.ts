@@ -89,7 +89,9 @@ export function createRolloutReports(
   function viewOf({ value: whole, plans }: EffectiveLedger, app?: string): RolloutStatusView {
     const value = app === undefined ? newestRollout(whole, plans) : appState(whole, app, plans)
     const plan = value.plan === null ? undefined : plans(value.plan)
-    const status = { ...statusOf(value, plan, nameOf), ...archivedOutcome(value, nameOf) }
+    const isWholeHostOn = (id: NodeId): boolean =>
+      members.find(id)?.layers.some(({ layer, wholeHost }) => layer === value.layer && wholeHost) === true
+    const status = { ...statusOf(value, plan, nameOf, isWholeHostOn), ...archivedOutcome(value, nameOf) }
     const blocked =
       plan &&
       rolloutBlockers({

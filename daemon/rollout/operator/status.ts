@@ -1,4 +1,5 @@
 import {
+  millis,
   type NodeId,
   orderRemedy,
   type PermitView,
@@ -36,6 +37,7 @@ export function statusOf(
   value: AppState,
   plan: Statement<Plan> | undefined,
   nameOf: (node: NodeId) => string,
+  isWholeHostOn: (node: NodeId) => boolean = () => false,
 ): RolloutStatusView {
   const total = plan?.body.roster.length ?? 0
   const { ok, failed } = countSettled(value)
@@ -44,6 +46,8 @@ export function statusOf(
   const passedOver = skipped.length - writtenOff
   const preDeploy = preDeployOf(value)
   const { code, node, detail } = causeOf(value, plan?.body)
+  const reboots = ({ kind, generation, node }: Permit): boolean =>
+    (kind === 'replace' || kind === 'revert') && generation === value.generation && isWholeHostOn(node)
   return {
     group: value.group,
     ...(value.layer === '' ? {} : { app: value.layer }),
@@ -57,7 +61,10 @@ export function statusOf(
     pending: Math.max(0, total - ok - failed - skipped.length),
     ...(passedOver === 0 ? {} : { passedOver }),
     ...(writtenOff === 0 ? {} : { writtenOff }),
-    permits: value.permits.map(permit => permitView(permit, nameOf)),
+    permits: value.permits.map(permit => ({
+      ...permitView(permit, nameOf),
+      ...(plan && reboots(permit) && { rebootBy: millis(permit.since + plan.body.deadline) }),
+    })),
     ...(plan === undefined ? {} : { strategy: plan.body.strategy, repeat: repeatOf(value, plan.body) }),
     waves: plan === undefined ? [] : wavesOf(value, plan.body),
     reason: describePhase(value, plan?.body, nameOf),
