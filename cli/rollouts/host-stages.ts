@@ -30,6 +30,9 @@ const LABELS: Readonly<Record<HostStage, string>> = {
   reverting: 'rolling back',
 }
 
+/** The stages whose reasons already say what the host is doing, and so need no label. */
+const SELF_EXPLANATORY: readonly HostStage[] = ['fetching', 'draining', 'starting']
+
 export interface StageWording {
   /** Leaves out the stages that pass quickly, and hosts that only wait for their turn. */
   readonly brief: boolean
@@ -87,6 +90,7 @@ export function watchHostStages(
   /** Explains why a host is still in its stage. Brief output omits failing checks, which the failure report covers. */
   function explanationOf({ stage, reason }: RolloutHost['steps'][number]): string | undefined {
     if (reason === '' || (wording.brief && (stage === 'checking' || stage === 'reverting'))) return undefined
+    if (SELF_EXPLANATORY.includes(stage)) return reason
     if (!wording.brief || stage !== 'waiting') return `${LABELS[stage]}: ${reason}`
     return performance.now() - busyAt > EXPLAIN_AFTER_MS ? `waiting: ${reason}` : undefined
   }
@@ -124,7 +128,7 @@ export function watchHostStages(
     const detail = problem ?? (isStuck && current !== undefined ? explanationOf(current) : undefined) ?? last.detail
     if (detail !== last.detail) say(problem === null ? detail : `${problem}; retrying`)
     else if (isStuck && problem === null && (current?.stage === 'fetching' || current?.stage === 'unpacking'))
-      say(`still ${LABELS[current.stage]}`)
+      say(stillText(current.stage, host))
     else if (
       isStuck &&
       wording.brief &&
@@ -132,7 +136,7 @@ export function watchHostStages(
       current.stage !== 'waiting' &&
       performance.now() - last.printedAt > STILL_BUSY_MS
     )
-      say(`still ${LABELS[current.stage]}`)
+      say(stillText(current.stage, host))
     last.detail = detail
     if (outcome !== last.outcome) say(outcomeText(host, wording))
     last.outcome = outcome
@@ -176,6 +180,11 @@ export function watchHostStages(
       clearTimeout(timer)
     },
   }
+}
+
+function stillText(stage: HostStage, { fetched }: RolloutHost): string {
+  const share = stage === 'fetching' && fetched !== undefined ? `, ${Math.floor(fetched * 100)}%` : ''
+  return `still ${LABELS[stage]}${share}`
 }
 
 function outcomeText({ outcome, passedOver }: RolloutHost, { done }: StageWording): string {

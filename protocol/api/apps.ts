@@ -46,6 +46,8 @@ const rolloutHostSchema = hostProgressSchema.extend({
   passedOver: z.literal(true).optional(),
   /** Set if the host is an offline device, and the rollout is waiting only for offline devices. */
   awaitedOffline: z.literal(true).optional(),
+  /** How much of the image a fetching host has, from 0 to 1. It comes from gossip, which lags in a large fleet. */
+  fetched: z.number().min(0).max(1).optional(),
 })
 export type RolloutHost = z.infer<typeof rolloutHostSchema>
 

@@ -60,7 +60,10 @@ export async function rolloutHosts(
       : peers.report(host.node, plan.body.layer, signal)
     ).catch(() => undefined)
     if (isOffline(member, report === undefined, now())) offline.add(host.node)
-    return report?.plan === plan.id ? { ...host, ...report.progress, steps: stepsToShow(plan.body, report) } : host
+    if (report?.plan !== plan.id) return host
+    const fetching = member.layers.find(({ layer, state }) => layer === plan.body.layer && state === 'fetching')
+    const steps = stepsToShow(plan.body, report)
+    return { ...host, ...report.progress, steps, ...(fetching && { fetched: fetching.progress }) }
   }
   const answers = new Map(await Promise.all(followed.map(async host => [host, await withProgress(host)] as const)))
   const asked = hosts.map(host => answers.get(host) ?? host)

@@ -1,5 +1,5 @@
-import { expect, test } from 'vitest'
-import { describeFailure } from '../../../cli/rollouts/host-stages.ts'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { describeFailure, EVERY_STAGE, watchHostStages } from '../../../cli/rollouts/host-stages.ts'
 
 const shown = (output: string): string[] => describeFailure({ name: 'n1', reason: 'exit 1', output }).slice(1)
 
@@ -16,4 +16,35 @@ test('shows output in full when only part of it repeats', () => {
   expect(shown('retrying\nretrying\ngiving up')).toEqual(['  | retrying', '  | retrying', '  | giving up'])
   expect(shown('---\nno database\n---')).toHaveLength(3)
   expect(shown('no database')).toEqual(['  | no database'])
+})
+
+/** Returns what is printed about a host that stays in one stage for 25 seconds. */
+async function linesDuring(stage: string, reason: string, fetched?: number, wording = EVERY_STAGE): Promise<string[]> {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const steps = [{ seq: 1, stage, reason }]
+  const hosts = [{ node: 'a', name: 'm1', outcome: 'pending', steps, problem: null, failure: null, fetched }]
+  const client = { call: async () => ({ generation: 1, hosts }) }
+  const lines: string[] = []
+  const stages = watchHostStages({ client } as never, wording, line => lines.push(line))
+  await stages.poll({ group: 'web', generation: 1 })
+  await vi.advanceTimersByTimeAsync(25_000)
+  stages.stop()
+  return lines
+}
+
+test.each([false, true])('shows the percentage of a slow fetch if it is known (brief: %s)', async brief => {
+  const wording = { ...EVERY_STAGE, brief }
+  expect(await linesDuring('fetching', '', 0.426, wording)).toContain('m1: still fetching, 42%')
+  expect(await linesDuring('fetching', '', undefined, wording)).toContain('m1: still fetching')
+  expect(await linesDuring('unpacking', '', 1, wording)).toContain('m1: still unpacking')
+})
+
+test.each([
+  ['fetching', 'fetching os:2 from peers', 'm1: fetching os:2 from peers'],
+  ['draining', 'draining under permit 1', 'm1: draining under permit 1'],
+  ['starting', 'starting the new image', 'm1: starting the new image'],
+  ['checking', '500 from /healthz', 'm1: checking: 500 from /healthz'],
+])('names the stage once when it explains why a host is still %s', async (stage, reason, line) => {
+  expect(await linesDuring(stage, reason)).toContain(line)
 })
