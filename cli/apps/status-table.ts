@@ -1,4 +1,5 @@
 import type { AppHost, AppView } from '../../protocol/api/index.ts'
+import type { RolloutPhase } from '../../protocol/phase.ts'
 import type { Tint } from '../output/paint.ts'
 import type { TableCell, TableColumn } from '../output/table.ts'
 import { releaseName, short } from '../output/text.ts'
@@ -30,10 +31,17 @@ function share(app: AppView, count: number, tintIfShort: Tint): TableCell {
 const imageText = ({ app }: AppView, image: Image | null): string =>
   image === null ? '' : releaseName(app, image.version ?? short(image.digest))
 
+/** These precede the version, because a numeric version that comes first reads like a count. */
+const ENDINGS: Partial<Record<RolloutPhase, string>> = {
+  reversing: 'rolling back from',
+  'rolled-back': 'rolled back from',
+  aborted: 'aborted while deploying',
+}
+
 function rolloutText(app: AppView): string {
   const { rollout, target } = app
   if (rollout === null) return ''
-  if (incoming(app) === undefined) return `${imageText(app, rollout.image)} ${rollout.phase}`
+  if (incoming(app) === undefined) return `${ENDINGS[rollout.phase] ?? rollout.phase} ${imageText(app, rollout.image)}`
   const replaces = target !== null && target.digest !== rollout.image.digest
   return replaces ? `${rollout.phase}, from ${imageText(app, target)}` : rollout.phase
 }

@@ -32,8 +32,9 @@ test.each([
   ['rolling', V1, ['v2', '2/3', '2/3', 'rolling, from v1']],
   ['canary', null, ['v2', '2/3', '2/3', 'canary']],
   ['paused', V1, ['v2', '2/3', '2/3', 'paused, from v1']],
-  ['reversing', V1, ['v1', '1/3', '2/3', 'v2 reversing']],
-  ['aborted', V1, ['v1', '1/3', '2/3', 'v2 aborted']],
+  ['reversing', V1, ['v1', '1/3', '2/3', 'rolling back from v2']],
+  ['rolled-back', V1, ['v1', '1/3', '2/3', 'rolled back from v2']],
+  ['aborted', V1, ['v1', '1/3', '2/3', 'aborted while deploying v2']],
 ] as const)('shows the target version and the host counts in rollout phase %s', (phase, target, cells) => {
   const app: AppView = { ...SHOP, target, rollout: { generation: 2, phase, image: V2, reason: '' } }
   const [, row] = table(STATUS_COLUMNS, [app], createPaint(false)).split('\n')
