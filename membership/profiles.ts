@@ -64,7 +64,7 @@ export interface Profile {
   readonly unwantedGrace: number
   /**
    * Minimum interval between this node's health reports; the last of a burst is always sent. Shorter shows progress and
-   * health sooner, and each report is gossiped to every member.
+   * health sooner, and each report is gossiped to every member. A device that switches images does not wait for it.
    */
   readonly vitalsInterval: number
   /**

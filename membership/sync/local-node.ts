@@ -53,6 +53,9 @@ export interface LocalNode {
   nextAt(): number
 }
 
+const runsNewImage = (last: SelfVitals, next: SelfVitals): boolean =>
+  next.layers.some(({ digest }) => digest !== null && !last.layers.some(layer => layer.digest === digest))
+
 export function createLocalNode(
   init: {
     readonly self: NodeId
@@ -90,6 +93,8 @@ export function createLocalNode(
     },
     setVitals(now, next) {
       if (vitalsSeq > 0 && isDeepStrictEqual(next, vitals)) return
+      // A device may go offline right after an update, and members would show its old image until it returns.
+      if (localNode.record.class === 'intermittent' && runsNewImage(vitals, next)) vitalsDue = now
       vitals = next
       vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))
     },

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { decodeGossip } from '../../../membership/state/frames.ts'
 import type { SelfVitals } from '../../../membership/state/types.ts'
+import { createLocalNode } from '../../../membership/sync/local-node.ts'
 import { bench } from '../support.ts'
 
 const well: SelfVitals = { health: 'passing', reason: '', layers: [], images: [], taint: [] }
@@ -17,4 +18,17 @@ test('publishes a health report only when it changes', () => {
   expect(told({ ...well, layers: [] })).toBe(0)
   expect(told({ ...well, taint: ['ssh'] })).toBe(1)
   expect(told({ ...well })).toBe(1)
+})
+
+test.each([
+  ['intermittent', 'v2', 500],
+  ['intermittent', 'v1', 2_000],
+  ['cloud', 'v2', 2_000],
+])('only a device reports a change of image without delay (%s, from v1 to %s)', (kind, digest, dueAt) => {
+  const profile = { vitalsInterval: 2_000, announceInterval: 60_000 }
+  const node = createLocalNode({ record: { class: kind }, now: 0, profile, sign: () => undefined } as never)
+  node.setVitals(0 as never, { layers: [{ digest: 'v1', state: 'fetching' }] } as never)
+  node.signDue(0 as never)
+  node.setVitals(500 as never, { layers: [{ digest, state: 'running' }] } as never)
+  expect(node.nextAt()).toBe(dueAt)
 })
