@@ -77,7 +77,7 @@ export function spansOf({ manifest, index }: Pick<StoredImage, 'manifest' | 'ind
     if (left !== 0)
       throw new FleetError(
         'corrupt',
-        `blob ${digest.slice(0, 12)} of ${manifest.name}:${manifest.version} does not end on a chunk boundary`,
+        `image ${manifest.name}:${manifest.version} is corrupt: blob ${digest.slice(0, 12)} does not end on a chunk boundary`,
       )
     return { digest, size, from, to: at }
   })

@@ -134,7 +134,7 @@ function noRoom({ used, quota, free, minFree }: SpaceUse, room: number): FleetEr
   return used + room > quota
     ? new FleetError(
         'no-space',
-        `the image store has reached its quota: ${mib(used)} of ${mib(quota)} are used, and all of it is needed; ${advice}, or raise --quota`,
+        `the image store has reached its quota: ${mib(used)} of ${mib(quota)} are used, and no image can be removed automatically; ${advice}, or raise --quota`,
         { detail: { used, quota } },
       )
     : new FleetError(

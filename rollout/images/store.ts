@@ -56,7 +56,7 @@ export interface ChunkWriter {
   put(...chunks: readonly VerifiedChunk[]): Promise<void>
   /** Like `put`, for chunks that will not be read soon. They may bypass the page cache. */
   putCold(...chunks: readonly VerifiedChunk[]): Promise<void>
-  /** Starts a hold for the chunks of an image that is being built or uploaded. */
+  /** Protects the chunks of an image that is being built or uploaded from garbage collection. */
   hold(): Hold
 }
 

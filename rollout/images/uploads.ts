@@ -51,7 +51,10 @@ export class ImageUpload {
   appendIndex(bytes: Uint8Array): number[] {
     const refs = parseIndexPart(bytes)
     if (this.#index.length + refs.length > this.chunks)
-      throw new FleetError('bad-input', `the index has more than the ${this.chunks} chunks that were announced`)
+      throw new FleetError(
+        'bad-input',
+        `the uploaded index has more than the ${this.chunks} chunks that the client announced`,
+      )
     return refs.flatMap((ref, position) => {
       this.#index.push(ref)
       this.#hold.keep(ref.digest)
@@ -69,7 +72,8 @@ export class ImageUpload {
     for (let at = 0; at < view.byteLength; ) {
       const start = at + POSITION_BYTES
       const ref = start <= view.byteLength ? this.#index[view.readUInt32BE(at)] : undefined
-      if (ref === undefined) throw new FleetError('bad-input', "a chunk was sent that is not in the upload's index")
+      if (ref === undefined)
+        throw new FleetError('bad-input', "the client sent a chunk that is not in the upload's index")
       at = start + ref.length
       const chunk = verifyChunk(ref.digest, view.subarray(start, at))
       if (chunk === undefined)
@@ -103,7 +107,7 @@ export function parseIndexPart(bytes: Uint8Array): ChunkRef[] {
   if (bytes.byteLength % INDEX_ENTRY_BYTES !== 0 || refs.some(({ length }) => length < 1 || length > CHUNK.max))
     throw new FleetError(
       'bad-input',
-      `expected index entries of ${INDEX_ENTRY_BYTES} bytes: a SHA-256 and a chunk's length`,
+      `invalid chunk index: expected index entries of ${INDEX_ENTRY_BYTES} bytes, each with a SHA-256 digest and a chunk length`,
     )
   return refs
 }
@@ -150,7 +154,7 @@ export class ImageUploads {
   /** Returns the id of a new upload. */
   open(chunks: number): string {
     if (chunks > MAX_CHUNKS)
-      throw new FleetError('too-large', `the image has ${chunks} chunks, and the limit is ${MAX_CHUNKS}`)
+      throw new FleetError('too-large', `the image has ${chunks} chunks, but the limit is ${MAX_CHUNKS}`)
     const listed = [...this.#open.values()].reduce((sum, { upload }) => sum + upload.chunks, chunks)
     if (this.#open.size >= UPLOAD_LIMITS.open || listed > MAX_CHUNKS)
       throw new FleetError(

@@ -41,7 +41,7 @@ export type JobEffect =
   | { readonly type: 'forget'; readonly run: LocalRun }
 
 export interface JobScheduler {
-  /** `now` is the wall clock. */
+  /** Handles one input and returns the effects to run. `now` is wall-clock time. */
   step(now: Millis, input: JobInput): JobEffect[]
   /** Whether a run is in progress here, or its result has not reached the ledger. */
   isBusy(): boolean

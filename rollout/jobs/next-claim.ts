@@ -49,7 +49,7 @@ function runsCurrentRelease(app: AppState, image: Digest): boolean {
   return app.target !== null && (image === app.target.image || isReplacing)
 }
 
-/** The claim for this run, if the host could start it now. */
+/** Builds a claim for a job run. Returns undefined if the host cannot start the run now. */
 export function claimFor(app: AppState, host: JobHost, job: string, due: number): Claim | undefined {
   if (job === PRE_DEPLOY) {
     if (host.preDeploy?.generation !== due || app.generation !== due) return undefined

@@ -121,7 +121,13 @@ function accept(
   if (!isRepeat && compareBallots(ballot, state.promised) < 0)
     return { state, reply: { type: 'rejected', promised: state.promised } }
   if (value.group !== request.group || value.epoch !== request.epoch)
-    return { state, reply: { type: 'illegal', reason: 'the proposed value belongs to another group or epoch' } }
+    return {
+      state,
+      reply: {
+        type: 'illegal',
+        reason: 'the proposed ledger value is for a different group or epoch than the request',
+      },
+    }
   const tooLarge = refuseIfTooLarge(value)
   if (tooLarge !== undefined) return { state, reply: tooLarge }
   const plan = planOf(state, request, context)
@@ -193,10 +199,19 @@ function install(
   if (state !== null && state.first.epoch === first.epoch) return { state, reply: { type: 'installed' } }
   if (state !== null && state.first.epoch > first.epoch) return { state, reply: { type: 'moved', first: state.first } }
   if (!first.voters.includes(context.self) || first.successors !== null)
-    return { state, reply: { type: 'illegal', reason: 'this node is not a voter in that epoch' } }
+    return {
+      state,
+      reply: { type: 'illegal', reason: 'this node is not a voter in the ledger epoch that it was asked to join' },
+    }
   const known = context.recovered(first.group)?.epoch ?? 0
   if (eraOf(first.epoch) > eraOf(known) || (eraOf(first.epoch) === eraOf(known) && first.epoch <= known))
-    return { state, reply: { type: 'illegal', reason: 'this voter knows of no recovery that leads to that epoch' } }
+    return {
+      state,
+      reply: {
+        type: 'illegal',
+        reason: 'this voter knows of no recovery of the ledger that created the requested epoch',
+      },
+    }
   if (first.epoch === 1 && !isDeepStrictEqual([...first.voters], [...context.genesisVoters(first.group)])) {
     return {
       state,

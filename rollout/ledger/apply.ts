@@ -77,9 +77,10 @@ function reconfigure(
     return refuse('stale', `the new voters were chosen in epoch ${of}, but the ledger is in epoch ${value.epoch}`)
   if (voters.length % 2 === 0 || voters.length > 7)
     return refuse('phase', `a ledger has 1, 3, 5 or 7 voters, not ${voters.length}`)
-  if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice')
+  if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice in the list of new voters')
   // A voter may have been written off since the request. With too many lost voters, the next epoch could never open.
-  if (voters.some(voter => isFenced(value, voter))) return refuse('fenced', 'one of the voters was written off')
+  if (voters.some(voter => isFenced(value, voter)))
+    return refuse('fenced', 'one of the proposed voters was written off')
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
     return refuse('unchanged', 'the ledger already has these voters')
   return { ...value, successors: voters, version: value.version + 1 }

@@ -30,16 +30,16 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'release':
       return action.node === asker.node ? undefined : 'a member may release only its own permit'
     case 'finish':
-      return action.node === asker.node ? undefined : 'a member may report only its own runs'
+      return action.node === asker.node ? undefined : 'a member may report only its own job runs'
     case 'claim':
     case 'grant':
     case 'already':
     case 'unwell':
-      if (action.node !== asker.node) return 'a member may act only for itself'
+      if (action.node !== asker.node) return 'a member may act only for itself, but the request names a different node'
       if (!asker.isInGroup) return `the voter does not know this node as a member of group ${group}`
       return action.seat === undefined || action.seat === asker.node || asker.isAbsent(action.seat)
         ? undefined
-        : 'a member may not take the roster position of a host that is alive'
+        : 'a member may not substitute in a rollout for a host that is alive'
     case 'soaked':
     case 'stall':
     case 'skip':
@@ -77,10 +77,10 @@ function unordered(group: string, action: Extract<LedgerAction, { type: Order['v
     ('node' in action
       ? node !== undefined && (action.node === node || (verb === 'write-off' && action.node === asker.vacatedBy(node)))
       : action.meant?.generation === generation)
-  return isAsSigned ? undefined : 'the action differs from the order that was signed'
+  return isAsSigned ? undefined : 'the requested ledger action differs from the order that was signed'
 }
 
-/** How far one request of a non-voter may raise the promised round, so that nobody can use up the rounds. */
+/** The most that a non-voter's request may raise the promised ballot round, so that it cannot exhaust round numbers. */
 const MAX_ROUND_JUMP = 1_000_000
 
 export interface Sender {
@@ -115,10 +115,11 @@ export function admit(
   if (state === null || state.first.epoch < request.epoch) return { type: 'not-installed' }
   // Anyone may send a request for an earlier epoch, because it cannot change the acceptor's state.
   if (isVoter || state.first.epoch > request.epoch) return 'vote'
-  if (!sender.mayPropose) return { type: 'illegal', reason: 'only voters write to the ledger' }
+  if (!sender.mayPropose)
+    return { type: 'illegal', reason: 'only voters write to the ledger, and the sender is not a voter' }
   if (request.type === 'accept') return 'proxy'
   return request.ballot.round - state.promised.round > MAX_ROUND_JUMP
-    ? { type: 'illegal', reason: 'the ballot is too high' }
+    ? { type: 'illegal', reason: "the ballot is too high: it is too far ahead of this voter's last promised ballot" }
     : 'vote'
 }
 

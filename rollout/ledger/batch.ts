@@ -3,7 +3,7 @@ import { isPerApp, type LedgerAction, type LedgerValue, type Permit } from './va
 
 // Batches hosts' requests into one ledger write: which requests go together, and how long a batch waits to fill.
 
-/** Actions that are applied in order, in one write. Each is committed or refused by itself. */
+/** Actions that are applied in order, in one write. Each is committed or refused independently. */
 export interface Batch {
   readonly type: 'batch'
   readonly actions: readonly LedgerAction[]

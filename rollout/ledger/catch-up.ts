@@ -11,7 +11,7 @@ export interface CatchUpInput {
   readonly self: NodeId
   /** The voter's stored state. If the state file was lost, this is a committed value of the epoch at ballot zero. */
   readonly state: VoterState
-  /** It is certain that this voter has lost state. */
+  /** Whether this voter is known to have lost ledger state. */
   readonly hasForgotten: boolean
   /** The other voters' replies to a `peek` read. A voter that has lost its own state does not reply. */
   readonly answers: ReadonlyMap<NodeId, VoterReply>

@@ -47,7 +47,9 @@ export function decide(
   return { value, refusals, applied: actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null) }
 }
 
-/** One outcome for each action, or one for a read. Without a committed decision, all fail for `reason`. */
+/**
+ * Returns one outcome per action, or one for a read. Without a `decision`, each is a `no-quorum` failure with `reason`.
+ */
 export function outcomesOf(change: Change | null, decision: Decision | undefined, reason: string): ProposerOutcome[] {
   return (change === null ? [null] : actionsOf(change)).map((_, at) => {
     if (decision === undefined) return { type: 'no-quorum', reason }

@@ -28,7 +28,7 @@ export const compareBallots = (a: Ballot, b: Ballot): number =>
   a.round - b.round || (a.node < b.node ? -1 : a.node > b.node ? 1 : 0)
 export const nextBallot = ({ round, node }: Ballot): Ballot => ({ round: round + 1, node })
 
-/** What a proposer asks of a voter. */
+/** A request from a proposer to a voter. */
 export type VoterRequest =
   /** A voter that is catching up sets `peek`. The receiver then answers at once, even if it is catching up too. */
   | { readonly type: 'read'; readonly group: string; readonly epoch: number; readonly peek?: true | undefined }
@@ -244,7 +244,7 @@ export function decodeRequest(bytes: Uint8Array, open: OpenPlan): VoterRequest {
   }
 }
 
-/** What a host asks a voter to propose. A null action is a read. */
+/** An action that a host asks a voter to propose. A null action is a read. */
 export interface Proposal {
   readonly group: string
   readonly action: LedgerAction | null
@@ -277,6 +277,6 @@ function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array, maxBytes: number): T 
   // Turn off zod's JIT: compiling the many small object schemas would double the time of the first parse.
   const parsed = check(schema, decode(bytes, maxBytes), { jitless: true })
   if (parsed.success) return parsed.data
-  const hint = 'if a newer fleetd sent it, upgrade this daemon'
+  const hint = 'if a newer fleetd sent the message, upgrade this daemon'
   throw new FleetError('corrupt', `invalid ledger message: ${issueText(parsed.issue)}; ${hint}`)
 }

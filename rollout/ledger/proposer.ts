@@ -58,7 +58,7 @@ export type ProposerEffect =
       readonly round: number
     }
 
-/** How often a read retries during concurrent writes before it settles the value with a write of its own. */
+/** The maximum number of read attempts during concurrent writes. After that, the reader rewrites the newest value. */
 const READ_TRIES = 6
 
 /** The proposer's state within one epoch. */
@@ -82,7 +82,7 @@ interface State {
   phase: Phase | undefined
   /** The voters that get the current phase's request only if the others are late. */
   unasked: readonly NodeId[]
-  /** A majority has answered the current phase, which is a read. */
+  /** Whether the current phase is a read that a majority has answered. */
   hasReadMajority: boolean
   /** The current write is a preliminary action from `withoutDenial`. The requested action follows it. */
   isPreparing: boolean
@@ -120,7 +120,7 @@ export function createProposer(init: ProposerInit): Proposer {
     hasReadMajority: false,
     isPreparing: false,
     serial: 0,
-    lastError: 'no voter has answered',
+    lastError: 'no voter has answered the ledger request',
   }
   return {
     reached() {
@@ -222,7 +222,7 @@ function onResult(state: State, now: Millis, result: Exclude<PhaseResult, { type
     case 'installed':
       return onInstalled(state, now, result.first)
     case 'preempted':
-      state.lastError = 'repeatedly preempted by competing proposals'
+      state.lastError = 'the ledger write was repeatedly preempted by competing proposals'
       return backOff(state, now)
     case 'failed':
       return giveUp(state)
@@ -247,7 +247,7 @@ function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValu
   state.isPreparing = action?.type !== wanted?.type
   const decision = action === null ? unchanged(value) : decide(value, action, init)
   if (decision === undefined) {
-    state.lastError = 'a required plan has not reached this node yet'
+    state.lastError = 'a required rollout plan has not reached this node yet'
     // Fail a batch at once, so that its other actions do not wait for the missing plan.
     return action?.type === 'batch' ? giveUp(state) : backOff(state, now)
   }
@@ -264,7 +264,7 @@ function write(
   const { init, epoch } = state
   epoch.prepared = undefined
   epoch.round = Math.max(epoch.round, ballot.round + 1)
-  // A closed epoch, a read or a refusal rewrites the value unchanged, so that the outcome rests on a committed one.
+  // For a closed epoch, a read or a refusal, rewrite the value unchanged, so that the returned value is committed.
   const change = decision.applied && { from: value, action: decision.applied }
   return startPhase(state, now, acceptPhase(epoch.first, { ballot, change, decision }, init.plan), first)
 }
@@ -336,7 +336,7 @@ function askVoters(
   return voters.map(voter => ({ type: 'ask', voter, serial: state.serial, request }))
 }
 
-/** Replies to the previous phase are ignored from now on. */
+/** Enters a new phase. Later replies to the previous phase are ignored. */
 function setPhase(state: State, phase: Phase | undefined): void {
   state.phase = phase
   state.hasReadMajority = false

@@ -102,7 +102,10 @@ export function plansIn(value: LedgerValue): Digest[] {
 
 export const refersTo = (value: LedgerValue, id: Digest): boolean => value.plan === id || plansIn(value).includes(id)
 
-/** Whether hosts expect the value to change. A local plan grants no permits, and may wait months for absent hosts. */
+/**
+ * Whether any app has assigned replicas or an active rollout, so that hosts should expect ledger changes. Local
+ * rollouts do not count: they grant no permits, and may wait months for absent hosts.
+ */
 export const isActive = (value: LedgerValue): boolean =>
   appsOf(value).some(({ phase, local, assignment }) => assignment !== null || !(local || isOver(phase)))
 

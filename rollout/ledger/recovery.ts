@@ -145,10 +145,10 @@ export function findRecoveryDefect(
   if (omitted !== undefined) return `omits the member ${omitted.node}`
   if (known === undefined) return undefined
   if (recovery.nextToken < known.nextToken || recovery.generation < known.generation)
-    return 'would repeat tokens or generations'
+    return 'would reuse permit tokens or generation numbers'
   if (dropsPlacement(first, known)) return "drops the apps' placement"
   const image = known.denied.find(each => !isDenied(first, each))
-  if (image) return `drops the denial of image ${image.slice(0, 12)}`
+  if (image) return `drops image ${image.slice(0, 12)} from the list of failed images`
   const node = known.fenced.find(each => !isFenced(first, each))
   return node ? `drops the write-off of node ${node}` : undefined
 }

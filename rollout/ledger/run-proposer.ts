@@ -14,7 +14,7 @@ import type { ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import { createProposer, type ProposerEffect, type ProposerInit, type ProposerInput } from './proposer.ts'
 import type { Prepared } from './proposer-phases.ts'
 
-export const CANCELLED = 'timed out or cancelled before a quorum of voters answered'
+export const CANCELLED = 'the ledger request timed out or was cancelled before a quorum of voters answered'
 
 /** The services that a node provides to its proposer. */
 export interface ProposerHost {
@@ -49,7 +49,7 @@ export function runProposer(
     const { epoch } = host
     const { first, verified, round, eraSignal: era } = epoch
     const proposer = createProposer({ ...host, ...task, first, isUnverified: first !== verified, round })
-    // Requests to the slower voters go on after a majority has answered, so that those keep up.
+    // Let requests to slower voters continue after a majority has answered, so that those voters stay up to date.
     const requests = new AbortController()
     const voterErrors = new Map<NodeId, string>()
     let timer: NodeJS.Timeout | undefined

@@ -21,7 +21,7 @@ export const stageEnd = (value: RolloutState, plan: Plan): number => stagesOf(pl
 export const activePhase = ({ phase, resumeTo }: Pick<Progress, 'phase' | 'resumeTo'>): RolloutPhase =>
   phase === 'paused' && resumeTo !== null ? resumeTo : phase
 
-/** Whether the phase belongs to a rollout that goes towards its plan's image. */
+/** Whether a rollout in this phase is rolling forward to its plan's image. */
 export const isForward = (phase: RolloutPhase): phase is 'canary' | 'rolling' | 'soaking' =>
   phase === 'canary' || phase === 'rolling' || phase === 'soaking'
 

@@ -86,13 +86,13 @@ export interface Progress {
   readonly phase: RolloutPhase
   /** The plan has `coordination: local`: its nodes get no permits here, and the next plan does not wait for them. */
   readonly local: boolean
-  /** Where `resume` goes back to; null unless paused. */
+  /** The phase that `resume` restores. Null unless the rollout is paused. */
   readonly resumeTo: 'canary' | 'rolling' | 'soaking' | 'reversing' | null
   /** The index of the current stage (see `stagesOf`). */
   readonly wave: number
   /** When the soak ends, by the proposer's clock. Clock skew only makes the next stage start early or late. */
   readonly soakUntil: Millis
-  /** One bit per roster index of the plan. */
+  /** Bitmaps of the updated and the failed hosts, indexed by position in the plan's roster. */
   readonly ok: Uint8Array
   readonly failed: Uint8Array
   /** Roster entries that the rollout does not wait for: written off, or skipped because the node is gone. */
@@ -103,7 +103,7 @@ export interface Progress {
   readonly progressAt: Millis
 }
 
-/** A rollout, with the permits and exclusions that bear on it. */
+/** A rollout's progress, plus the permits, denied images and written-off nodes that affect it. */
 export type RolloutState = Progress & Pick<Register, 'permits' | 'denied' | 'fenced' | 'overflow'>
 
 /** Why a rollout is in its phase. `detail` is free text from an operator or a host, for display only. */
@@ -187,7 +187,7 @@ export interface Hold {
 /** The image that hosts should run between rollouts, and the hosts to which that applies. */
 export interface Target {
   readonly image: Digest
-  /** The completed plans for the image, oldest first. A host follows the last that selects it. */
+  /** The completed plans for the image, oldest first. Each host follows the newest plan that selects that host. */
   readonly scopes: readonly Terms[]
   /**
    * The plans rolled back since this target was set. A host that still runs such a plan's image returns to the target.
@@ -205,7 +205,7 @@ export interface Budget {
 /** An app or a configured layer, with its newest rollout. The phase is `idle` once that rollout is archived. */
 export interface App extends Progress {
   readonly layer: string
-  /** Null until a rollout has completed. */
+  /** The image that hosts should run between rollouts. Null until a rollout has completed. */
   readonly target: Target | null
   readonly budget: Budget
   readonly placement: Placement | null
@@ -221,7 +221,7 @@ export interface App extends Progress {
   readonly terms: Terms | null
   /** The target from before the current rollout. A rollback restores it. */
   readonly before: Target | null
-  /** The rollout failed with nothing to go back to, so hosts stop its image. */
+  /** Whether the rollout failed with no previous image to roll back to, so that hosts stop the app. */
   readonly stopped: boolean
   /** Fingerprints of the hosts that died and were reclaimed during or after their update in this rollout. */
   readonly lost?: readonly number[] | undefined
@@ -253,7 +253,9 @@ export interface AppLedger extends Register {
  */
 export interface AppState extends App, RolloutState, Pick<Register, 'group' | 'version'> {
   readonly isRemoved: boolean
-  /** False in a ledger of 0.1 or 0.2, whose layers share the budget of the newest plan. */
+  /**
+   * Whether the app has its own budget. In a ledger of fleetd 0.1 or 0.2, all layers share the newest plan's budget.
+   */
   readonly hasOwnBudget: boolean
   /** Another layer's rollout that keeps this layer from converging. Set only in a ledger of fleetd 0.1 or 0.2. */
   readonly blockedBy?: Pick<Progress, 'generation' | 'phase'> | undefined

@@ -20,7 +20,7 @@ export function permitKindFor(
       return refuse(
         'turn',
         value.phase === 'canary'
-          ? 'the canaries go first'
+          ? 'the canary hosts must be updated before this node'
           : `wave ${value.wave + 1} of ${stagesOf(plan).length} is in progress, and this node is in a later wave`,
       )
     case 'soaking':

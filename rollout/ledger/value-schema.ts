@@ -91,7 +91,7 @@ const register = {
   progressAt: time,
 }
 
-/** The defaults let values from before waves and soaks still decode. */
+/** The fields of a rollout's progress. The defaults decode old values that have no wave or soak fields. */
 const progress = {
   generation: count,
   plan: digest.nullable(),
@@ -170,7 +170,10 @@ const app = z
     jobsAfter: count.optional(),
     history: historyOf(reason).max(MAX_APP_HISTORY),
   })
-  .refine(({ plan, terms }) => plan === (terms?.plan ?? null), "a rollout's terms must belong to its plan")
+  .refine(
+    ({ plan, terms }) => plan === (terms?.plan ?? null),
+    "the rollout's stored terms refer to a different plan than the rollout itself",
+  )
 
 /** The list of apps may exceed LIMITS.apps, because a converted ledger also lists past layers that have no target. */
 export const appsSchema = z.object({

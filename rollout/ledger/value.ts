@@ -49,7 +49,7 @@ interface NodeCommand extends Signed {
 }
 
 interface ForLayer {
-  /** The app that goes down. fleetd 0.1 and 0.2 name none. */
+  /** The app that the permit takes down. fleetd 0.1 and 0.2 omit this field. */
   readonly app?: string | undefined
   /** The layer fails its checks, so the node need not wait for its stage, and `unavailable` is ignored for this app. */
   readonly failing?: true | undefined
@@ -67,7 +67,7 @@ type Purpose =
   | { readonly drain: true; readonly renew?: true | undefined }
 
 type KeyOfAny<T> = T extends unknown ? keyof T : never
-/** Each member of the union, with the fields of the others absent. */
+/** Makes a union exclusive: each variant forbids the fields that only other variants have. */
 type OneOf<T, All = T> = T extends unknown ? T & { readonly [K in Exclude<KeyOfAny<All>, keyof T>]?: undefined } : never
 
 /** A request for a permit. It is idempotent: repeating it yields the same permit. */

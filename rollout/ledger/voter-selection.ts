@@ -4,7 +4,7 @@ export interface VoterCandidate {
   readonly node: NodeId
   readonly zone: string
   readonly group: string
-  /** Reachable now. */
+  /** Whether the member is currently reachable. */
   readonly here: boolean
   /**
    * Reachable and not of class intermittent, so eligible to become a voter. Existing voters stay, whatever their class.

@@ -29,7 +29,7 @@ const REPLICA_RANK = { serving: 0, present: 1, none: 2 } as const
 const mayStay = ({ matches, state, lacksMemory }: ReplicaHost, pinned: boolean): boolean =>
   matches && (pinned || (!lacksMemory && (state === 'up' || state === 'down')))
 
-/** Whether the assigned hosts can keep all replicas, so that `assignReplicas` would choose no other. */
+/** Whether all replicas can stay on their assigned hosts, so that `assignReplicas` would add no host. */
 export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly ReplicaHost[]): boolean =>
   assigned.filter(host => mayStay(host, pinned)).length >= replicas
 

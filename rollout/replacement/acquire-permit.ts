@@ -62,7 +62,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
     return setStatus(
       m,
       'verifying',
-      'the host booted a trial system without a permit; the timer will return it to the old one',
+      'the host booted a trial system without a permit; it will reboot into the previous system when the trial times out',
     )
   }
   const move = moveOf(m, now, m.ledger)
@@ -79,7 +79,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
     case 'install':
       if (m.surges) {
         becomeIdle(m)
-        setStatus(m, 'empty', "this host's image is unknown; the next plan replaces the host")
+        setStatus(m, 'empty', "this host's image is unknown; the next rollout will replace the host")
         return
       }
       if (m.stage.at === 'installing' && m.stage.image === move.image) return

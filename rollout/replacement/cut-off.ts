@@ -14,7 +14,7 @@ import type { ReleaseIntent, ReplaceIntent } from './types.ts'
 
 /** Reconnecting within this time after a rollback is a strike against the image. Redialling can take a minute. */
 export const PROMPT_RETURN_MS = 90_000
-/** After this many strikes in a row, the next attempt is the last. */
+/** After this many consecutive strikes (attempts that seemed to break the network), the image gets one last attempt. */
 const MAX_STRIKES = 2
 
 /** Whether the layer is unhealthy at a time when that could count against the image. */
@@ -36,13 +36,13 @@ export function missedDeadline(
     healthySince === null ? health.reason : `its checks have not passed for ${intent.minHealthy / 1000} s in a row`
   if (!wasCutOff && !isUnconfirmed) return { reason: `not healthy ${within}: ${detail}`, wasCutOff: false }
   const cause = isUnconfirmed
-    ? `its checks pass, but its peers did not confirm that ${within}`
-    : `it was cut off from its peers, and not healthy ${within} (${detail})`
+    ? `the host's checks pass, but its peers did not confirm its health ${within}`
+    : `the host was cut off from its peers, and not healthy ${within} (${detail})`
   // For a system layer, whether to retry is decided only after the rollback, so the reason does not say.
   if (m.system !== null) return { reason: cause, wasCutOff: true }
   const next = isLastAttempt(intent)
-    ? `this was attempt ${MAX_STRIKES + 1}, and the host reconnected each time that it went back; the image is not denied`
-    : 'it will try again'
+    ? `this was attempt ${MAX_STRIKES + 1}, and the host reconnected after each rollback; the image is not denied for future rollouts`
+    : 'the host will try again'
   return { reason: `${cause}; ${next}`, wasCutOff: true }
 }
 

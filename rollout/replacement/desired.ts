@@ -50,7 +50,7 @@ export type Desired =
 
 const stay = (cause: StayCause, reason: string): Desired => ({ type: 'stay', cause, reason })
 const missing = (generation: number): Desired => stay('held', `plan ${generation} has not reached this node yet`)
-const REMEDY = 'start a rollout to update it'
+const REMEDY = 'start a rollout to update this host'
 
 const selects = (host: HostLabels, select: Selector | null): boolean => select !== null && host.matches(select) === true
 
@@ -71,7 +71,9 @@ export function desiredImage(given: DesiredInput): Desired {
   if (plan !== undefined) return duringRollout(input, plan)
   if (target === null)
     return toInstalledSystem(input) ?? stay('on-target', `no rollout of layer ${layer} has completed`)
-  return current === target.image ? stay('on-target', "it runs the group's target") : towardsTarget(input, target)
+  return current === target.image
+    ? stay('on-target', "the host already runs the group's target image")
+    : towardsTarget(input, target)
 }
 
 function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan | undefined): Desired | undefined {
@@ -112,7 +114,7 @@ function duringRollout({ now, value, host, current, failing }: DesiredInput, pla
     if (!hasFailed(value, plan.body) && !awaitsPreDeploy(value, plan.body))
       return { type: 'move', kind: 'replace', image, plan }
   }
-  const follows = isSelected ? '; this node is not in its roster, and follows when it has finished' : ''
+  const follows = isSelected ? '; this node is not in its roster, and will update after the rollout finishes' : ''
   return stay('rollout', `generation ${value.generation} is ${value.phase}${follows}`)
 }
 
@@ -143,7 +145,7 @@ function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Tar
     if (!hold.lifted.some(select => selects(host, select)))
       return later === undefined ? heldBy(hold) : excludedBy(later)
     if (current !== null && hold.irreversible.includes(current))
-      return stay('held', `it runs the irreversible image of an aborted generation; ${REMEDY}`)
+      return stay('held', `the host runs the irreversible image of an aborted generation; ${REMEDY}`)
   }
   if (newest === undefined) return excludedBy(scopes.at(-1))
   const plan = plans(newest.plan)
@@ -157,12 +159,13 @@ function heldBy({ cause, generation }: Hold): Desired {
     'held',
     cause === 'aborted'
       ? `generation ${generation} was aborted; undo it or ${REMEDY}`
-      : `the ledger was recovered, so its target may be out of date; ${REMEDY}`,
+      : `the ledger was recovered, so its target image may be out of date; ${REMEDY}`,
   )
 }
 
 function excludedBy(scope: Terms | undefined): Desired {
-  if (scope === undefined) return stay('held', `the ledger no longer says which hosts its target is for; ${REMEDY}`)
+  if (scope === undefined)
+    return stay('held', `the ledger no longer records which hosts should run the target image; ${REMEDY}`)
   return scope.select === null
     ? stay('held', `plan ${scope.generation} applies only to the hosts of its roster; ${REMEDY}`)
     : stay('unselected', `plan ${scope.generation} does not select this node`)
@@ -176,7 +179,7 @@ function forwardTo(
   if ((isDenied(value, image) && !force) || (value.plan === plan.id && hasFailed(value, plan.body)))
     return stay(
       'held',
-      `the target ${plan.body.version} has failed in this group; roll it out with --force, or another image`,
+      `the target ${plan.body.version} has failed in this group; roll it out with --force, or roll out a different image`,
     )
   if (expires !== null && now > expires)
     return stay('held', `plan ${generation} expired on ${new Date(expires).toISOString()}; ${REMEDY}`)

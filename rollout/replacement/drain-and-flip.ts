@@ -47,7 +47,7 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
   if (over !== undefined) return returnToService(m, intent, over)
   // A newer plan arrived after the read was sent.
   if (intent.kind === 'replace' && intent.converges !== true && m.ledger!.generation > state.generation)
-    return returnToService(m, intent, 'a newer plan has superseded this one')
+    return returnToService(m, intent, 'a newer plan has superseded the plan for this update')
   if (now - asked > PERMIT_READ_VALID_MS) return reread(m, now, intent)
   flip(m, intent, millis(asked + PERMIT_READ_VALID_MS))
 }
@@ -69,7 +69,7 @@ function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent,
   if (intent.kind !== 'replace') return undefined
   if (activePhase(value) === 'reversing') return 'the rollout is rolling back'
   const plan = m.plans(intent.plan)?.body
-  if (plan === undefined) return 'the plan is no longer known here'
+  if (plan === undefined) return "this host no longer has the rollout's plan"
   if (hasFailed(value, plan)) return 'the rollout has reached its failure limit'
   const date = m.dateOf(now)
   if (!hasConsent(m.consent, intent.plan, date)) return 'operator consent expired before this node was updated'
@@ -100,12 +100,12 @@ function reasonNotToConverge(
 export function resumeFlip(m: ReplacementState, intent: ReplaceIntent, resumedAt: Millis): void {
   m.stage = { at: 'flipping', intent, before: m.health, again: null, resumedAt }
   m.effects.push({ type: 'flip', image: intent.to, actBy: null })
-  setStatus(m, 'starting', `completing the switch under permit ${intent.token}`)
+  setStatus(m, 'starting', `completing the switch to the new system under permit ${intent.token}`)
 }
 
 function flip(m: ReplacementState, intent: ReplaceIntent, actBy: Millis): void {
   m.stage = { at: 'flipping', intent, before: m.health, again: null }
-  m.health = { state: 'unknown', reason: 'no check has run since the flip' }
+  m.health = { state: 'unknown', reason: 'no check has run since the switch to the new image' }
   m.effects.push({ type: 'flip', image: intent.to, actBy })
   const what = m.surges ? 'launching a replacement host with the new image' : 'starting the new image'
   setStatus(m, 'starting', `${what} under permit ${intent.token}`)

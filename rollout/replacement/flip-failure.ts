@@ -13,7 +13,7 @@ interface Failure {
   readonly reason: string
 }
 
-/** Retries a flip that has failed, or gives it up. */
+/** Handles a failed flip by scheduling a retry or giving up. */
 export function onFlipFailed(m: ReplacementState, now: Millis, { why, reason }: Failure): void {
   if (m.stage.at === 'flipping') return onForwardFailed(m, now, m.stage, { why, reason })
   if (m.stage.at === 'reverting') {
@@ -41,7 +41,7 @@ export function onUndrainFailed(m: ReplacementState, now: Millis, reason: string
 function stayAsItIs(m: ReplacementState, intent: ReplaceIntent, why: string): void {
   const { inconclusiveAt, ...rest } = intent
   const isUnproven = intent.failure === null || inconclusiveAt !== undefined
-  const reason = [intent.failure, `the host cannot go back: ${why}`].filter(Boolean).join('; ')
+  const reason = [intent.failure, `the host cannot roll back to the previous system: ${why}`].filter(Boolean).join('; ')
   release(m, isUnproven ? { ...rest, unproven: true } : rest, 'rolledback', reason)
 }
 

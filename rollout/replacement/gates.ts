@@ -36,14 +36,14 @@ export function consentGate(
 ): Gate | undefined {
   // An empty slot needs no consent, unless it may run a pre-deploy migration, which affects other hosts.
   if (consent === null || (current === null && !mayMigrate) || hasConsent(consent, id, now)) return undefined
-  return gate(`its group is protected: waiting for an operator's consent (${consent.ask})`)
+  return gate(`the host's group is protected: waiting for an operator's consent (${consent.ask})`)
 }
 
 export function windowGate({ windows }: Plan, now: Millis): Gate | undefined {
   const window = windowsAt(windows, now)
   if (window.open) return undefined
   const { opens } = window
-  if (opens === null) return gate('its maintenance window never opens')
+  if (opens === null) return gate("the plan's maintenance window never opens")
   return { reason: `waiting for the maintenance window that opens on ${new Date(opens).toISOString()}`, opens }
 }
 
@@ -64,7 +64,7 @@ export function stageGate(value: AppState, plan: Plan, index: number, failing: b
   return gate(`this node is in wave ${own + 1} of ${plan.waves.length}; wave ${value.wave + 1} is in progress`)
 }
 
-/** Why no permit is available for this node, if so. `plan` is that of the app's rollout. */
+/** Returns why no permit is available for this node, or undefined if one is. `plan` is the app's current plan. */
 export function noPermitFree(
   value: AppState,
   plan: Plan | undefined,
@@ -75,14 +75,17 @@ export function noPermitFree(
   // A permit granted just before the daemon was killed is still this node's. Asking again returns the same one.
   const own = value.permits.find(permit => permit.node === node)
   if (own?.kind === 'reboot') return `waiting for the host to reboot under permit ${own.token}`
-  if (own?.kind === 'drain') return `the host is drained under permit ${own.token}, and continues once it is undrained`
+  if (own?.kind === 'drain')
+    return `the host is drained under permit ${own.token}; its update will continue once it is undrained`
   if (own !== undefined) return undefined
   const permits = value.permits.filter(permit => disrupts(value, permit))
-  if (permits.length >= budget) return `other hosts use up the budget of ${budget}`
+  if (permits.length >= budget) return `other hosts are using the whole disruption budget of ${budget}`
   if (zones === null) return undefined
   const zone = zoneIn(plan, seat)
   const beside = permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === zone).length
-  return beside < zones.cap ? undefined : `other hosts use up the budget of ${zones.cap} for zone ${zone}`
+  return beside < zones.cap
+    ? undefined
+    : `other hosts are using the whole disruption budget of ${zones.cap} for zone ${zone}`
 }
 
 /**

@@ -64,7 +64,7 @@ export interface ReplacementInit {
   readonly hasFallback?: boolean
   /** Set if a flip may reboot the host. */
   readonly system?: SystemInit | undefined
-  /** What the current slot holds at start. */
+  /** The image in the current slot at startup. */
   readonly current: Digest | null
   /** The persisted intent at start. */
   readonly intent: Intent | null
@@ -219,14 +219,25 @@ function onGranted(m: ReplacementState, now: Millis, { permit, apps = [], before
   // A late reply to a duplicate request can name a permit that has since been released.
   if (permit.token === m.givenBack)
     return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
-  if (m.isLeaving) return release(m, permit, 'skipped', 'the host leaves the fleet')
+  if (m.isLeaving) return release(m, permit, 'skipped', 'the host is leaving the fleet')
   // Release a permit that was granted to an earlier request of another kind. The kinds are not interchangeable: the
   // ledger records the result of a rollout step, but not of a `renew` permit.
   if ((permit.kind === 'renew') !== m.stage.wanted.converges)
-    return release(m, permit, 'skipped', `the permit was granted for another operation (${permit.kind})`)
+    return release(m, permit, 'skipped', `the permit was granted for a different operation (${permit.kind})`)
   if (permit.kind !== 'renew' && permit.generation !== m.stage.wanted.generation)
-    return release(m, permit, 'skipped', `the permit was granted for generation ${permit.generation}`)
-  if (!coversApps(permit, apps)) return release(m, permit, 'skipped', 'the host got another app after the grant')
+    return release(
+      m,
+      permit,
+      'skipped',
+      `the permit was granted for generation ${permit.generation}, not for the current rollout`,
+    )
+  if (!coversApps(permit, apps))
+    return release(
+      m,
+      permit,
+      'skipped',
+      'the permit does not cover an app that was added to the host after the permit was granted',
+    )
   const intent = intentFor(m, permit, m.stage.wanted, before)
   if (m.refusal === null) bind(m, intent)
   else release(m, { ...intent, unproven: true }, 'rolledback', m.refusal)

@@ -40,7 +40,12 @@ export function leave(m: ReplacementState): void {
   // Wait for any intent write in flight, or its reply would be mistaken for the reply to the release intent's write.
   if (m.saving?.again === null) return
   const { intent } = m.stage
-  release(m, intent, intent.failure === null ? 'skipped' : 'rolledback', intent.failure ?? 'the host leaves the fleet')
+  release(
+    m,
+    intent,
+    intent.failure === null ? 'skipped' : 'rolledback',
+    intent.failure ?? 'the host is leaving the fleet',
+  )
 }
 
 /** For a surging layer: whether the new host has taken over, so that this one never returns to service. */
@@ -49,7 +54,7 @@ const hasTakenOver = (outcome: Outcome): boolean => outcome === 'ok' || outcome 
 export function proposeRelease(m: ReplacementState, intent: ReleaseIntent): void {
   const { token, outcome, reason, inconclusive, unproven } = intent
   const flag = inconclusive !== undefined || unproven ? ({ inconclusive: true } as const) : {}
-  // A node that only reached a barrier still needs its update, so the ledger records `skipped`.
+  // Report `skipped` if the node only reached a required intermediate image, since it still needs the final image.
   m.effects.push({ type: 'release', token, outcome: outcome === 'passed' ? 'skipped' : outcome, reason, ...flag })
 }
 

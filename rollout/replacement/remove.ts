@@ -3,7 +3,7 @@ import type { LedgerValue } from '../ledger/value.ts'
 import { moveOf, reconcile } from './acquire-permit.ts'
 import { backoff, becomeIdle, type ReplacementState, recordRead, setStatus } from './state.ts'
 
-// Stops an app that is no longer wanted on this host. A host that is cut off from the voters goes on running it.
+// Stops an app that is no longer wanted on this host. A host that cannot reach the voters keeps the app running.
 
 export function onRemovalRead(m: ReplacementState, now: Millis, asked: Millis, value: LedgerValue | null): void {
   if (m.stage.at !== 'removing' || m.stage.stops || asked < m.stage.since) return
@@ -11,7 +11,7 @@ export function onRemovalRead(m: ReplacementState, now: Millis, asked: Millis, v
   if (move?.type !== 'remove') {
     reconcile(m, now)
     // This retries only if the newest known value still says that the app should stop.
-    return onRemoveFailed(m, now, 'no ledger quorum has confirmed that it should stop')
+    return onRemoveFailed(m, now, 'no ledger quorum has confirmed that the app should stop')
   }
   m.stage = { ...m.stage, stops: true, again: null }
   setStatus(m, 'draining', `stopping: ${move.reason}`)

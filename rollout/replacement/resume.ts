@@ -13,8 +13,8 @@ import { recover, revert, succeed, verify } from './verify-health.ts'
 /** Handles the quorum read that tells whether this node still holds the permit. `value` is null without a quorum. */
 export function onResumeRead(m: ReplacementState, now: Millis, intent: Intent, value: LedgerValue | null): void {
   if (value === null) {
-    // After the flip, verify or revert even without a quorum, as without a restart: the new image may be the reason why
-    // the voters are unreachable.
+    // If the flip has already happened, verify or revert without waiting for a quorum: the new image may be the reason
+    // why the voters are unreachable.
     if (intent.act === 'replace' && hasBegun(m, intent)) return carryOn(m, now, intent)
     m.stage = { at: 'resuming', intent, again: backoff(m, now) }
     return

@@ -33,7 +33,7 @@ export const POLL_MS = { busy: 10_000, firstConfirm: 50, confirm: 1_000 }
 const RETRY_MS = { first: 500, last: 15_000 }
 /**
  * Backoff after a failed drain, and after a failed attempt to converge. Both are long because each attempt restarts the
- * service. The first soon exceeds the progress deadline, so the rollout pauses and reports the problem.
+ * service. The drain backoff soon exceeds the progress deadline, so the rollout pauses and reports the problem.
  */
 const SETBACK_MS = { drain: 30_000, converge: 10 * 60_000, factor: 4, last: 6 * 3_600_000 }
 
@@ -109,7 +109,7 @@ export type Stage =
       /** Set while checking whether rolling back the operating system has restored the network. */
       readonly checksContact?: boolean
     }
-  /** Drained, but the flip was called off. */
+  /** The layer was drained, but the flip was cancelled, so the layer is returning to service. */
   | {
       readonly at: 'undraining'
       readonly intent: ReplaceIntent
@@ -136,7 +136,9 @@ export type Stage =
   /** An empty slot serves nothing, so it installs the group's image without a permit. */
   | { readonly at: 'installing'; readonly image: Digest; readonly again: Millis | null; readonly flips?: true }
 
-/** The state of one replacement machine. The modules in this folder mutate it; only effects leave the machine. */
+/**
+ * The state of one layer's replacement state machine. Only the modules in this folder mutate it; callers see effects.
+ */
 export interface ReplacementState {
   readonly node: NodeId
   readonly layer: string
@@ -157,7 +159,7 @@ export interface ReplacementState {
   ledger: AppState | null
   plan: Statement<Plan> | undefined
   newestPlan: Statement<Plan> | undefined
-  /** The value that `ledger` comes from. */
+  /** The group-wide ledger value from which `ledger` was derived. */
   value: LedgerValue | null
   plans: PlanLookup
   host: HostLabels
@@ -167,7 +169,7 @@ export interface ReplacementState {
   conditions: Conditions
   /** Why this host can never run the most recently staged image, or null if it can. */
   refusal: string | null
-  /** What the other layers of the host run. */
+  /** The current image of each of the host's other layers. */
   beside: Readonly<Record<string, Digest | null>>
   health: { state: Health; reason: string }
   /** An intent that is being persisted, which blocks all other steps. `again`: when to retry a failed write. */

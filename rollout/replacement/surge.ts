@@ -6,7 +6,8 @@ import { backoff, heldPermit, POLL_MS, type ReplacementState, recordRead, setSta
 import type { ReplaceIntent } from './types.ts'
 import { succeed, verify } from './verify-health.ts'
 
-// The handover of a surging layer. The old host is not touched until the new one is healthy and confirmed.
+// Hands over from an old host to its replacement under the surge strategy. The old host keeps serving until the new
+// host is healthy and confirmed by peers.
 
 /** Confirms the permit by quorum right before the drain, as for every step that takes a host out of service. */
 export function handOver(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {

@@ -22,7 +22,8 @@ export function systemHealth(own: Seen, apps: Readonly<Record<string, Seen | nul
   for (const name of intent.before?.healthy ?? []) {
     if (apps[name] === null) continue
     const { health, reason } = apps[name] ?? { health: 'failing', reason: 'the host no longer has this layer' }
-    if (health !== 'passing') return { health, reason: `${name} was healthy before, and is not now: ${reason}` }
+    if (health !== 'passing')
+      return { health, reason: `${name} was healthy before the system update, but is not now: ${reason}` }
   }
   return own
 }
@@ -32,11 +33,11 @@ export const isEmpty = ({ current }: ReplacementState): boolean => current === n
 export const isRebooting = ({ system, stage }: ReplacementState): boolean =>
   system !== null && (stage.at === 'flipping' || stage.at === 'reverting') && stage.again === null
 
-/** The driver's report, if it is about this intent's flip. */
+/** Returns the system driver's startup report if it describes this intent's flip. */
 export const reportOn = ({ system }: ReplacementState, intent: Intent): SwitchReport | undefined =>
   intent.act === 'replace' && system?.report?.token === intent.token ? system.report : undefined
 
-/** How often the host has tried this image of this plan. */
+/** Returns how many times the host has tried to boot this image under this plan. */
 export const timesTried = ({ attempts }: ReplacementState, plan: Digest, image: Digest): number =>
   attempts?.plan === plan && attempts.image === image ? attempts.times : 0
 
@@ -61,10 +62,10 @@ export function reasonToGiveUp(m: ReplacementState, wanted: ReplacementTarget): 
   const times = timesTried(m, plan, image)
   const failure = times === 0 ? null : m.attempts!.failure
   const isUndo = kind === 'revert' && !converges
-  const remedy = `it is not booted again until ${isUndo ? 'the rollout is resumed' : 'it is rolled out again'}`
+  const remedy = `the host will not boot this image again until ${isUndo ? 'the rollout is resumed' : 'it is rolled out again'}`
   if (failure !== null) return `${version} failed on this host (${failure}); ${remedy}`
   return (converges || kind === 'revert') && times >= MAX_ATTEMPTS
-    ? `this host has booted ${version} ${times} times, and has left it each time; ${remedy}`
+    ? `this host has booted ${version} ${times} times, but ended up on a different system each time; ${remedy}`
     : undefined
 }
 

@@ -26,7 +26,7 @@ export interface ReplacementTarget {
   readonly generation: number
   readonly image: Digest
   readonly version: string
-  /** The image is a barrier on the path to the plan's image. */
+  /** Whether the image is a required intermediate step (a barrier) on the way to the plan's image. */
   readonly passing: boolean
   readonly kind: 'replace' | 'revert' | 'renew'
   /** The change happens outside the current plan's roster, so its permit is of kind `renew`. */
@@ -111,7 +111,7 @@ function stop(
   if (current !== null)
     return consent === null || now < consent.until || cause === 'failed'
       ? { type: 'remove', reason }
-      : nothing(`${reason}, but its group is protected: waiting for an operator's consent (${consent.ask})`)
+      : nothing(`${reason}, but the host's group is protected: waiting for an operator's consent (${consent.ask})`)
   const index = plan?.body.roster.indexOf(seat) ?? -1
   const isAwaited = index >= 0 && activePhase(value) === 'reversing' && hasBit(value.ok, index)
   return isAwaited ? { type: 'already', image: plan!.body.previous! } : nothing(reason)
@@ -130,7 +130,8 @@ const heldReason = (desired: Desired): string | undefined =>
   desired.type === 'stay' && (desired.cause === 'held' || desired.cause === 'unselected') ? desired.reason : undefined
 
 function idleReason({ value, plan }: Situation, desired: Desired): string {
-  if (desired.type === 'stop') return `${desired.reason}, but the layer is in this host's configuration`
+  if (desired.type === 'stop')
+    return `${desired.reason}, but the layer is in this host's configuration, so it is not stopped`
   if (value.generation === 0 && value.target === null) return `layer ${value.layer} has had no rollout yet`
   if (desired.type === 'stay' && (desired.cause === 'rollout' || plan === undefined)) return desired.reason
   return (
@@ -147,7 +148,7 @@ function isBoundByRoster({ seat, value, plan }: Situation, move: Extract<Desired
   return hasBit(value.failed, index) || !isOver(value.phase)
 }
 
-/** What the current plan asks of this node as a member of its roster. Undefined if it has no part in the plan. */
+/** Returns this node's next step in the current rollout, or undefined if it has no step to take. */
 function rosterStep(situation: InRollout): Move | undefined {
   const { seat, current, value, plan } = situation
   const index = plan.body.roster.indexOf(seat)
@@ -165,10 +166,10 @@ function rosterStep(situation: InRollout): Move | undefined {
  */
 function failedBefore({ value, plan: { body } }: InRollout, index: number): Move {
   const generation = `generation ${value.generation}`
-  if (hasBit(value.ok, index)) return nothing(`updated in ${generation}, but became unhealthy afterwards`)
+  if (hasBit(value.ok, index)) return nothing(`this host was updated in ${generation}, but became unhealthy afterwards`)
   return rollbackImage(body) === null
-    ? nothing(`it or a stand-in for it failed in ${generation}; ${cannotRollBack(body)}`)
-    : nothing(`failed in ${generation} and rolled back to the previous image, or a stand-in for it did`)
+    ? nothing(`this host (or its substitute) failed in ${generation}; ${cannotRollBack(body)}`)
+    : nothing(`this host (or its substitute) failed in ${generation} and rolled back to the previous image`)
 }
 
 function forward(situation: InRollout, index: number): Move {

@@ -6,7 +6,7 @@ import { type ReplacementState, save } from './state.ts'
 import { drainLast, handOver } from './surge.ts'
 import { checkVerification, commit, goBack, recover } from './verify-health.ts'
 
-// The replacement machine's timers: when it next wakes, and what it does then.
+// Timers of the replacement state machine: computes the next wake time and runs the step that is due.
 
 /** Runs the step or retry that is due. */
 export function runDue(m: ReplacementState, now: Millis): void {
@@ -70,7 +70,7 @@ export function runDue(m: ReplacementState, now: Millis): void {
   }
 }
 
-/** The next wake time; null if the machine is only waiting for input. */
+/** Returns the next wake time, or null if the state machine is only waiting for input. */
 export function nextWake(m: ReplacementState, now: Millis): Millis | null {
   if (m.saving !== null) return m.saving.again
   switch (m.stage.at) {

@@ -31,7 +31,7 @@ export interface ReplaceIntent {
   readonly strikes?: number
   /** The change happens outside a plan's roster. Regardless of `kind`, the ledger's permit is of kind `renew`. */
   readonly converges?: true
-  /** `to` is a barrier on the path to the plan's image. The next step needs a new permit. */
+  /** Set if `to` is a required intermediate image (a barrier). The next step needs a new permit. */
   readonly passing?: true
   /** `to` is irreversible: the node stays on it even if it fails. */
   readonly oneWay?: true
@@ -118,13 +118,18 @@ export interface Mark {
 export interface Consent {
   /** When the consent expires, or 0 if none was given. */
   readonly until: Millis
-  /** The plan that used the consent, which is then valid for no other; null while it is unused. */
+  /**
+   * The plan that used this consent, or null while it is unused. Once used, the consent is valid only for that plan.
+   */
   readonly plan: Digest | null
   /** The command that gives consent, for display. */
   readonly ask: string
 }
 
-/** See the ledger's `release` action. `passed` means that a barrier was reached, and is proposed as `skipped`. */
+/**
+ * The result reported when a permit is released (see the ledger's `release` action). `passed` means that a required
+ * intermediate image was reached; the ledger records it as `skipped`.
+ */
 export type Outcome = 'ok' | 'rolledback' | 'skipped' | 'passed'
 
 /**
@@ -161,9 +166,9 @@ export type ReplacementInput =
   | { readonly type: 'staged'; readonly image: Digest; readonly conditions?: Conditions }
   /** The operators' consent changed. Null means that the group is not protected and needs none. */
   | { readonly type: 'consent'; readonly consent: Consent | null }
-  /** What the other layers of this host run. */
+  /** Reports the current image of each of the host's other layers. */
   | { readonly type: 'beside'; readonly layers: Readonly<Record<string, Digest | null>> }
-  /** `isFinal`: this host can never run the image. */
+  /** Fetching or unpacking the image failed. `isFinal` means that this host can never run it. */
   | { readonly type: 'stage-failed'; readonly image: Digest; readonly reason: string; readonly isFinal?: boolean }
   /** The `ready` hook's result. `busy`: retry later (exit 75). */
   | { readonly type: 'ready'; readonly answer: 'ok' | 'busy' | 'failed'; readonly reason: string }
@@ -183,7 +188,7 @@ export type ReplacementInput =
   | { readonly type: 'drained'; readonly answer: 'ok' | 'busy' | 'failed'; readonly reason: string }
   /** The layer is back in service. */
   | { readonly type: 'undrained' }
-  /** `isFinal`: a retry cannot help. */
+  /** Returning the layer to service failed. `isFinal` means that a retry cannot help. */
   | { readonly type: 'undrain-failed'; readonly reason: string; readonly isFinal?: boolean }
   /** The result of a quorum read that started no earlier than `asked`. `value` is null without a quorum. */
   | { readonly type: 'reread'; readonly asked: Millis; readonly value: LedgerValue | null }
@@ -201,7 +206,7 @@ export type ReplacementInput =
   | { readonly type: 'confirmed'; readonly enough: boolean; readonly reason: string }
   | { readonly type: 'committed' }
   | { readonly type: 'commit-failed'; readonly reason: string }
-  /** The release is committed. */
+  /** The ledger has committed the permit's release. */
   | { readonly type: 'released' }
   /** The release was not committed. `gone`: the ledger no longer holds the permit. Otherwise it is retried. */
   | { readonly type: 'not-released'; readonly gone: boolean; readonly reason: string }
@@ -216,7 +221,7 @@ export type ReplacementEffect =
   | { readonly type: 'stage'; readonly image: Digest; readonly plan: Digest | null }
   | { readonly type: 'ask-ready'; readonly image: Digest }
   | { readonly type: 'ask-permit'; readonly converges: boolean; readonly failing: boolean }
-  /** Reply `intent-persisted` after fsync. Null deletes the intent and gets no reply. */
+  /** Write the intent to disk and reply `intent-persisted` after fsync. Null deletes the intent and gets no reply. */
   | { readonly type: 'persist-intent'; readonly intent: Intent | null }
   | { readonly type: 'drain'; readonly image: Digest }
   /** Read the ledger from a quorum. The reply must echo `asked`. */
@@ -234,7 +239,7 @@ export type ReplacementEffect =
   /** Withdraw the services, stop the program and leave the layer empty. Its data and logs stay. */
   | { readonly type: 'remove'; readonly reason: string }
   | { readonly type: 'confirm' }
-  /** Ends a system's trial: the host boots it from now on. */
+  /** Make the system that is on trial the default for future boots. */
   | { readonly type: 'commit' }
   /** Check whether the host can reach its group. With `waitMs`, wait up to that long for it to reconnect. */
   | { readonly type: 'check-contact'; readonly waitMs?: number }

@@ -51,7 +51,7 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
   if (m.ledger?.plan === intent.plan && m.ledger.stopped && intent.from === null)
     return release(m, intent, 'skipped', 'the rollout failed on another host')
   if (m.stage.awaitsContact === true && m.ledger !== null && m.ledger.plan !== intent.plan)
-    return release(m, intent, 'skipped', 'another generation has started')
+    return release(m, intent, 'skipped', 'a newer rollout started before this update was verified')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
     // Suspect a system of breaking the network, except under a local permit, since such devices are often offline.
@@ -65,7 +65,12 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     // Otherwise keep the permit until the node is healthy or a new plan
     // starts, which may be the fix and needs its own permit.
     if (m.ledger !== null && m.ledger.plan !== intent.plan)
-      return release(m, intent, 'rolledback', `still unhealthy when another generation started: ${m.health.reason}`)
+      return release(
+        m,
+        intent,
+        'rolledback',
+        `the layer was still unhealthy when another generation started: ${m.health.reason}`,
+      )
   }
   if (healthySince === null || now - healthySince < intent.minHealthy) return
   if (confirm === 'not-yet' || (confirm !== 'asked' && now >= confirm)) {
@@ -115,7 +120,11 @@ export function onContactChecked(m: ReplacementState, now: Millis, isCutOff: boo
   const { intent, reason } = m.stage
   const { inconclusiveAt: _, ...failed } = intent
   m.stage = isCutOff
-    ? { ...m.stage, checksContact: false, reason: `${reason}; the old system is cut off too, so it will try again` }
+    ? {
+        ...m.stage,
+        checksContact: false,
+        reason: `${reason}; the old system is cut off too, so the host will retry the update`,
+      }
     : {
         ...m.stage,
         checksContact: false,
@@ -143,7 +152,7 @@ export function commit(m: ReplacementState, intent: ReplaceIntent): void {
 
 export function succeed(m: ReplacementState, intent: ReplaceIntent): void {
   if (intent.passing === true)
-    release(m, intent, 'passed', 'healthy and confirmed on a required intermediate image; continuing to the next')
+    release(m, intent, 'passed', 'healthy and confirmed on a required intermediate image; continuing to the next image')
   else release(m, intent, 'ok', 'healthy and confirmed')
 }
 
@@ -158,7 +167,10 @@ function canGoBack(m: ReplacementState, intent: ReplaceIntent): boolean {
   return !isIrreversible(m, intent) && from !== null && (from !== to || reconfigures === true)
 }
 
-/** Whether the layer runs what it ran before the flip. A reinstall on trial has the same image in another slot. */
+/**
+ * Whether the layer is back on its previous image. Always false during a trial boot, because a reinstall runs the same
+ * image from a different slot.
+ */
 const isBack = ({ current, isOnTrial }: ReplacementState, { from }: ReplaceIntent): boolean =>
   current === from && !isOnTrial
 

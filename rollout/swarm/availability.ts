@@ -10,11 +10,11 @@ export interface Bitfield {
 
 /** Chunk availability: how many connected peers have each chunk. */
 export interface Availability {
-  /** Counts over all peers. */
+  /** For each chunk, the number of peers that have it. */
   readonly all: Uint16Array
-  /** Counts over the peers that are still downloading. */
+  /** For each chunk, the number of still-downloading peers that have it. */
   readonly among: Uint16Array
-  /** Counts over the peers in this node's zone. */
+  /** For each chunk, the number of peers in this node's zone that have it. */
   readonly near: Uint16Array
   holds(peer: Bitfield, index: number): boolean
   complete(peer: Bitfield): boolean

@@ -26,7 +26,7 @@ const RANK = {
 export interface PickMode {
   /** If false, also request chunks that are better left to other downloaders. */
   readonly patient: boolean
-  /** If false, also request cross-zone chunks that another gateway should fetch. */
+  /** Whether to leave chunks from other zones to the peer that was elected to fetch them for this zone. */
   readonly trusting: boolean
   /** Whether the link is fast enough to request whole segments. */
   readonly inBulk: boolean
@@ -35,7 +35,7 @@ export interface PickMode {
 /** Consecutive chunks of the image. */
 export interface ChunkRun {
   readonly indexes: readonly number[]
-  /** Request them only if the peer has sent them to no other downloader. */
+  /** Whether the peer should send only the chunks that it has not yet sent to any other downloader. */
   readonly firstCopy: boolean
 }
 
@@ -115,7 +115,7 @@ export function createChunkPicker(init: {
   const hasFreeHolder = (index: number): boolean => {
     if (availability.among[index] === 0) return false
     for (const peer of peers.values()) {
-      // A chunk that is available in this zone is not requested from another.
+      // Skip seeds, peers behind a different NAT, and peers in other zones if this zone already has the chunk.
       if (complete(peer) || peer.remote || (!peer.near && availability.near[index]! > 0)) continue
       if (peer.askedBytes < peer.window && holds(peer, index)) return true
     }

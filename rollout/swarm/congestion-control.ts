@@ -1,6 +1,6 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 
-/** The window at the start and after an idle period. It takes under a second at LIMITS.lowestRate. */
+/** The congestion window at the start and after an idle period: under a second of data at LIMITS.lowestRate. */
 const INITIAL_WINDOW_BYTES = 4 * 1024
 /** The window never shrinks below this. */
 const MIN_WINDOW_BYTES = 4 * 1024
@@ -18,7 +18,7 @@ const TARGET_DELAY_MS = 250
  * blame its own delays on the link and stay at the smallest window, where each byte costs the most CPU.
  */
 const LATENESS = { samples: 5, factor: 8, mostMs: 2_000 } as const
-/** The smallest grant, unless less is wanted: one packet. */
+/** The minimum credit granted to a sender (one packet), unless the sender asks for less. */
 const QUANTUM_BYTES = 1_400
 /** A sender that leaves its credit unused for this long stops blocking others. */
 const SILENT_MS = 2_000

@@ -4,8 +4,8 @@ import { CHUNK, type ChunkRef, type Digest } from '../../protocol/index.ts'
 const MAX_BASE_BYTES = 2 * CHUNK.max
 
 /**
- * Returns the chunks of an earlier version that lie where this chunk does, measured from the nearest shared chunk on
- * each side. They are the base for a delta.
+ * Returns the chunks at the same position in an earlier image version, to delta-encode this chunk against. The position
+ * is measured from the nearest shared chunk on each side.
  */
 export type DeltaBases = (index: number) => readonly ChunkRef[]
 

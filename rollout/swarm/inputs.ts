@@ -28,7 +28,8 @@ export function createInputHandler(
 
   const arrived = (now: Millis, id: NodeId, index: number, good: boolean): void => {
     const peer = peers.get(id)
-    if (index < 0 || index >= chunks.length) return ban(id, `it sent chunk ${index}, which the image does not have`)
+    if (index < 0 || index >= chunks.length)
+      return ban(id, `the peer sent chunk ${index}, which the image does not have`)
     if (peer === undefined) {
       if (!good || !missing.has(index)) return
       scheduler.received(now, undefined, index)
@@ -37,7 +38,7 @@ export function createInputHandler(
     if (good) scheduler.received(now, peer, index)
     requests.answered(now, id, peer, index)
     peer.heardAt = now
-    if (!good) return ban(id, `chunk ${index} that it sent does not match its digest`)
+    if (!good) return ban(id, `chunk ${index} from the peer does not match its digest`)
     if (missing.has(index)) settle(index)
   }
   const settle = (index: number): void => {
@@ -65,7 +66,7 @@ export function createInputHandler(
           output.effects.push({
             type: 'drop',
             peer: id,
-            reason: `it has sent nothing for ${STALL_TIMEOUT_MS / 1000} s`,
+            reason: `the peer has sent nothing for ${STALL_TIMEOUT_MS / 1000} s`,
           })
         }
         return

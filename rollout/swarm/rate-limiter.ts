@@ -27,8 +27,8 @@ export interface BandwidthRequest<Id> {
  */
 const BURST_SECONDS = 0.04
 /**
- * The smallest grant, unless less is wanted: fewer bytes are not worth a message. It fits within the 10% tolerance down
- * to LIMITS.lowestRate.
+ * The minimum bytes granted to a transfer, unless it asks for less; smaller grants are not worth a message. It stays
+ * within the 10% burst tolerance even at LIMITS.lowestRate.
  */
 const QUANTUM_BYTES = 512
 

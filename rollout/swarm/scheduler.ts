@@ -59,7 +59,7 @@ export interface RequestScheduler {
   nextAt(now: Millis): number
 }
 
-/** What one download knows of its chunks and peers. */
+/** One download's view of its chunks and peers. */
 export interface SwarmState {
   readonly peers: Map<NodeId, SwarmPeer>
   readonly availability: Availability

@@ -20,7 +20,7 @@ interface Handle {
 }
 
 export function createHandles(disk: Pick<Disk, 'open'>): Handles {
-  /** Least recently used first. */
+  /** The open files by name, ordered from least to most recently used. */
   const handles = new Map<string, Handle>()
   const shut = (handle: Handle): Promise<void> => handle.file.then(file => file.close()).catch(() => undefined)
   const shrink = (): void => {

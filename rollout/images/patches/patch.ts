@@ -89,12 +89,12 @@ export async function applyImagePatch(
         const sources = refsAt(refs, window.sources)
         const [sourceBytes, targetBytes] = [sizeOf(sources), sizeOf(refsAt(pair.image, positions))]
         if (sourceBytes > WINDOW_BYTES.sources || targetBytes > WINDOW_BYTES.targets)
-          throw invalidPatch('a window is too large')
+          throw invalidPatch('a compressed block exceeds the size limit')
         await readInto(store, sources, new Uint8Array(shared, SHARED.sourcesAt))
         return { frame: window.frame, sourceBytes, targetBytes }
       },
       async decoded(isValid) {
-        if (!isValid) throw invalidPatch('a window cannot be decompressed')
+        if (!isValid) throw invalidPatch('a compressed block cannot be decompressed')
         await keep(verified(refsAt(pair.image, positions), new Uint8Array(shared, SHARED.targetsAt)), positions)
       },
     },
@@ -105,7 +105,8 @@ export async function applyImagePatch(
 const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
 
 function refsAt(refs: readonly ChunkRef[], positions: readonly number[]): ChunkRef[] {
-  if (positions.some(at => at >= refs.length)) throw invalidPatch('a window names a chunk that is not in the index')
+  if (positions.some(at => at >= refs.length))
+    throw invalidPatch('a compressed block refers to a chunk that is not in the index of the image or its base')
   return positions.map(at => refs[at]!)
 }
 
@@ -123,7 +124,11 @@ async function readInto(store: Reader, refs: readonly ChunkRef[], into: Uint8Arr
   let offset = 0
   for (const { digest, length } of refs) {
     const bytes = await store.read(digest)
-    if (bytes === undefined) throw new FleetError('not-found', `chunk ${digest.slice(0, 12)} is not on this host`)
+    if (bytes === undefined)
+      throw new FleetError(
+        'not-found',
+        `cannot process the image patch: chunk ${digest.slice(0, 12)} is not on this host`,
+      )
     into.set(bytes, offset)
     offset += length
   }

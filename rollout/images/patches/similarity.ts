@@ -18,7 +18,7 @@ export interface SimilarityIndex {
   matches(fingerprints: readonly number[]): { chunks: number[]; similarity: number }
 }
 
-/** `totalBytes` is the size of all chunks that will be added. */
+/** Creates an empty similarity index, sized for chunks that total `totalBytes`. */
 export function createSimilarityIndex(totalBytes: number): SimilarityIndex {
   const sizeBits = Math.ceil(Math.log2(Math.max(totalBytes, 2 ** 16)))
   const spacingBits = Math.max(MIN_SPACING_BITS, sizeBits + 1 - MAX_SLOT_BITS)

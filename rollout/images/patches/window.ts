@@ -45,7 +45,8 @@ export function fromRuns(runs: unknown): number[] {
     throw invalidPatch('a list of chunks is malformed')
   const positions: number[] = []
   for (let at = 0, next = 0; at < runs.length; at += 2) {
-    if (positions.length + runs[at + 1] > MAX_WINDOW_CHUNKS) throw invalidPatch('a window has too many chunks')
+    if (positions.length + runs[at + 1] > MAX_WINDOW_CHUNKS)
+      throw invalidPatch('a compressed block has too many chunks')
     next += runs[at]
     for (let left: number = runs[at + 1]; left > 0; left--) positions.push(next++)
   }

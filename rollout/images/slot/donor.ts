@@ -8,14 +8,16 @@ export interface Donor {
   readonly directory: string
   /** `link` hard-links the files, which stay read-only. `move` renames them, for a donor about to be deleted. */
   readonly how: 'link' | 'move'
-  /** Paths to leave alone, with everything below them. */
+  /** Paths whose files must not be reused, including everything below them. */
   readonly except: readonly string[]
 }
 
 const OPEN_TO_COMPARE = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 const STICKY = 0o1000
 
-/** Takes files from a donor. Nothing about the donor is trusted: each file is compared with the image first. */
+/**
+ * Reuses files from an existing slot (the donor). Each file is first compared with the image, as it may have changed.
+ */
 export class DonorFiles {
   readonly #usable = new Map<string, boolean>()
   readonly #uid = process.geteuid?.()

@@ -28,7 +28,7 @@ export interface ImageLayout {
   readonly entries: 'tar' | readonly Entry[]
 }
 
-/** Lists an image's entries in order. Throws `refused` for one that no slot can hold. */
+/** Lists an image's entries in order. Throws `refused` for an entry that cannot be unpacked safely. */
 export async function* entriesOf(reader: ContentReader, entries: ImageLayout['entries']): AsyncGenerator<Entry> {
   if (entries !== 'tar') return yield* entries
   let count = 0
@@ -59,7 +59,7 @@ export const isBelowAny = (path: string, roots: readonly string[]): boolean =>
 export const parentOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('/')))
 
 export const refusedPath = (path: string, why: string): FleetError =>
-  new FleetError('refused', `the image holds the path ${JSON.stringify(path.slice(0, 200))}, which ${why}`)
+  new FleetError('refused', `the image contains the path ${JSON.stringify(path.slice(0, 200))}, which ${why}`)
 
 function entryOf({ name, type, mode, mtimeSeconds, offset, size, target }: TarHeader): Entry {
   const path = pathOf(name)
@@ -68,12 +68,12 @@ function entryOf({ name, type, mode, mtimeSeconds, offset, size, target }: TarHe
   if (type !== 'symlink')
     throw new FleetError(
       'refused',
-      `the image holds ${JSON.stringify(name)} of type ${type}; only files, directories and symbolic links are unpacked`,
+      `the image contains ${JSON.stringify(name)} of type ${type}; only files, directories and symbolic links are unpacked`,
     )
   if (target === '' || target.includes('\0') || Buffer.byteLength(target) > MAX_PATH_BYTES)
     throw new FleetError(
       'refused',
-      `the image holds the symbolic link ${JSON.stringify(name)}, whose target is empty, too long or invalid`,
+      `the image contains the symbolic link ${JSON.stringify(name)}, whose target is empty, too long or invalid`,
     )
   return { type, path, target }
 }

@@ -56,8 +56,8 @@ export class PathHandle {
 }
 
 /**
- * Opens `path` below `root`. Undefined if it is missing or leads through a link or a file. `create` is called for each
- * missing step.
+ * Opens `path` below `root`. Returns undefined if it is missing or leads through a link or a file. `create` is called
+ * for each missing path component.
  */
 export function openBeneath(
   root: string,
@@ -101,7 +101,7 @@ export function* walk(
 }
 
 /**
- * Like `walk`, without the files that also have a hard link outside the tree. Those are shared with another slot, or
+ * Like `walk`, but skips files that also have a hard link outside the tree. Such files are shared with another slot, or
  * were planted by the app on a host without fs.protected_hardlinks.
  */
 export function* walkExclusive(start: PathHandle | undefined): Generator<WalkEntry> {

@@ -87,7 +87,10 @@ export function chunkCalls(store: ImageSource, { before, arrivals }: ReadOptions
     },
     async reject(chunk) {
       await store.get(chunk)
-      throw new FleetError('corrupt', `chunk ${chunk.slice(0, 12)} was read wrongly from this disk; try again`)
+      throw new FleetError(
+        'corrupt',
+        `reading chunk ${chunk.slice(0, 12)} from this host's disk returned corrupt data; try again`,
+      )
     },
   }
 }

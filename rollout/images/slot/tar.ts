@@ -32,7 +32,7 @@ export interface TarHeader {
   readonly target: string
   readonly mode: number
   readonly mtimeSeconds: number
-  /** Where the content starts. */
+  /** The byte offset of the entry's content in the archive. */
   readonly offset: number
   readonly size: number
 }
@@ -80,7 +80,7 @@ function headerOf(block: Buffer, offset: number): TarHeader {
     throw refused(`it has a name or an extended header of ${size} bytes, over the limit of ${MAX_EXTENSION_BYTES}`)
   if (size > 0 && !isExtension(type) && !type.endsWith('file')) throw refused('an entry that is not a file has content')
   if (checksumOf(block) !== numberIn(block, 148, 156, 'checksum')) throw refused('a header has a wrong checksum')
-  // GNU's format has other fields in the place of the prefix.
+  // Read the path prefix only from ustar headers, because GNU headers use those bytes for other fields.
   const prefix = textIn(block, 257, 263) === 'ustar' ? textIn(block, 345, 500) : ''
   return {
     type,
@@ -136,4 +136,4 @@ async function overridesOf({ type, offset, size }: TarHeader, reader: ContentRea
 }
 
 const refused = (why: string): FleetError => new FleetError('refused', `the image cannot be unpacked: ${why}`)
-const truncated = (): FleetError => refused('it ends in the middle of an entry')
+const truncated = (): FleetError => refused('its tar archive ends in the middle of an entry')

@@ -47,7 +47,7 @@ export async function unpack(
 
 /** Rejects a duplicate path, or one whose parent is not a directory. `made` lists every entry unpacked so far. */
 function assertPlace(path: string, made: ReadonlyMap<string, Entry['type']>): void {
-  if (made.has(path)) throw new FleetError('refused', `the image holds the path ${JSON.stringify(path)} twice`)
+  if (made.has(path)) throw new FleetError('refused', `the image contains the path ${JSON.stringify(path)} twice`)
   let above = parentOf(path)
   if (made.get(above) === 'directory') return
   while (!made.has(above)) above = parentOf(above)

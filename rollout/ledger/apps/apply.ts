@@ -55,7 +55,7 @@ const MAX_BYTES_TO_UNDEPLOY = MAX_BYTES_TO_GRANT - 2 * 1024
 
 export function applyToApps(ledger: AppLedger, action: FormatAction, plans: PlanLookup): AppLedger | Refusal {
   if (plansForApps(ledger, action).some(id => id !== null && plans(id) === undefined))
-    return refuse('turn', 'a required plan has not reached this node yet')
+    return refuse('turn', 'a required rollout plan has not reached this node yet')
   const result = transition(ledger, action, plans)
   if (isRefusal(result)) return result
   // Job actions do not count as progress, or a frequent job would hide that the group's rollouts have stalled.
@@ -128,12 +128,13 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
     }
     case 'release': {
       const permit = ledger.permits.find(({ node, token }) => node === action.node && token === action.token)
-      if (permit === undefined) return refuse('stale', `token ${action.token} is not held by this node`)
+      if (permit === undefined)
+        return refuse('stale', `cannot release the permit: token ${action.token} is not held by this node`)
       const permits = ledger.permits.filter(held => held !== permit)
       return moveAll({ ...ledger, permits }, action.now, (app, plan) => released(app, plan, permit, action))
     }
     case 'write-off': {
-      if (isFenced(ledger, action.node)) return refuse('unchanged', 'this node is written off already')
+      if (isFenced(ledger, action.node)) return refuse('unchanged', 'this node is already written off')
       const held = ledger.permits.filter(({ node }) => node === action.node)
       const freed = {
         ...ledger,
@@ -172,7 +173,7 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
     case 'soaked':
       return endSoak(app, plan)
     case 'stall':
-      // Check again: a proposer that was partitioned may have seen the stall long ago.
+      // Recheck that the rollout is still stalled, since a partition may have delayed this proposal.
       return stalled(before, plan, action.now) === undefined
         ? refuse('unchanged', 'the rollout is not stalled')
         : pause(app, { code: 'stalled', detail: action.reason })

@@ -38,7 +38,10 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
   // Allow each host only one permit for a layer that the ledger does not list, so made-up names cannot fill it.
   const isUnlisted = (name: string | undefined): boolean => !ledger.apps.some(({ layer }) => layer === name)
   if (isUnlisted(app) && ledger.permits.some(each => each.node === node && isUnlisted(each.app)))
-    return refuse('turn', 'the host is reinstalling another layer that has had no rollout')
+    return refuse(
+      'turn',
+      'the host must first finish reinstalling another layer; layers without a rollout are reinstalled one at a time',
+    )
   const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
   if (isRefusal(grant)) return grant
   // `at-once` skips the other apps' budgets: the operator ordered all hosts down, and they may need each other to
@@ -62,7 +65,10 @@ function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): P
   const isSame = reboot !== undefined ? holder === reboot : drain === true ? kind === 'drain' : held.app === app
   if (isSame) return refuse('unchanged', 'the node already holds a permit')
   const client = holder === undefined ? '' : ` for client ${JSON.stringify(holder)}`
-  return refuse('turn', `the host holds permit ${token} for another operation (${kind}${client}) until it finishes`)
+  return refuse(
+    'turn',
+    `the host holds permit ${token} for another operation (${kind}${client}), which must finish first`,
+  )
 }
 
 /** Refuses a permit that takes the whole host down if that would exceed the budget of any other app on the host. */
@@ -126,7 +132,8 @@ function stepKind(app: AppState, request: Request, plan: Plan | undefined): Perm
   const index = plan.roster.indexOf(seat)
   if (index < 0) return notInRoster(plan)
   const other = app.permits.find(permit => seatOf(permit) === seat)
-  if (other !== undefined) return refuse('turn', `another host holds permit ${other.token} for this roster position`)
+  if (other !== undefined)
+    return refuse('turn', `another host holds permit ${other.token} for the same position in the plan's host list`)
   if (app.local)
     return refuse('turn', `plan ${plan.generation} uses local coordination: each node grants its own permit`)
   const kind = permitKindFor(app, plan, index, request.failing === true)

@@ -15,7 +15,7 @@ export const MAX_RUNS = 8
 export const MAX_JOBS = 2 * LIMITS.jobs + 1
 /** The maximum ranges of claimed times per job: one for the past, one for future times claimed with a wrong clock. */
 export const MAX_RANGES = 2
-/** How far a claimed time may be from the proposer's clock. */
+/** The maximum difference between a claimed run's scheduled time and the proposer's clock. */
 const MAX_DISTANCE_MS = 2 * LIMITS.clockSkew
 
 export const isUsed = (job: Job | undefined, due: number): boolean =>
@@ -46,7 +46,7 @@ export const withoutOldRuns = (app: App): App =>
 export function claim(before: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): AppState | Refusal {
   const { job: name, due, node, id, timeout, schedule, now } = action
   const job = before.jobs?.find(each => each.name === name)
-  if (isUsed(job, due)) return refuse('unchanged', `this run of ${name} has been claimed already`)
+  if (isUsed(job, due)) return refuse('unchanged', `a host has already claimed this run of job ${name}`)
   if (job !== undefined && openRunOf(job) !== undefined) return refuse('turn', `${name} is still running`)
   if (isFenced(before, node)) return refuse('fenced', WRITTEN_OFF)
   const app = name === PRE_DEPLOY && plan !== undefined ? { ...unstalled(before, plan), progressAt: now } : before
@@ -66,7 +66,7 @@ export function claim(before: AppState, plan: Plan | undefined, action: ActionOf
 function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): Refusal | undefined {
   const { due, node, seat = node, now } = action
   if (plan?.preDeploy !== true || due !== app.generation)
-    return refuse('stale', `generation ${due} does not wait for a pre-deploy command`)
+    return refuse('stale', `generation ${due} is not waiting for a pre-deploy command`)
   if (!isForward(app.phase)) return wrongPhase(app)
   if (now > plan.notAfter) return refuse('expired', `plan ${due} has expired`)
   return plan.roster.includes(seat) ? undefined : notInRoster(plan)

@@ -169,7 +169,7 @@ export function reclaimed(app: AppState, plan: Plan, permits: readonly Permit[],
 
 const RECORDED = refuse('unchanged', 'the ledger has already recorded this result')
 export const notInRoster = ({ generation }: Plan): Refusal =>
-  refuse('not-in-roster', `plan ${generation} does not name this node`)
+  refuse('not-in-roster', `plan ${generation} does not name this node in its host list`)
 export const wrongPhase = ({ generation, phase }: AppState): Refusal =>
   refuse('phase', `generation ${generation} is ${phase}`)
 
@@ -178,7 +178,8 @@ export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<'unw
   const index = plan.roster.indexOf(seatOf(action))
   if (index < 0) return notInRoster(plan)
   // In a local rollout a node may report a failure without having reported `ok` first.
-  if (!app.local && !hasBit(app.ok, index)) return refuse('turn', 'the node has not been replaced in this generation')
+  if (!app.local && !hasBit(app.ok, index))
+    return refuse('turn', 'this rollout has not updated the node, so its health does not count against the image')
   if (hasBit(app.failed, index)) return RECORDED
   if (app.permits.some(permit => permit.node === action.node && isHostPermit(permit)))
     return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
@@ -189,7 +190,10 @@ export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf
   const index = plan.roster.indexOf(seatOf(action))
   if (index < 0) return notInRoster(plan)
   if (app.permits.some(permit => permit.node === action.node || seatOf(permit) === seatOf(action)))
-    return refuse('unchanged', 'a permit is held for this roster position; the result is recorded on its release')
+    return refuse(
+      'unchanged',
+      'this host or its substitute still holds a permit; the result will be recorded when the permit is released',
+    )
   const phase = activePhase(app)
   const isBack = phase === 'reversing' || phase === 'rolled-back'
   if (action.image !== (isBack ? plan.previous : plan.image))
@@ -202,7 +206,8 @@ export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf
 export function skip(app: AppState, plan: Plan, nodes: readonly NodeId[]): AppState | Refusal {
   const named = new Set(nodes)
   const indexes = skippable(app, plan).flatMap(node => (named.has(node) ? rosterIndex(plan, node) : []))
-  if (indexes.length === 0) return refuse('unchanged', 'the rollout does not wait for these nodes, or cannot skip them')
+  if (indexes.length === 0)
+    return refuse('unchanged', 'the rollout is not waiting for these nodes, or cannot skip them yet')
   return advance({ ...app, writtenOff: indexes.reduce((bits, index) => setBit(bits, index), app.writtenOff) }, plan)
 }
 

@@ -62,9 +62,12 @@ function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): 
   if (now > notAfter)
     return refuse('expired', `the plan expired on ${new Date(notAfter).toISOString()}; draft it again`)
   if (isDenied(ledger, image) && !plan.force)
-    return refuse('denied', `image ${version} (${image.slice(0, 12)}) failed in this group before; --force overrides`)
+    return refuse(
+      'denied',
+      `image ${version} (${image.slice(0, 12)}) failed in this group before; use --force to roll it out anyway`,
+    )
   if ((app.target?.image ?? INSTALLED_SYSTEM) !== (plan.previous ?? INSTALLED_SYSTEM))
-    return refuse('conflict', `the plan was drafted when layer ${layer} ran another image; draft it again`)
+    return refuse('conflict', `the plan was drafted when layer ${layer} ran a different image; draft it again`)
   if (plan.roster.every(node => isFenced(ledger, node)))
     return refuse('fenced', 'every node in the plan has been written off')
   if (plan.coordination === 'local' && [plan, app].some(({ placement }) => placement != null))
@@ -74,7 +77,7 @@ function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): 
     : refuse('conflict', `group ${group} has ${LIMITS.apps} apps, which is the limit; undeploy one, or use a new group`)
 }
 
-/** Makes room for a plan of `layer`. Histories are halved as needed, down to the current release and the one before. */
+/** Shrinks the ledger to fit a new plan for `layer`. Histories are halved as needed, down to two entries per app. */
 function compacted(before: AppLedger, layer: string): AppLedger {
   let ledger = withoutUndeployed(before, layer, KEPT_UNDEPLOYED)
   for (let length = MAX_APP_HISTORY / 2; encode(ledger.apps).byteLength > APPS_BYTES; length /= 2) {

@@ -87,7 +87,7 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
     case 'soaked':
       return endSoak(value, action.now, plan)
     case 'stall':
-      // Check again: a proposer that was partitioned may have seen the stall long ago.
+      // Recheck that the rollout is still stalled, since a partition may have delayed this proposal.
       return plan === undefined || stalled(value, plan, action.now) === undefined
         ? refuse('unchanged', 'the rollout is not stalled')
         : pause(value, action.reason, action.now)
@@ -106,7 +106,10 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
     case 'reclaim':
       return isOver(value.phase) && !value.permits.some(({ node }) => node === action.node)
         ? refuse('unchanged', 'the node holds no permit')
-        : refuse('phase', 'this ledger cannot count lost hosts until its next plan changes its format')
+        : refuse(
+            'phase',
+            "this ledger's old format does not support reclaiming permits from lost hosts; a later rollout will convert it",
+          )
     case 'assign':
       return refuse('phase', "this ledger's format does not support placement")
     case 'claim':
@@ -139,11 +142,11 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
   if (isDenied(value, body.image) && !body.force)
     return refuse(
       'denied',
-      `image ${body.version} (${body.image.slice(0, 12)}) failed in this group before; --force overrides`,
+      `image ${body.version} (${body.image.slice(0, 12)}) failed in this group before; use --force to roll it out anyway`,
     )
   const running = value.targets[body.layer] ?? null
   if (running !== body.previous)
-    return refuse('conflict', `the plan was drafted when layer ${body.layer} ran another image; draft it again`)
+    return refuse('conflict', `the plan was drafted when layer ${body.layer} ran a different image; draft it again`)
   // Refuse a node whose write-off is only in the overflow: fleetd 0.1 would compute a different `writtenOff` below.
   const longGone = body.roster.find(node => isFenced(value, node) && !value.fenced.includes(node))
   if (longGone !== undefined) return refuse('fenced', `node ${longGone} was written off; draft the plan again`)
@@ -180,13 +183,14 @@ function release(
   plan: Plan | undefined,
 ): LegacyValue | Refusal {
   const permit = value.permits.find(held => held.node === action.node && held.token === action.token)
-  if (permit === undefined) return refuse('stale', `token ${action.token} is not held by this node`)
+  if (permit === undefined)
+    return refuse('stale', `cannot release the permit: token ${action.token} is not held by this node`)
   const freed: LegacyValue = {
     ...value,
     permits: value.permits.filter(held => held !== permit),
     progressAt: action.now,
   }
-  // A permit from an older, aborted generation does not count toward this one.
+  // Without a plan, or for a permit from an older generation, free the permit without recording a result.
   if (plan === undefined) return freed
   if (permit.generation !== value.generation || !isOfRollout(permit)) return advance(freed, plan)
   const index = plan.roster.indexOf(seatOf(permit))
@@ -238,10 +242,10 @@ function recordUnhealthy(
   if (plan === undefined || !isForward(activePhase(value)))
     return refuse('phase', `generation ${value.generation} is ${value.phase}`)
   const index = plan.roster.indexOf(seat)
-  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
+  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
   // In a local rollout a node may report a failure without having reported `ok` first.
   if (generation !== value.generation || !(value.local || hasBit(value.ok, index)))
-    return refuse('turn', 'the node has not been replaced in this generation')
+    return refuse('turn', 'this rollout has not updated the node, so its health does not count against the image')
   if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger has already recorded this result')
   if (value.permits.some(permit => permit.node === node && isHostPermit(permit)))
     return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
@@ -261,11 +265,14 @@ function recordAlreadyUpdated(
   { node, seat = node, generation, image, now }: Extract<LedgerAction, { type: 'already' }>,
   plan: Plan | undefined,
 ): LegacyValue | Refusal {
-  if (plan === undefined) return refuse('phase', 'the ledger has no plan')
+  if (plan === undefined) return refuse('phase', 'the ledger has no plan because no rollout has started')
   const index = plan.roster.indexOf(seat)
-  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
+  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
   if (value.permits.some(permit => permit.node === node || seatOf(permit) === seat))
-    return refuse('unchanged', 'a permit is held for this roster position; the result is recorded on its release')
+    return refuse(
+      'unchanged',
+      'this host or its substitute still holds a permit; the result will be recorded when the permit is released',
+    )
   const phase = activePhase(value)
   const ok = hasBit(value.ok, index)
   const behind = isBehind(value, plan, index)
@@ -337,10 +344,10 @@ function writeOff(
   { node, reason, now }: Extract<LedgerAction, { type: 'write-off' }>,
   plan: Plan | undefined,
 ): LegacyValue | Refusal {
-  if (isFenced(value, node)) return refuse('unchanged', 'this node is written off already')
+  if (isFenced(value, node)) return refuse('unchanged', 'this node is already written off')
   const held = value.permits.find(permit => permit.node === node)
   const index = plan?.roster.indexOf(held === undefined ? node : seatOf(held)) ?? -1
-  // The node went down to try the new image and never came back.
+  // Whether the node was lost while it was updating to this rollout's image.
   const wasTrying = held?.kind === 'replace' && held.generation === value.generation
   const freed: LegacyValue = {
     ...value,
@@ -366,7 +373,8 @@ function skip(
     return refuse('stale', `the latest generation is ${value.generation}, not ${generation}`)
   const named = new Set(nodes)
   const skipped = skippable(value, plan).filter(node => named.has(node))
-  if (skipped.length === 0) return refuse('unchanged', 'the rollout does not wait for these nodes, or cannot skip them')
+  if (skipped.length === 0)
+    return refuse('unchanged', 'the rollout is not waiting for these nodes, or cannot skip them yet')
   const writtenOff = skipped.reduce((bits, node) => setBit(bits, rosterIndex(plan, node)), value.writtenOff)
   return advance({ ...value, writtenOff, progressAt: now }, plan)
 }

@@ -10,8 +10,8 @@ export const MAX_LEGACY_BYTES = 64 * 1024
 export const MAX_TARGETS = 256
 
 /**
- * Permits are refused beyond this size. The rest is room for what must never be refused: a release that denies an
- * image, an operator's order with the longest reason, and a change of voters.
+ * The ledger size above which permits are refused. The remaining space is reserved for actions that must never be
+ * refused: a release that denies an image, an operator's order with the longest reason, and a change of voters.
  */
 const MAX_BYTES_TO_GRANT = MAX_LEGACY_BYTES - 5 * 1024
 /**

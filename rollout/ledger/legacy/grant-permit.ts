@@ -41,18 +41,19 @@ export function grantPermit(
       ? refuse('unchanged', 'the node already holds a permit')
       : refuse(
           'turn',
-          `the host holds permit ${held.token} for another operation (${held.kind}${held.holder === undefined ? '' : ` for client ${JSON.stringify(held.holder)}`}) until it finishes`,
+          `the host holds permit ${held.token} for another operation (${held.kind}${held.holder === undefined ? '' : ` for client ${JSON.stringify(held.holder)}`}), which must finish first`,
         )
   }
   if (isFenced(value, node)) return refuse('fenced', WRITTEN_OFF)
   if (whole !== undefined) return grantHost(value, action, whole, plan)
-  if (plan === undefined) return refuse('phase', 'the ledger has no plan')
+  if (plan === undefined) return refuse('phase', 'the ledger has no plan because no rollout has started')
   const request = action.failing === true ? { ...action, unavailable: [] } : action
   if (action.converge !== undefined) return grantConvergence(value, request, plan)
   const index = plan.roster.indexOf(seat)
-  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
+  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
   const other = value.permits.find(permit => seatOf(permit) === seat)
-  if (other !== undefined) return refuse('turn', `another host holds permit ${other.token} for this roster position`)
+  if (other !== undefined)
+    return refuse('turn', `another host holds permit ${other.token} for the same position in the plan's host list`)
   const kind = action.renew === true ? renewal(value) : permitKindFor(value, plan, index, action.failing === true)
   if (typeof kind !== 'string') return kind
   if (kind !== 'renew' && value.local)

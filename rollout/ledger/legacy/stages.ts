@@ -2,7 +2,10 @@ import { type Millis, millis, type Plan } from '../../../protocol/index.ts'
 import { isLastStage, isReversed, phaseOf, soakAfterStage } from '../stages.ts'
 import type { LegacyValue } from './value.ts'
 
-/** Stored in the value and compared by voters: do not reword (see `applyLegacy`). Refusals use `cannotRollBack`. */
+/**
+ * Explains why a plan cannot be rolled back. Voters store and compare this text, so do not reword it (see
+ * `applyLegacy`). Refusals use `cannotRollBack`.
+ */
 export const storedNoRollbackText = ({ reversible, version }: Plan): string =>
   reversible
     ? 'there is no image before it to go back to'

@@ -74,7 +74,10 @@ export function decodeLocal(bytes: Uint8Array, open: (plan: Uint8Array) => State
     const [value, plan, rest] = decode(bytes, bytes.byteLength) as Stored
     const unpack = ([packedValue, packedPlan]: Packed): LocalLedger => {
       const value = decodeValue(packedValue)
-      if (isPerApp(value)) throw new TypeError("the local ledger has the format of a group's ledger")
+      if (isPerApp(value))
+        throw new TypeError(
+          "the local ledger is stored in the per-app format, which is valid only for a group's ledger",
+        )
       const retries = value.plan === null ? undefined : rest?.retries?.[value.plan]
       return { value, plan: packedPlan === null ? null : open(packedPlan), ...(retries && { retries }) }
     }

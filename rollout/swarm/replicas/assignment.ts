@@ -13,7 +13,7 @@ export interface WantedCopies {
 
 /** A member that is eligible to hold replicas. */
 export interface ReplicaCandidate extends ZonedNode {
-  /** A full member keeps its complete replicas but is assigned no new ones. */
+  /** Whether the member's image store is full. It then keeps its complete replicas but is assigned no new ones. */
   readonly full: boolean
   holds(image: Digest): boolean
 }
