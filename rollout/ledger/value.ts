@@ -147,9 +147,9 @@ export type LedgerAction =
    * match the host's permits exactly, so that a delayed proposal cannot take a newer permit.
    */
   | { readonly type: 'reclaim'; readonly node: NodeId; readonly tokens: readonly number[]; readonly now: Millis }
-  /** Ends the soak. Any node may propose it once `soakUntil` has passed. */
+  /** Ends the soak. Voters propose it once `soakUntil` has passed. */
   | { readonly type: 'soaked'; readonly generation?: number | undefined; readonly now: Millis }
-  /** Pauses a rollout that missed its progress deadline. Any node may propose it. */
+  /** Pauses a rollout that missed its progress deadline. Voters propose it. */
   | { readonly type: 'stall'; readonly generation?: number | undefined; readonly reason: string; readonly now: Millis }
   /** Moves an app's replicas. Voters propose it. It is refused unless `placement` and `from` are still current. */
   | {

@@ -89,7 +89,7 @@ export async function applyImagePatch(
         const sources = refsAt(refs, window.sources)
         const [sourceBytes, targetBytes] = [sizeOf(sources), sizeOf(refsAt(pair.image, positions))]
         if (sourceBytes > WINDOW_BYTES.sources || targetBytes > WINDOW_BYTES.targets)
-          throw invalidPatch('a compressed block exceeds the size limit')
+          throw invalidPatch('a compressed block is too large')
         await readInto(store, sources, new Uint8Array(shared, SHARED.sourcesAt))
         return { frame: window.frame, sourceBytes, targetBytes }
       },
