@@ -14,9 +14,9 @@ const platform = z.string().regex(PLATFORM, 'expected a Linux platform, such as 
  */
 export const buildSection = z.strictObject(
   {
-    /** A directory, relative to the deploy file, or the URL of a Git repository. */
+    /** The build context: a directory relative to the deploy file, or the URL of a Git repository. */
     context: path.default('.'),
-    /** Relative to the context, as in Compose. */
+    /** The Dockerfile's path, relative to the build context, as in Compose. */
     dockerfile: path.optional(),
     args: z.record(settings.variableName, settings.text).default({}),
     target: path.optional(),
@@ -41,8 +41,9 @@ export function checkOrigin(file: unknown, context: z.RefinementCtx): void {
       context.addIssue({ code: 'invalid_type', expected: 'string', input: undefined, path: ['source'] })
     return
   }
-  if (file.source !== undefined) report('source', 'it cannot be used with build; name the directory in build.context')
+  if (file.source !== undefined)
+    report('source', 'this setting cannot be used with build; name the directory in build.context')
   for (const key of ['exclude', 'include'])
     if (Array.isArray(file[key]) && file[key].length > 0)
-      report(key, 'it cannot be used with build; list the files to leave out in .dockerignore')
+      report(key, 'this setting cannot be used with build; list the files to leave out in .dockerignore')
 }

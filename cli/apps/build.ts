@@ -53,7 +53,7 @@ async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags:
   if (image !== undefined) return image
   throw new FleetError(
     'not-found',
-    `${file.placeOf('build')}: "${engine} build" left no image ${tag}; use a builder that loads its result`,
+    `${file.placeOf('build')}: "${engine} build" succeeded but left no image ${tag}; use a builder that loads the built image into ${engine}`,
   )
 }
 
@@ -66,7 +66,7 @@ function assertBuiltFor(platform: string, { engine, architecture }: LocalImage, 
   throw new FleetError(
     'bad-input',
     `${file.placeOf('build', 'platform')}: ${engine} built an image for ${architecture}, not for ${platform}; ` +
-      `use a base image that has that platform, or remove the images of earlier builds from ${engine}`,
+      `use a base image that supports ${platform}, or remove the images of earlier builds from ${engine}`,
   )
 }
 

@@ -20,7 +20,7 @@ import { type Host, warn } from './preflight.ts'
 import { digestOf, labelOf, manifestOf, releaseManifest } from './release.ts'
 import { secretVersions } from './secrets/list.ts'
 
-/** A release that is ready to be uploaded, and what it replaces. */
+/** A release that is ready to be uploaded, with the current state of the app that it updates. */
 export interface Candidate {
   readonly group: string
   readonly manifest: Manifest
@@ -43,7 +43,7 @@ export async function releaseOf(context: Context, file: DeployFile, group: strin
   const secrets = await secretVersions(context, group, file.run.secrets).catch(async (error: unknown) => {
     const kept = toFleetError(error).code === 'unavailable' ? await secretsInUse(context, file, group) : undefined
     if (kept === undefined) throw error
-    warn(context, `no host of group ${group} answers, so the secrets keep the versions of the current release`)
+    warn(context, `no host of group ${group} answers, so this deploy reuses the secret versions of the current release`)
     return kept
   })
   const missing = file.run.secrets.filter(name => secrets[name] === undefined)

@@ -1,14 +1,14 @@
 import type { Manifest } from '../../protocol/index.ts'
 import { short } from '../output/text.ts'
 
-/** One setting that differs between two releases. `null`: it is not set. */
+/** One setting that differs between two releases. A `null` value means that the setting is absent. */
 export interface ReleaseChange {
   readonly setting: string
   readonly from: string | null
   readonly to: string | null
 }
 
-/** The run settings, secret versions and selector that differ. */
+/** Lists the differences between two releases in run settings, secret versions and host selector. */
 export function changesBetween(before: Manifest | undefined, after: Manifest): ReleaseChange[] {
   const [from, to] = [settingsOf(before), settingsOf(after)]
   return [...new Set([...from.keys(), ...to.keys()])]

@@ -8,12 +8,12 @@ const load = () => import('./index.ts')
 
 const GROUP: Flag = {
   flags: '--group <group>',
-  help: 'the group (default: the one that runs the app, or that deploy.yaml names)',
+  help: "the app's group (default: the group that runs the app, or the group in deploy.yaml)",
 }
 const ROLLOUT_OPTIONS = 'Rollout options'
 const ROLLOUT: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
   { flags: '--detach', help: 'start the rollout and return without waiting for it' },
-  { flags: '--no-copy', help: 'do not wait until a second member has the image' },
+  { flags: '--no-copy', help: 'do not wait for the image to be replicated to a second member' },
   { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
   { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
 ])
@@ -145,7 +145,7 @@ export const APPS: readonly Spec[] = [
     usage: 'logs <app>',
     summary: "Show an app's output from all hosts, merged by time",
     flags: [
-      { flags: '--group <group>', help: 'the group, if the app runs in several' },
+      { flags: '--group <group>', help: "the app's group, if the app runs in several groups" },
       ENV,
       { flags: '--node <node>', help: 'only this host, by name or id' },
       { flags: '--job <job>', help: 'only the output of this job, or of preDeploy' },
@@ -155,7 +155,11 @@ export const APPS: readonly Spec[] = [
         help: 'only lines newer than this age or time: 10m, 1h30m or 2025-01-31T09:00:00Z',
         parse: sinceTime,
       },
-      { flags: '-n, --tail <lines>', help: 'only the last lines of each host (default: all)', parse: lineCount },
+      {
+        flags: '-n, --tail <lines>',
+        help: 'show only this many of the most recent lines from each host (default: all)',
+        parse: lineCount,
+      },
       { flags: '-t, --timestamps', help: 'show when each line was written' },
     ],
     example: 'fleetctl logs shop --follow --tail 20',
@@ -170,7 +174,10 @@ export const APPS: readonly Spec[] = [
       { flags: '--node <node>', help: 'the host to run the command on (default: a healthy host)' },
       { flags: '--no-tty', help: 'do not allocate a terminal for the command, even in an interactive session' },
       { flags: '--sign <file>', help: 'save the signed command for other operators to approve, instead of running it' },
-      { flags: '--approve <file>', help: 'sign a saved command, and run it if no other signature is missing' },
+      {
+        flags: '--approve <file>',
+        help: 'sign a command saved with --sign, and run it if it then has enough signatures',
+      },
       { flags: '--dry-run', help: 'show what would run, and where' },
     ],
     example: `fleetctl run db -- psql shop

@@ -11,7 +11,7 @@ export async function groupFor(context: Context, file: DeployFile, given: string
   const group = given ?? file.group ?? (await impliedGroup(context, file, groups))
   if (group === undefined || !groups.includes(group)) {
     const subject = file.environment === undefined ? file.path : `${file.path}: environment ${file.environment}`
-    const problem = group === undefined ? `${subject} names no group` : `no host is in group ${group}`
+    const problem = group === undefined ? `${subject} does not set a group` : `no host is in group ${group}`
     const names = file.others.flatMap(({ environment }) => environment ?? [])
     const orEnv =
       file.environment === undefined && names.length > 0 ? `; or set --env to one of: ${names.join(', ')}` : ''
@@ -21,7 +21,7 @@ export async function groupFor(context: Context, file: DeployFile, given: string
   if (given === undefined && file.inheritsDestination)
     warn(
       context,
-      `${file.placeOf()}: environment ${file.environment} names no group, so it replaces the app deployed without --env in group ${group}; set "group" in the environment`,
+      `${file.placeOf()}: environment ${file.environment} does not set a group, so it replaces the app deployed without --env in group ${group}; set "group" in the environment`,
     )
   return group
 }
@@ -50,6 +50,6 @@ function assertNotOfAnotherEnvironment(file: DeployFile, group: string): void {
   const remedy = owner.environment === undefined ? 'without --env' : `with --env ${owner.environment}`
   throw new FleetError(
     'bad-input',
-    `${file.path} has other settings for group ${group} than the selected ones; deploy to that group ${remedy}`,
+    `${file.path} configures group ${group} in a different environment than the selected one; deploy to that group ${remedy}`,
   )
 }

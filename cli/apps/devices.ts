@@ -29,7 +29,7 @@ export async function rolloutToSupersede(
   return hasEnded(status) || endsByItself || (phase === 'paused' && cause?.code !== 'stalled') ? undefined : generation
 }
 
-/** Aborts the earlier rollout, unless it has just ended. Its hosts go from whatever they run to the image of `plan`. */
+/** Aborts the earlier rollout, unless it has just ended. Its hosts then update directly to the image of `plan`. */
 export async function supersede(context: Context, signer: Signer, plan: Plan, generation: number): Promise<void> {
   const order = { group: plan.group, generation, verb: 'abort', reason: `superseded by ${plan.version}` } as const
   try {

@@ -29,7 +29,7 @@ async function groupOf(environment: string, app: string | undefined): Promise<st
   if (chosen.group === undefined)
     throw new FleetError(
       'bad-input',
-      `${path}: environment ${environment} names no group; set its "group", or use --group`,
+      `${path}: environment ${environment} does not set a group; set its "group", or use --group`,
     )
   // Reject the name that the app has in another environment, because an app of that name may run in this group too.
   if (app !== undefined && app !== chosen.layer && all.some(({ layer }) => layer === app))

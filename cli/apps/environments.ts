@@ -100,7 +100,7 @@ function removalProblem(base: unknown, path: Path): string | undefined {
   const parent = valueAt(base, path.slice(0, -1))
   const meant = nearest(String(path.at(-1)), isRecord(parent) ? Object.keys(parent) : [])
   const remedy = meant === undefined ? 'delete it' : `did you mean ${meant}?`
-  return `null removes a key, but the file has no ${path.join('.')}; ${remedy}`
+  return `null removes an inherited key, but the file has no ${path.join('.')} to remove; ${remedy}`
 }
 
 /** Reports an empty override of an existing key. It is ambiguous: it could mean to keep or to remove the base value. */

@@ -62,7 +62,7 @@ export function paceForExport(
   if (!hosts.some(({ intermittent }) => intermittent))
     throw new FleetError(
       'refused',
-      '--export is for hosts of class intermittent, and the app has none; for a host that is alone in its group, set rollout.coordination to local',
+      '--export is for hosts of class intermittent, but no host of this app has that class; for a host that is alone in its group, set rollout.coordination to local',
     )
   if (asked.detach === true && !isDeployed)
     throw new FleetError(

@@ -45,19 +45,19 @@ export const deployFileSchema = z
     placement: placementSection.optional(),
     rollout: planFileSchema.omit({ layer: true, image: true, group: true }).prefault({}),
     // This only rejects nested environments, because the top-level `environments` key is removed before validation.
-    environments: z.never('an environment cannot have environments').optional(),
+    environments: z.never('environments cannot be nested').optional(),
   })
   .refine(({ placement, rollout }) => placement === undefined || rollout.select === undefined, {
     path: ['rollout', 'select'],
-    message: 'it cannot be used with placement; move its patterns to placement.tags',
+    message: 'this setting cannot be used with placement; move its patterns to placement.tags',
   })
   .refine(({ placement, rollout }) => placement === undefined || rollout.coordination !== 'local', {
     path: ['rollout', 'coordination'],
-    message: `local cannot be used with placement, because the group's voters assign the replicas`,
+    message: `local coordination cannot be used with placement, because the group's voters assign the replicas`,
   })
   .refine(({ preDeploy, jobs, rollout }) => (preDeploy ?? jobs) === undefined || rollout.coordination !== 'local', {
     path: ['rollout', 'coordination'],
-    message: `local cannot be used with preDeploy or jobs, because the group's voters coordinate their runs`,
+    message: `local coordination cannot be used with preDeploy or jobs, because the group's voters coordinate their runs`,
   })
   // Run these checks even if other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
@@ -69,7 +69,8 @@ function checkVariables(file: unknown, context: z.RefinementCtx): void {
   const report = (path: PropertyKey[], message: string): void => context.addIssue({ code: 'custom', path, message })
   if (Array.isArray(secrets) && isRecord(env))
     for (const [at, name] of secrets.entries())
-      if (Object.hasOwn(env, name)) report(['run', 'secrets', at], `${name} is in run.env too; remove one of them`)
+      if (Object.hasOwn(env, name))
+        report(['run', 'secrets', at], `${name} is in both run.secrets and run.env; remove it from one of them`)
   for (const { path, name } of unknownVariables({ run: file.run, preDeploy: file.preDeploy, jobs: file.jobs }, [])) {
     const meant = nearest(name, settings.HOST_VARIABLES)
     const known = `the variables are ${settings.HOST_VARIABLES.join(', ')} and FLEET_TAG_<TAG>`
@@ -89,7 +90,7 @@ export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'lay
   /** The `source` setting, or the build context if the file uses `build`. */
   readonly source: string
   readonly layer: string
-  /** The environment that was merged over the file. */
+  /** The name of the environment whose overrides were applied, if any. */
   readonly environment: string | undefined
   /** The destinations of the variants that were not selected: the other environments, and the base settings. */
   readonly others: readonly Destination[]
@@ -99,9 +100,9 @@ export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'lay
   readonly written: Record<string, unknown>
   /** Warnings about values that may be interpreted differently than the author intended. */
   readonly warnings: readonly string[]
-  /** `FILE:LINE` of a key. */
+  /** Returns the location of a key as `FILE:LINE`. */
   placeOf(...keys: string[]): string
-  /** Throws `bad-input` at the line of a setting that does not suit the kind of source. */
+  /** Throws `bad-input`, with the line number, if a run setting is invalid for this source (program or container). */
   assertRunnable(isContainer: boolean): void
 }
 

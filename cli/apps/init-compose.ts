@@ -55,7 +55,7 @@ function commandsOf({ services, secrets }: Conversion, group: string | undefined
   return [...setting, ...deploying]
 }
 
-/** Writes all of the files or none. */
+/** Writes every service's deploy file. If one cannot be written, none of the new files is kept. */
 async function writeAll(conversion: Conversion): Promise<void> {
   const existing: string[] = []
   for (const { file } of conversion.services) if (await lstat(file).catch(() => undefined)) existing.push(file)

@@ -6,7 +6,7 @@ import type { ImageFacts } from './dockerfile.ts'
 
 const quoted = (items: readonly string[]): string => `[${items.map(item => JSON.stringify(item)).join(', ')}]`
 
-/** `80/tcp` becomes `80:80`. */
+/** Converts an exposed port to a port mapping: `80/tcp` becomes `80:80`. */
 const published = (port: string): string => `${port.split('/')[0]}:${port.toLowerCase().replace(/\/tcp$/, '')}`
 const isPort = (port: string): boolean => !port.includes('$') && settings.portProblem(published(port)) === undefined
 
@@ -21,10 +21,12 @@ const isVolume = (path: string): boolean => !path.includes('$') && settings.volu
 export function dockerfileWarnings({ ports, volumes }: ImageFacts): string[] {
   return [
     ...(ports.length === 0 ? ['the Dockerfile has no EXPOSE; if the app listens on a port, add run.ports'] : []),
-    ...ports.filter(port => !isPort(port)).map(port => `cannot tell the port of EXPOSE ${port}; add it to run.ports`),
+    ...ports
+      .filter(port => !isPort(port))
+      .map(port => `cannot determine the port of EXPOSE ${port}; add it to run.ports`),
     ...volumes
       .filter(path => !isVolume(path))
-      .map(path => `cannot tell the path of VOLUME ${path}; add it to run.volumes`),
+      .map(path => `cannot determine the path of VOLUME ${path}; add it to run.volumes`),
   ]
 }
 

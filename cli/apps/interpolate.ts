@@ -21,7 +21,7 @@ export interface Interpolated {
   /** The keys of `run.env` whose values still contain references that the host must expand. */
   readonly templates: readonly string[]
   readonly problems: readonly Finding[]
-  /** References that stay as they are, because the file does not ask for interpolation. */
+  /** Warnings about variable references that were not expanded, because the file does not enable interpolation. */
   readonly literals: readonly Finding[]
 }
 
@@ -110,7 +110,8 @@ class Scope {
 
   /** Resolves a variable of `run.env`. `within` is the chain of variables being resolved, used to detect cycles. */
   variable(name: string, within: readonly string[] = []): Part[] {
-    if (within.includes(name)) throw new BadReference(`variables refer to each other: ${[...within, name].join(', ')}`)
+    if (within.includes(name))
+      throw new BadReference(`variables refer to each other in a cycle: ${[...within, name].join(', ')}`)
     if (within.length > MAX_NESTING)
       throw new BadReference(`variable references are nested more than ${MAX_NESTING} levels deep`)
     const parts = this.resolved.get(name) ?? this.resolve(String(this.env.get(name)), [...within, name])

@@ -54,7 +54,7 @@ function textFormat({ paint }: Context, timestamps: boolean): (line: LogLine) =>
   }
 }
 
-/** Color and cursor sequences, and short title and link sequences (ECMA-48, 5.4 and 5.6). */
+/** Matches terminal escape sequences for colors, the cursor, and short titles and links (ECMA-48, 5.4 and 5.6). */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: this pattern matches control characters
 const SEQUENCE = /\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]|\x1b\][^\x07\x1b]{0,2048}(?:\x07|\x1b\\)/g
 /** Matches control characters except tab, plus Unicode line separators and bidirectional controls. */

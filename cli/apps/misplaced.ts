@@ -25,7 +25,7 @@ export async function leftRunning(
 export function missingReplicas({ app, group, placement, assigned, hosts, memory }: AppView): string | undefined {
   const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
-  if (placement.replicas === null) return `${app} in ${group} runs on no host`
+  if (placement.replicas === null) return `${app} in ${group} is not running on any host`
   const shortfall = `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}`
   const isUnassigned = assigned !== undefined && assigned < placement.replicas
   if (memory !== undefined && memory.full.length > 0 && (isUnassigned || placement.failover !== null))

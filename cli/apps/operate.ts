@@ -156,7 +156,7 @@ export async function undeploy(
   name: string,
   { purge, ...flags }: RolloutStartOptions & { readonly purge?: true },
 ): Promise<number> {
-  // The data of an app that was undeployed earlier can still be purged.
+  // With --purge, also look for undeployed apps, because their data can still be deleted.
   const app =
     (await findApp(context, name, flags.group, purge === true)) ?? (await requireApp(context, name, flags.group))
   const { group } = app

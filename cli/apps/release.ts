@@ -39,7 +39,7 @@ export const manifestOf = ({ client }: Context, digest: Digest): Promise<Manifes
     throw error
   })
 
-/** Uploads what the daemon lacks, and signs the image. */
+/** Uploads the image chunks that the daemon lacks, and signs the image. */
 export async function publish(
   context: Context,
   { authority, key }: Signer,

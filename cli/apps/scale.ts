@@ -25,7 +25,7 @@ export async function scale(
   const manifest = await requireManifest(context, target)
   const { release } = manifest
   if (release === undefined || release.undeploy !== undefined)
-    throw refusal('it has no deployed release; see "fleetctl deploy --help"')
+    throw refusal('the app has no deployed release; see "fleetctl deploy --help"')
   if (Object.keys(release.select).length > 0)
     throw refusal(`its release selects hosts with rollout.select; ${USE_PLACEMENT}`)
   const wanted = { ...(app.placement ?? placementOf({}, release)), replicas }

@@ -15,7 +15,7 @@ export interface WrittenSchema {
   readonly ignoredIn: readonly string[]
 }
 
-/** `deploy --schema`. `place` is a directory or a deploy file. */
+/** Runs `deploy --schema`, which rewrites the JSON Schema file. `place` is a directory or a deploy file. */
 export async function refreshSchema(context: Context, place: string): Promise<number> {
   const isFile = (await stat(place).catch(() => undefined))?.isFile() === true
   // Ignore errors in the deploy file, because the schema helps the user to fix them.

@@ -89,7 +89,7 @@ export async function locateTree({ path, source, exclude }: DeployFile): Promise
   if ((await stat(root).catch(() => undefined)) === undefined) {
     const remedy = source.includes(':')
       ? `for a container image write docker://${source} or ${IN_FLEET}${source}`
-      : 'build it first, or correct the path; a local container image needs its tag, as in shop:latest'
+      : 'build the source first, or correct the path; a local container image needs its tag, as in shop:latest'
     throw new FleetError('bad-input', `${path}: source: there is no ${root}; ${remedy}`)
   }
   // Exclude the deploy file too, so that changing only settings requires no content transfer.

@@ -50,7 +50,7 @@ async function placementProblem(context: Context, app: AppView): Promise<string 
   // The rest of the status is worth showing even if no reachable member has the manifest.
   const manifest = await context.client.call('GET /v1/manifests/:digest', { params }).catch(() => undefined)
   const text = manifest?.release && (await leftRunning(context, app, manifest.release))
-  return text && `${text}; to stop it there, ${USE_PLACEMENT}`
+  return text && `${text}; to stop the app on those hosts, ${USE_PLACEMENT}`
 }
 
 function detailsOf({ app, group, rollout, hosts }: AppView, most: number): string[] {
@@ -71,7 +71,7 @@ function detailsOf({ app, group, rollout, hosts }: AppView, most: number): strin
     ...(rollout === null || reasonsOf(rollout) === ''
       ? []
       : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
-    ...(others === 0 ? [] : [`${app} in ${group}: the target does not select ${plural(others, 'other host')}`]),
+    ...(others === 0 ? [] : [`${app} in ${group}: the target release does not select ${plural(others, 'other host')}`]),
     ...limited(
       byText(warnings).map(text => `${app} on ${text}`),
       'warning',

@@ -54,7 +54,7 @@ export function assertVersionFree({ manifest, group }: Candidate, namesakes: rea
     if (difference !== undefined)
       throw new FleetError(
         'conflict',
-        `${labelOf(manifest)} exists with other files or settings (image ${short(other.digest)}): ${difference}; give another --version, or leave it out to get a unique one`,
+        `${labelOf(manifest)} already exists with different files or settings (image ${short(other.digest)}): ${difference}; use a different --version, or omit the flag to generate a unique version`,
       )
   }
 }

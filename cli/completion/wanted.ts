@@ -12,7 +12,7 @@ export type Live = (typeof LIVE)[number]
 
 /** Describes where the completions for the last word of a command line come from. */
 export interface CompletionRequest {
-  /** Matching candidates that need no daemon. */
+  /** The matching completions that are known without querying the daemon. */
   readonly words: readonly Completion[]
   readonly live?: Live
   /** Set if the environment names in the deploy file should be offered. */
@@ -28,7 +28,7 @@ export interface CompletionRequest {
   readonly given: Readonly<Record<string, string>>
 }
 
-/** What to complete for each placeholder in `<...>` or `[...]`. */
+/** Maps each usage placeholder, such as `<node>` or `[path]`, to the kind of value that completes it. */
 const MEANING: Readonly<Record<string, Live | 'files'>> = {
   node: 'node',
   a: 'node',

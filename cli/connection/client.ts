@@ -27,7 +27,7 @@ export interface ApiClient {
   tunnel(node: string): Promise<Duplex>
 }
 
-/** Streams that end by themselves, with a result. */
+/** The names of the streaming routes that finish with a result instead of running indefinitely. */
 type FiniteName = { [N in StreamName]: undefined extends Result<N> ? never : N }[StreamName]
 type CallArgs<N extends PlainName> = keyof Call<N> extends never ? [] : [input: Call<N>]
 interface Parts {
@@ -40,7 +40,7 @@ interface Parts {
 export interface ApiEndpoint {
   /** `unix:PATH`, `HOST:PORT`, `https://HOST:PORT` or `ssh://USER@HOST`. */
   readonly address: string
-  /** Used only with `https`, so that the token is never sent in the clear. */
+  /** The file with the API token. It is used only with `https`, so that the token is never sent in the clear. */
   readonly tokenFile?: string | undefined
   readonly fingerprint?: string | undefined
 }
@@ -183,7 +183,10 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
         if (event === 'update') onUpdate(value as Update<N>)
         else if (event === 'result') return value as Result<N>
       }
-      throw new FleetError('unavailable', `the daemon at ${address} stopped before it was done; run the command again`)
+      throw new FleetError(
+        'unavailable',
+        `the daemon at ${address} stopped before it completed the request; run the command again`,
+      )
     },
     async *updates<N extends StreamName>(name: N, input: Call<N>, until?: AbortSignal) {
       for await (const { event, value } of events(name, input, until)) if (event === 'update') yield value as Update<N>
@@ -216,7 +219,7 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
     if (size === undefined ? !response.complete : received < size)
       throw new FleetError(
         'unavailable',
-        `the daemon at ${address} stopped after ${received}${size === undefined ? '' : ` of ${size}`} bytes; its log says why`,
+        `the download from the daemon at ${address} stopped after ${received}${size === undefined ? '' : ` of ${size}`} bytes; see the daemon's log for the cause`,
       )
   }
 
@@ -313,15 +316,15 @@ function unreachable(error: Error, address: string): Error {
   }
   if (code === 'ECONNREFUSED' || code === 'ENOENT' || code === 'ENOTDIR') {
     const remedy = address.startsWith(SSH)
-      ? 'start it there with "systemctl start fleetd", or add the path of its socket to the address'
-      : 'start one with "fleetd" (in a checkout: npm start), or name another with --api'
+      ? 'start the daemon on that host with "systemctl start fleetd", or add the path of its socket to the address'
+      : 'start one with "fleetd" (in a checkout: npm start), or select a different daemon with --api'
     return new FleetError('unavailable', `no daemon answers at ${address}; ${remedy}`, {
       cause: error,
       detail: { absent: address.startsWith('unix:'), stopped: true },
     })
   }
   const plain = !['unix:', HTTPS, SSH].some(scheme => address.startsWith(scheme))
-  const hint = plain && code === 'ECONNRESET' ? `; if it speaks TLS, use --api ${HTTPS}${address}` : ''
+  const hint = plain && code === 'ECONNRESET' ? `; if the daemon uses TLS, use --api ${HTTPS}${address}` : ''
   return new FleetError('unavailable', `the daemon at ${address} cannot be reached: ${error.message}${hint}`, {
     cause: error,
   })
@@ -352,7 +355,11 @@ function jsonOf(text: string, address: string): unknown {
 }
 
 const notFleetd = (address: string, cause?: unknown): FleetError =>
-  new FleetError('unavailable', `the server at ${address} is not a fleetd that this fleetctl understands`, { cause })
+  new FleetError(
+    'unavailable',
+    `the server at ${address} is not a fleetd daemon, or is incompatible with this fleetctl`,
+    { cause },
+  )
 
 function problemError(answer: unknown, response: IncomingMessage, address: string): FleetError {
   const problem = (answer ?? {}) as Partial<Problem>

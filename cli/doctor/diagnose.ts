@@ -28,7 +28,7 @@ export interface CheckResult {
   readonly check: string
   readonly findings: readonly Finding[]
   readonly pending?: readonly string[]
-  /** The summary of a check that passed. Empty if there are findings, or something is pending. */
+  /** The summary of a check that passed. Empty if the check has findings or pending conditions. */
   readonly good: string
 }
 

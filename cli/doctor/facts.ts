@@ -11,7 +11,7 @@ import { gatherTargets } from './targets.ts'
 import type { Facts, LedgerFact } from './types.ts'
 import { gatherVoters } from './voters.ts'
 
-/** Limited because each ledger read contacts several members. */
+/** The maximum number of ledgers read at once. It is limited because each read contacts several members. */
 const MAX_CONCURRENT_LEDGER_READS = 8
 
 /** Fetches everything that the checks need from the daemon. Throws if it does not answer. */

@@ -8,7 +8,7 @@ import { type Check, type Facts, type Finding, names } from './types.ts'
  */
 const CLOCK_SKEW_MS = { warning: 5_000, problem: 60_000 }
 
-/** The failure detector's health score from which this node counts as degraded. */
+/** This node counts as degraded if its failure detector's health score is at least this value. */
 const DEGRADED_SCORE = 4
 
 const span = (ms: number): string => inWords(Math.abs(Math.round(ms)))
@@ -70,7 +70,7 @@ const CLOCKS: Check = {
       found.push({
         severity: severity(drift),
         what: `plans expire ${span(drift)} early on this host: its clock was set back, or a plan or policy was signed with a clock that was ahead`,
-        mend: "Check that this host's clock is right. If it is, the problem clears when other members confirm the time, or when the clock catches up.",
+        mend: "Check that this host's clock is right. If it is, the problem clears when other members confirm the time, or when the clock reaches the later time that fleetd recorded.",
         on: info.name,
         run: 'timedatectl status',
       })
@@ -122,7 +122,7 @@ const DISK: Check = {
       return [
         {
           severity: 'warning',
-          what: `the disk of ${path} has ${size(free)} left; fetching images stops at ${size(minFree)}`,
+          what: `the disk of ${path} has ${size(free)} left; fleetd stops fetching images when less than ${size(minFree)} is free`,
           mend: 'Free space on that disk, or remove unused images.',
           on: info.name,
           run,
@@ -180,7 +180,7 @@ const HEALTH: Check = {
         : [
             {
               severity: 'problem' as const,
-              what: `a check of this host fails: ${here.reason}`,
+              what: `a health check is failing on this host: ${here.reason}`,
               mend: 'Find out what changed, then roll it back or fix it.',
               on: info.name,
               run: `fleetctl why ${info.name}`,
@@ -191,7 +191,7 @@ const HEALTH: Check = {
         : [
             {
               severity: 'problem' as const,
-              what: `checks fail on ${names(others.map(({ name }) => name))}${others.length === 1 ? `: ${others[0]!.reason}` : ''}`,
+              what: `health checks are failing on ${names(others.map(({ name }) => name))}${others.length === 1 ? `: ${others[0]!.reason}` : ''}`,
               mend: 'Find out what changed, then roll it back or fix it.',
               on: info.name,
               run: `fleetctl why ${others[0]!.name}`,

@@ -48,7 +48,7 @@ export const HOLDERS: Check = {
       if (found.has(remedy)) continue
       found.set(remedy, {
         severity: 'problem',
-        what: `hosts cannot finish fetching: ${problem}`,
+        what: `hosts cannot finish fetching an image: ${problem}`,
         mend: `To let the hosts continue, ${remedy}.`,
         on: holder ?? info.name,
         run: holder === undefined ? 'fleetctl image import BUNDLE' : 'systemctl start fleetd',

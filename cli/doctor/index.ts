@@ -56,7 +56,7 @@ function show(context: Context, all: readonly CheckResult[]): void {
       problems === 0 && findings.length === 0
         ? pending.length === 0
           ? 'no problems found'
-          : 'nothing to fix, but some hosts do not run their target yet'
+          : 'nothing to fix, but some hosts do not run their target image yet'
         : `${plural(problems, 'problem')}, ${plural(findings.length - problems, 'warning')}`,
     ].join('\n')
   })

@@ -34,7 +34,7 @@ function usedAfterRevocation({ id, revocation, hosts }: InviteView, { info }: Fa
     {
       severity: 'warning',
       what: `${names(late.map(hostLabel))} joined with invite ${short(id)} after it was revoked`,
-      mend: 'The admitting member had not heard of the revocation, or runs fleetd 0.1. Revoke each host that is not yours.',
+      mend: 'The member that accepted the invite had not received the revocation yet, or runs fleetd 0.1. Revoke each host that is not yours.',
       on: info.name,
       run: `fleetctl revoke ${late[0]!.id} --reason "joined with revoked invite ${short(id)}"`,
     },

@@ -10,7 +10,7 @@ const DUPLICATE_GONE_MS = 10 * 60_000
 /** The age at which a refused join is ignored. A host that is still refused retries about once a minute. */
 const REFUSAL_STALE_MS = 5 * 60_000
 const SEPARATE_COPIES =
-  'Stop the copy, empty its data directory and rejoin it with a new invite. If both have run for a while, revoke the node and rejoin both.'
+  'Stop the daemon that uses the copied key, empty its data directory and rejoin it with a new invite. If both daemons have run for a while, revoke the node and rejoin both hosts.'
 
 const located = ({ id, addrs }: MemberView): string => (addrs[0] === undefined ? id : `${id} at ${hostPort(addrs[0])}`)
 
@@ -52,7 +52,7 @@ function sharedNames({ members }: Facts): Finding[] {
     .map(sharing => ({
       severity: 'problem',
       what: `${sharing.length} live members are named ${sharing[0]!.name} (${names(sharing.map(located))}), so handlers, DNS and commands cannot tell them apart`,
-      mend: 'Give each host a name of its own (--name, or its host name) and restart fleetd, or run "fleetctl leave" on the one that was replaced.',
+      mend: 'Give each host a unique name (--name, or its host name) and restart fleetd. If one host replaced the other, run "fleetctl leave" on the old host.',
       on: sharing[0]!.name,
       run: 'fleetctl info',
     }))

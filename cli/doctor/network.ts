@@ -115,7 +115,7 @@ const INBOUND: Check = {
     if (relayed(facts.info)) return 'members that cannot connect to this node reach it through a relay'
     const tested = alivePeers(facts).filter(({ back }) => back !== null)
     return tested.length === 0
-      ? 'no other member to test from'
+      ? 'no other member is available to test inbound connections'
       : `${plural(tested.length, 'other member')} can connect to this node`
   },
 }
@@ -139,7 +139,7 @@ const ANSWERS: Check = {
   },
   good: facts => {
     const responding = alivePeers(facts).filter(({ silence }) => silence === null).length
-    return responding === 0 ? 'no other member to ask' : `${plural(responding, 'other member')} answered`
+    return responding === 0 ? 'no other member is available to query' : `${plural(responding, 'other member')} answered`
   },
 }
 
@@ -158,7 +158,7 @@ const MEMBERS: Check = {
       found.push({
         severity: 'problem',
         what: `${names(some.map(nameOf))} ${some.length === 1 ? 'has' : 'have'} failed${how}`,
-        mend: `Start fleetd on that host. ${command === undefined ? `Otherwise ${remedy}.` : `To go on without it, run: ${command}`}`,
+        mend: `Start fleetd on that host. ${command === undefined ? `Otherwise ${remedy}.` : `To continue without the host, run: ${command}`}`,
         on: first!.name,
         run: START,
       })

@@ -11,7 +11,7 @@ function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Fin
     return {
       severity: 'problem',
       what: `${names(hosts)} ${hosts.length === 1 ? 'does' : 'do'} not run app ${app} of group ${group}: ${reason}`,
-      mend: 'A host starts the app by itself once it can accept the release.',
+      mend: 'Fix the cause. Each host starts the app automatically once it can accept the release.',
       on: info.name,
       run: `fleetctl status ${app} --group ${group}`,
     }
@@ -79,7 +79,7 @@ const SETTINGS: Check = {
       severity: 'warning',
       what:
         `the run settings of layer ${layer} have changed in the configuration of ${names(hosts)}, ` +
-        'and its program still runs with the old ones',
+        "but the layer's program still runs with the old settings",
       mend: 'The next rollout applies the new settings. To apply them now, do a rolling restart.',
       on: info.name,
       run: `fleetctl restart ${layer} --group ${group}`,

@@ -28,7 +28,7 @@ const writtenOff = ({ members, ledgers }: Facts): Facts['members'] =>
 const returnedAfterWriteOff = (facts: Facts): Finding[] =>
   writtenOff(facts).map(member => {
     const { name, problem, command } = diagnoseMember(facts, member)
-    const mend = 'Switch the host off, or readmit it.'
+    const mend = 'Power off the written-off host, or readmit it.'
     return { severity: 'problem', what: `${name} ${problem}`, mend, on: facts.info.name, run: command! }
   })
 
@@ -86,7 +86,7 @@ function findingOf(off: OffTarget, { info }: Facts): Finding {
     severity: isStuck ? 'problem' : 'warning',
     what: describe(off),
     mend: isStuck
-      ? 'Fix the cause, and the host catches up by itself.'
+      ? 'Fix the cause. The host then updates to its target image automatically.'
       : 'The host stays on its image until an operator acts. A new rollout updates every host that it selects.',
     on: info.name,
     run: off.remedy ?? `fleetctl rollout explain ${off.hosts[0]}`,
@@ -98,7 +98,7 @@ function unchecked({ targets, info }: Facts): Finding[] {
   return [
     {
       severity: 'warning',
-      what: `the members could not be compared with their targets: ${targets.error}`,
+      what: `failed to check whether the members run their target images: ${targets.error}`,
       mend: 'Fix the other reported problems, then try again with a longer timeout.',
       on: info.name,
       run: 'fleetctl doctor --timeout 1m',

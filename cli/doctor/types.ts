@@ -26,7 +26,7 @@ export interface Facts {
   readonly ledgers: readonly LedgerFact[]
   /** The fleet's policy. Absent if it could not be read. */
   readonly policy?: Policy | undefined
-  /** What each voter answered, or why the voters could not be asked. */
+  /** The voters' status in each group. If the query failed, `votersError` has the reason instead. */
   readonly voters?: readonly GroupVoters[]
   readonly votersError?: string
   readonly promises: readonly HostPromiseView[]
@@ -34,10 +34,13 @@ export interface Facts {
   readonly releases: readonly ReleaseFact[]
   /** Images that hosts are trying to download, but that no live member has in full. */
   readonly fetches?: readonly MissingImage[]
-  /** The fleet's invites, or why they could not be read. */
+  /** The fleet's invites. If they could not be read, `invitesError` has the reason instead. */
   readonly invites?: readonly InviteView[]
   readonly invitesError?: string
-  /** Apps that share a user unsafely, or why that could not be checked. An older daemon gives neither. */
+  /**
+   * Apps that share an OS user unsafely. If the check failed, `sharedUsersError` has the reason instead. Both are
+   * absent with an older daemon.
+   */
   readonly sharedUsers?: readonly HostSharedUser[]
   readonly sharedUsersError?: string
   /** Why `releases` could not be read. */

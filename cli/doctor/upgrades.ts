@@ -12,7 +12,7 @@ export function upgradesNeeded({ members }: Facts): Finding[] {
   return [...byReason].map(([reason, hosts]) => ({
     severity: 'problem',
     what: `fleetd on ${names(hosts)} is too old: it ${reason}`,
-    mend: 'Upgrade fleetd on those hosts. They then fetch the refused documents from their peers again.',
+    mend: 'Upgrade fleetd on those hosts. They will then fetch the documents that the old version rejected from their peers.',
     on: hosts[0]!,
     run: 'fleetctl version',
   }))
@@ -28,7 +28,7 @@ export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
     return [
       {
         severity: 'problem',
-        what: `fleetd on ${names(hosts)} is too old for the ledger of group ${group}: its programs keep running, but it follows no rollout`,
+        what: `fleetd on ${names(hosts)} is too old for the ledger of group ${group}: its programs keep running, but it cannot take part in rollouts`,
         mend: 'Install the current package on those hosts, and restart fleetd. "fleetctl upgrade" cannot upgrade them.',
         on: hosts[0]!,
         run: 'systemctl restart fleetd',
@@ -62,7 +62,7 @@ export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] 
     })
   return warning({
     what: `${what}; the daemon was installed by "fleetctl upgrade", so installing a package does not replace it`,
-    mend: 'Roll the newer package out.',
+    mend: 'Roll out the newer fleetd package to the daemons.',
     run: 'fleetctl upgrade',
   })
 }

@@ -104,7 +104,7 @@ const queryFailure = ({ votersError, info }: Facts): Finding[] =>
     : [
         {
           severity: 'warning',
-          what: `the voters could not be asked whether they can vote: ${votersError}`,
+          what: `failed to query the status of the ledger voters: ${votersError}`,
           mend: 'Run the check again on a host whose daemon is at least as new as this fleetctl.',
           on: info.name,
           run: 'fleetctl doctor',

@@ -136,7 +136,7 @@ interface QueryOptions {
 
 /** Returns the query timeout to send. The daemon treats 0 as its default, so an explicit 0 causes a warning. */
 function timeoutOf(context: Context, timeout: number | undefined): number {
-  if (timeout === 0) printWarnings(context, ['--timeout 0 is ignored; the query has the default time limit'])
+  if (timeout === 0) printWarnings(context, ['--timeout 0 is ignored; the query uses the default timeout'])
   return timeout ?? 0
 }
 
@@ -213,7 +213,9 @@ export async function reachability(context: Context, { verbose, timeout }: Reach
   else if (missing.size === 0) context.say(`All ${expected} answered within ${took} ms`)
   else context.terminal.stderr.write(reachabilityAdvice(reached, expected, [...missing.values()]))
   if (!json && unexpected.length > 0)
-    context.say(plain(`Answered, but not listed as alive when the test began: ${unexpected.join(', ')}`))
+    context.say(
+      plain(`These members answered, but were not listed as alive when the test began: ${unexpected.join(', ')}`),
+    )
   return missing.size === 0 ? 0 : 1
 }
 

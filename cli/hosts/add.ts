@@ -74,7 +74,10 @@ export async function add(context: Context, addresses: readonly string[], option
 function targetsOf(addresses: readonly string[], { name }: Options): SshTarget[] {
   const targets = [...new Map(addresses.map(parseSshTarget).map(target => [nameOf(target), target])).values()]
   if (name !== undefined && targets.length > 1)
-    throw new FleetError('bad-input', `--name is for one host, and ${targets.length} are listed; add them one by one`)
+    throw new FleetError(
+      'bad-input',
+      `--name is for one host, but ${targets.length} hosts were given; add them one by one`,
+    )
   return targets
 }
 
@@ -108,7 +111,7 @@ async function forEach<T, R>(
   return results.flat(1) as R[]
 }
 
-/** At a terminal, logs in to one host at a time, because ssh may ask about a host key or for a password. */
+/** Logs in to all hosts. At a terminal it does so one at a time, as ssh may prompt for a host key or password. */
 async function logInAll(job: Job, targets: readonly SshTarget[]): Promise<Host[]> {
   const limit = pLimit(job.context.terminal.stderr.isTTY ? 1 : CONCURRENCY)
   return forEach(job, targets, target => [nameOf(target), limit(logIn, target, job.context)])
@@ -175,7 +178,8 @@ function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
       )
       job.failures.push({ host: host.name, error })
     }
-  if (job.failures.length > 0) throw failureOf(job, 'no fleet was created; fix or omit that host, and run this again')
+  if (job.failures.length > 0)
+    throw failureOf(job, 'no fleet was created; fix or omit the failed host, and run the command again')
 }
 
 async function founderKey(context: Context): Promise<KeyPair> {
@@ -191,7 +195,7 @@ async function operatorKey(context: Context, { id, client }: Fleet): Promise<Key
   if (key !== undefined && policy.operators.includes(key.publicKey)) return key
   throw new FleetError(
     'refused',
-    `the daemon at ${client.address} belongs to fleet ${short(id)}, and ${context.keyFile} ${key === undefined ? 'does not exist' : 'is not an operator key of that fleet'}; name that fleet's key with --key`,
+    `the daemon at ${client.address} belongs to fleet ${short(id)}, but ${context.keyFile} ${key === undefined ? 'does not exist' : 'is not an operator key of that fleet'}; pass that fleet's operator key with --key`,
   )
 }
 
@@ -212,7 +216,7 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
   if (info.fleet !== null && fleet === undefined)
     throw new FleetError(
       'refused',
-      `its data directory belongs to fleet ${short(info.fleet)}; run this again to use that fleet`,
+      `the host's existing data directory belongs to fleet ${short(info.fleet)}; run the command again to use that fleet`,
     )
   if (fleet !== undefined) assertFits(info, fleet, job.labels, name)
   // Enable the DNS resolver before the host joins, so that its first containers use it. Skip existing members.
@@ -224,7 +228,8 @@ async function create(job: Job, first: { host: Host; ready: Promise<Info> }, ope
   const { name, client } = first.host
   const claimed = first.ready.then(info => claim(client, info.id, operator, { ...job.labels, once: true }))
   const [made] = await forEach(job, [claimed], result => [name, result])
-  if (made === undefined) throw failureOf(job, 'no fleet was created; fix or omit that host, and run this again')
+  if (made === undefined)
+    throw failureOf(job, 'no fleet was created; fix or omit the failed host, and run the command again')
   printStep(job, `${name}: created fleet ${short(made.fleet)}`)
   return { id: made.fleet, client }
 }

@@ -32,7 +32,7 @@ dpkg_when_free() {
   done
 }`
 
-/** Turns the lines of `dpkg_when_free` into a message at the start of the wait, and a reminder now and then. */
+/** Returns a handler for the output of `dpkg_when_free` that reports the start of a wait, then periodic reminders. */
 export function lockReporter(say: (text: string) => void, now: () => number = Date.now): (line: string) => void {
   let began: number | undefined
   let saidAt = Number.NEGATIVE_INFINITY

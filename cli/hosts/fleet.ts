@@ -89,7 +89,7 @@ async function fleetAt(
     if (selection.source === 'local' && (detail.stopped === true || detail.forbidden === true)) return { fleet: null }
     throw new FleetError(
       code,
-      `cannot reach the fleet${what && ` of ${what}`}, so no host was added: ${message}; name another member with --api, or, ${NEW_FLEET}`,
+      `cannot reach the fleet${what && ` of ${what}`}, so no host was added: ${message}; select a different member with --api; ${NEW_FLEET}`,
     )
   })
   if (fleet === null && selection.source === 'local') return undefined
@@ -97,7 +97,7 @@ async function fleetAt(
   const found = fleet === null ? 'no fleet' : `fleet ${short(fleet)}`
   throw new FleetError(
     'refused',
-    `the daemon at ${client.address} belongs to ${found}${expected === undefined ? '' : `, and ${what} is for fleet ${short(expected)}`}; name a member with --api, or, ${NEW_FLEET}`,
+    `the daemon at ${client.address} belongs to ${found}${expected === undefined ? '' : `, but ${what} is for fleet ${short(expected)}`}; select a member of the intended fleet with --api; ${NEW_FLEET}`,
   )
 }
 

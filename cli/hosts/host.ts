@@ -27,7 +27,7 @@ export interface Host {
   readonly client: ApiClient
   /** Uploads and installs the package. `say` reports progress while another program holds dpkg's lock. */
   install(deb: DebianPackage, say: (text: string) => void): Promise<void>
-  /** Starts the daemon unless it runs, and waits until it answers. */
+  /** Starts the daemon if it is not already running, and waits until it responds. */
   start(): Promise<Info>
   /** Restarts the daemon with another node name. */
   rename(name: string): Promise<Info>

@@ -26,7 +26,7 @@ export function assertFits(info: Info, fleet: string, { group, zone, tags = {} }
   if (info.fleet !== fleet)
     throw new FleetError(
       'refused',
-      `it belongs to fleet ${short(info.fleet)}, not to ${short(fleet)}; to move it, run "fleetctl leave" and "dpkg --purge fleetd" there, which deletes its data`,
+      `the host belongs to fleet ${short(info.fleet)}, not to ${short(fleet)}; to move it, run "fleetctl leave" and "dpkg --purge fleetd" there, which deletes its data`,
     )
   const differences = [
     ['group', info.group, group],
@@ -36,7 +36,10 @@ export function assertFits(info: Info, fleet: string, { group, zone, tags = {} }
   ].filter(([, has, wanted]) => wanted !== undefined && has !== wanted)
   if (differences.length === 0) return
   const listed = differences.map(([label, has, wanted]) => `${label} ${has}, not ${wanted}`).join('; ')
-  throw new FleetError('conflict', `it is a member already, with ${listed}; "host add" does not change a member`)
+  throw new FleetError(
+    'conflict',
+    `the host is already a member, with ${listed}; "host add" does not change an existing member`,
+  )
 }
 
 export async function assertTakesOneTimeInvites({ client }: Fleet): Promise<void> {

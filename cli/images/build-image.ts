@@ -106,7 +106,7 @@ async function ambiguityOf({ client }: Context, { digest, name, version }: Built
   return [
     `${name}:${version} is now ambiguous: it also names ${named.join(', ')}` +
       `${others.length > named.length ? ` and ${others.length - named.length} more` : ''}; ` +
-      `refer to this image as ${digest.slice(0, 12)}, or build it with another --version`,
+      `refer to this image as ${digest.slice(0, 12)}, or build it with a different --version`,
   ]
 }
 

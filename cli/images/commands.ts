@@ -90,7 +90,10 @@ export const IMAGE: Group = {
       summary: 'Write an image and its signatures to a bundle file, for an offline host',
       flags: [
         { flags: '-o, --output <file>', help: 'the file to write, or - for standard output', required: true },
-        { flags: '--since <image>', help: 'write only the changes from this image, which the importing host has' },
+        {
+          flags: '--since <image>',
+          help: 'write only the changes since this base image, which the importing host must already have',
+        },
         { flags: '--with-plan', help: 'include the newest signed plans that roll out the image' },
         {
           flags: '--bundle-format <1|2>',

@@ -35,7 +35,7 @@ export async function imageReplicate(
   if (![...operators, ...publishers].includes(signer.publicKey))
     throw new FleetError(
       'refused',
-      `the key ${context.keyFile} is neither an operator nor a publisher of this fleet; choose another with --key`,
+      `the key ${context.keyFile} is neither an operator nor a publisher of this fleet; choose a different key with --key`,
     )
   const { digest, name, version, orderedAt } = await client.call('GET /v1/images/:ref/copies', { params: { ref } })
   const body = checked(copiesOrderSchema, { image: digest, name, version, copies })
@@ -86,7 +86,7 @@ function summary({ name, version, copies }: ImageCopies, wanted: number, detache
     return `no member can hold a replica of ${title} now: intermittent members and those with a full store are excluded`
   const few =
     copies.keepers.length < copies.wanted
-      ? `; ${copies.wanted} copies are wanted, and more are made when a member joins or has space`
+      ? `; ${copies.wanted} copies are wanted, and the rest will be created when a member joins or has space`
       : ''
   return `${title} ${detached ? 'will be kept' : 'is kept'} by ${names}${few}`
 }

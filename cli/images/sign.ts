@@ -22,7 +22,7 @@ export async function endorserOf(context: Context): Promise<(image: Digest) => P
   if (!policy.publishers.includes(publisher.publicKey))
     throw new FleetError(
       'refused',
-      `the key ${context.keyFile} is not a publisher of this fleet; choose another with --key`,
+      `the key ${context.keyFile} is not a publisher of this fleet; choose a different key with --key`,
     )
   return async image => {
     const { bytes } = sign(ENDORSEMENT, fleet, Date.now() as Millis, { image }, [publisher])

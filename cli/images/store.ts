@@ -63,7 +63,7 @@ export async function imageInspect(context: Context, ref: string): Promise<undef
           ([name, value]) => [name, typeof value === 'string' ? value : pairs(value ?? {})] as const,
         ),
         ['requires', pairs(manifest.requires)],
-        ['barrier', manifest.barrier ? 'yes: may not be skipped' : 'no'],
+        ['barrier', manifest.barrier ? 'yes: hosts may not skip this image when upgrading' : 'no'],
         ['reversible', manifest.reversible ? 'yes' : 'no'],
       ],
       context.paint,
@@ -183,7 +183,7 @@ export const imagePin =
 
 export async function imageRemove(context: Context, ref: string): Promise<undefined> {
   const result = await context.client.call('POST /v1/images/:ref/remove', { params: { ref } })
-  context.show(result, () => `${result.name}:${result.version} is removed from this host; ${size(result.bytes)} freed`)
+  context.show(result, () => `${result.name}:${result.version} was removed from this host; ${size(result.bytes)} freed`)
   return
 }
 

@@ -21,7 +21,7 @@ type Locate = (path: readonly PropertyKey[]) => readonly PropertyKey[]
 export interface Finding {
   readonly path: readonly PropertyKey[]
   readonly text: string
-  /** A required key is absent. */
+  /** True if the problem is a missing required key. */
   readonly isMissing?: boolean
 }
 
@@ -29,7 +29,7 @@ export interface Finding {
 export interface YamlFile {
   /** The parsed document, with each non-string scalar wrapped in a `Literal`. Use `coerce` to get plain values. */
   readonly content: unknown
-  /** `FILE:LINE` of a key. */
+  /** Returns the location of a key as `FILE:LINE`. */
   placeOf(path: readonly PropertyKey[]): string
   /** Validates `value` (default: the document). Throws `bad-input` with the file, line and remedy of every problem. */
   check<S extends z.ZodType>(schema: S, value?: unknown): z.output<S>

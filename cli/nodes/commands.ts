@@ -79,10 +79,10 @@ export const MEMBERS: readonly Spec[] = [
         help: 'only this status: alive, suspect, failed, left, away or overdue (repeatable)',
         parse: someOf('alive', 'suspect', 'failed', 'left', 'away', 'overdue'),
       },
-      { flags: '--name <regexp>', help: 'only members whose whole name matches' },
+      { flags: '--name <regexp>', help: 'only members whose whole name matches this regular expression' },
       {
         flags: '--tag <key=regexp>',
-        help: 'only members whose whole tag value matches (repeatable)',
+        help: 'only members whose whole tag value matches this regular expression (repeatable)',
         parse: pair,
       },
       { flags: '--group <group>', help: 'only this group' },

@@ -61,12 +61,12 @@ const PROMISES_COLUMNS: readonly TableColumn<HostPromiseView>[] = [
   { head: 'WHY', cell: ({ reason }) => reason },
 ]
 
-/** Exits with 1 if a promise is broken or being repaired. */
+/** Runs `fleetctl promises`. Exits with 1 if a host promise is broken or being repaired. */
 export async function promises(context: Context, node: string | undefined): Promise<number | undefined> {
   const { promises } = await context.client.call('GET /v1/promises', { query: node === undefined ? {} : { node } })
   context.show({ promises }, () =>
     promises.length === 0
-      ? `no promises; define them under "promises" in a host's configuration`
+      ? `no promises are configured; define them under "promises" in a host's configuration`
       : tableFor(context, PROMISES_COLUMNS, promises),
   )
   return promises.some(({ state }) => state === 'broken' || state === 'repairing') ? 1 : undefined

@@ -98,8 +98,8 @@ export const drain = command({
   isOver(_context, { name, drain, drainFailure }) {
     if (drain !== null && drain.failure === '' && drain.act !== 'return' && drain.act !== 'release')
       return drain.act === 'stay'
-    // The node may have returned to service between two polls.
-    const why = drainFailure === '' ? 'it was undrained in the meantime' : drainFailure
+    // The drain failed or was cancelled. The node may already have returned to service since the last poll.
+    const why = drainFailure === '' ? 'the host was undrained before the drain finished' : drainFailure
     throw new FleetError('conflict', `${name} stays in service: ${why}`)
   },
   begun: 'holds a permit and is being drained',
@@ -162,6 +162,9 @@ export async function readmit(
 ): Promise<undefined> {
   const member = await findTargetNode(context, node)
   const status = await giveOrder(context, { group: member.group, verb: 'readmit', node: member.id, reason })
-  context.show(status, () => `${member.name} is admitted to group ${member.group}, and catches up by itself`)
+  context.show(
+    status,
+    () => `${member.name} is admitted to group ${member.group}, and will catch up on missed rollouts automatically`,
+  )
   return
 }

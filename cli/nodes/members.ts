@@ -170,7 +170,7 @@ export async function leave(context: Context): Promise<undefined> {
   const votes = await client.call('POST /v1/leave')
   context.show({ left: true, ...votes }, () =>
     votes.moving !== undefined
-      ? `this node leaves the fleet once other hosts serve ${votes.moving.join(', ')}, or after a minute`
+      ? `this node will leave the fleet once other hosts serve ${votes.moving.join(', ')}, or after a minute`
       : ['this node has left the fleet; its daemon is stopping', ...voteWarnings(votes)].join('\n'),
   )
   if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return
@@ -223,7 +223,10 @@ export async function version(context: Context): Promise<undefined> {
   }
 }
 
-/** Exits with 1 if a drain hook failed or a program could not be stopped. The daemon stops in either case. */
+/**
+ * Runs `fleetctl shutdown`. Exits with 1 if a drain hook failed or a program could not be stopped; the daemon stops
+ * regardless.
+ */
 export async function shutdown(context: Context): Promise<number> {
   const { client } = context
   // Make a request with a timeout first. The shutdown stream has none, so a hung daemon would block a reboot.
@@ -234,7 +237,7 @@ export async function shutdown(context: Context): Promise<number> {
       if (toFleetError(error).code !== 'not-found') throw error
       throw new FleetError(
         'refused',
-        `the running fleetd ${version} is too old for "fleetctl shutdown"; restart it after the upgrade, or use "fleetctl node drain"`,
+        `the running fleetd ${version} is too old for "fleetctl shutdown"; restart the daemon after upgrading it, or use "fleetctl node drain"`,
       )
     })
   for (const problem of result.problems) context.terminal.stderr.write(plain(`fleetctl: shutdown: ${problem}`) + '\n')

@@ -67,7 +67,7 @@ export const hotfix = (act: 'hotfix' | 'extend' | 'clear') =>
     const mark = kept.layers.find(each => each.layer === layer)?.marks.find(({ why }) => why === 'hotfix')
     context.show(kept, () =>
       act === 'clear'
-        ? `the hotfix of ${kept.name} is over; the clean image will be reinstalled when the disruption budget allows`
+        ? `the hotfix of ${kept.name} has ended; the clean image will be reinstalled when the disruption budget allows`
         : `layer ${layer} of ${kept.name} is open for changes until ${stamp(mark?.due ?? 0)}; then the clean image is reinstalled`,
     )
     return

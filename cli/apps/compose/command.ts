@@ -39,7 +39,8 @@ export function readCommand(project: Project, name: string, service: Field): Com
   const [entrypoint, command] = [service.get('entrypoint'), service.get('command')]
   const field = entrypoint ?? command
   const words = [...wordsOf(entrypoint), ...wordsOf(command)]
-  if (field === undefined || words.length === 0) return field?.drop("it is empty, so the image's own command runs")
+  if (field === undefined || words.length === 0)
+    return field?.drop("the command is empty, so the image's own command runs")
   entrypoint?.review('the entrypoint is now part of run.command, which needs /bin/sh in the image')
   return commandOf(project, name, entrypoint ? 'entrypoint' : 'arguments', field, words.join(WORD_BREAK))
 }

@@ -64,7 +64,7 @@ export interface Credential {
   readonly name: string
   /** The credential's value, used to detect duplicates. It is `${NAME}` if the value is unknown. */
   readonly value: string
-  /** Where the user finds the value. */
+  /** Tells the user where to find the credential's value, such as a file and line. */
   readonly origin: string
   /** The path of a file whose entire content is the credential, if there is one. */
   readonly file?: string

@@ -1,4 +1,4 @@
-// Turns a service into the content of its deploy file.
+// Converts a Compose service into the content of its deploy file.
 import { settings } from '../../../protocol/index.ts'
 import { hasMarker, MARKER, WORD_BREAK } from './credentials.ts'
 import type { Field } from './field.ts'
@@ -92,7 +92,8 @@ function checksOf(service: Service, nameOf: NameOf): object[] {
   const port = listens.length === 1 ? ports.find(each => hostPortOf(each, listens[0]!)) : undefined
   if (port !== undefined)
     return [{ tcp: `${isOnAllAddresses(port) ? '127.0.0.1' : port.address}:${hostPortOf(port, listens[0]!)}` }]
-  if (ports.length > 0) field.review('it has no healthcheck; add run.checks, so that a broken release is rolled back')
+  if (ports.length > 0)
+    field.review('the service has no healthcheck; add run.checks, so that a broken release is rolled back')
   return []
 }
 

@@ -69,7 +69,9 @@ function readSecret(project: Project, item: Field, env: Map<string, Setting>): v
   if (readers.length > 0) return
   const name = project.credentials.of(marker).name
   if (!env.has(name)) env.set(name, { text: marker, field: item })
-  item.review(`fleetd passes secrets as variables, so there is no ${target}; have the app read ${name}`)
+  item.review(
+    `fleetd passes secrets as environment variables, so there is no ${target} file; have the app read ${name}`,
+  )
 }
 
 function markSecret({ root, credentials, variables }: Project, source: string, item: Field): string {

@@ -52,7 +52,8 @@ export class Field {
     if (typeof value !== 'string') throw this.mistake('expected a single value')
     for (const name of new Set(unset))
       this.review(`\${${name}} is not set, so it is left empty; fill it in, or make it a secret`)
-    for (const name of new Set(fromShell)) if (name !== 'PWD') this.review(`\${${name}} got its value from this shell`)
+    for (const name of new Set(fromShell))
+      if (name !== 'PWD') this.review(`\${${name}} got its value from this shell's environment`)
     return value
   }
 

@@ -17,7 +17,7 @@ export { findComposeFiles } from './project.ts'
 
 export interface ConvertedService {
   readonly service: string
-  /** The path for its deploy file. */
+  /** The path where the service's deploy file will be written. */
   readonly file: string
   readonly content: Record<string, unknown>
   /** The reason why this service should not be deployed with the others, if any. */

@@ -7,7 +7,7 @@ const REFERENCE = /\$(?:\$|([A-Za-z_]\w*)|\{)/g
 const EXPRESSION = /^([A-Za-z_]\w*)(?:(:?)([-?+])(.*))?$/s
 
 export interface Scope {
-  /** `FILE:LINE` of the text. */
+  /** The location of the text being expanded, as `FILE:LINE`, for error messages. */
   readonly place: string
   lookUp(name: string): string | undefined
   /**

@@ -40,7 +40,7 @@ function readMention({ from, to, variable, before, port, after }: Mention): Read
   if (scheme !== undefined) return { kind: 'address', port: port ?? portOfScheme(scheme) }
   if (/[/@]$/.test(before)) return 'unrelated'
   const isHostVariable = HOST_VARIABLE.test(variable ?? '') && !/VHOST$/i.test(variable ?? '')
-  // A small number may be an image's tag, as in postgres:16.
+  // A small number after the colon may be an image tag instead of a port, as in postgres:16.
   if (port !== undefined)
     return isHostVariable || port >= 1024 || [80, 443, ...to.listens].includes(port)
       ? { kind: 'address', port }
@@ -171,7 +171,10 @@ function addPort(services: readonly Service[], to: Service, inside: number, mayD
   const added = { address: OWN_ADDRESS, published: `${port}`, target: `${inside}` }
   // Replace any loopback mapping of this port. On an offline host FLEET_ADDRESS is loopback, and both would collide.
   const local = to.ports.findIndex(each => isLoopback(each) && each.published === added.published && !each.protocol)
-  if (local >= 0) to.field.review(`port ${port} was published on loopback only, and is now on the host's address`)
+  if (local >= 0)
+    to.field.review(
+      `port ${port} was published on loopback only, but is now published on the host's address so that other services can reach it`,
+    )
   to.ports.splice(local >= 0 ? local : to.ports.length, 1, added)
   return port
 }

@@ -44,7 +44,9 @@ export function readPorts(service: Field): Port[] {
     if (problem !== undefined) item.drop(problem)
     else ports.set(text, port)
     if (problem === undefined && port.published === undefined)
-      item.review(`the host's port changes with every start; for a fixed one, write "${port.target}:${port.target}"`)
+      item.review(
+        `no host port is set, so the host's port changes with every start; for a fixed port, write "${port.target}:${port.target}"`,
+      )
   }
   return [...ports.values()]
 }

@@ -17,7 +17,7 @@ const FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-comp
 const OVERRIDES = ['compose', 'docker-compose'].flatMap(name => [`${name}.override.yml`, `${name}.override.yaml`])
 
 export interface Project {
-  /** Where the deploy files go. */
+  /** The directory where the deploy files are written. */
   readonly directory: string
   readonly files: readonly string[]
   readonly root: Field
@@ -45,7 +45,7 @@ async function variablesOf(directory: string, shell: NodeJS.ProcessEnv, credenti
   return variables.with(variables.parse(file, decodeText((await readIfThere(file)) ?? Buffer.alloc(0))))
 }
 
-/** The files that `docker compose` would read in a directory that holds `names`. */
+/** Returns the files that `docker compose` would read in `directory`. `names` lists the directory's entries. */
 export async function findComposeFiles(
   directory: string,
   names: readonly string[],

@@ -1,4 +1,4 @@
-// Reads the keys of each service.
+// Parses each service of a Compose project into the intermediate `Service` form.
 import { readCommand, readHealthcheck } from './command.ts'
 import { readEnvironment } from './environment.ts'
 import type { Field } from './field.ts'
@@ -47,7 +47,9 @@ async function readService(
   const { placement, leftOut } = readPlacement(field, kept.size > 0)
   const restart = field.get('restart')
   if (restart !== undefined && !['always', 'unless-stopped'].includes(restart.text()))
-    restart.drop('fleetd restarts a container whenever it exits; for a command that ends, see preDeploy and jobs')
+    restart.drop(
+      'fleetd restarts a container whenever it exits; for a command that runs to completion, see preDeploy and jobs',
+    )
   dropNetworkKeys(field)
   const [user, stopSignal, stopTimeout] = ['user', 'stop_signal', 'stop_grace_period'].map(key =>
     field.get(key)?.text(),
@@ -118,8 +120,8 @@ function reviewData(name: string, field: Field, image: Image, storage: Storage, 
   }
   if (storage.kept.size > 0)
     field.review(
-      'its volumes start empty and stay on one host; name that host in placement.hosts, as in "hosts: [db1]"',
+      `this service's volumes start empty and stay on one host; name that host in placement.hosts, as in "hosts: [db1]"`,
     )
   else if (storage.volumes.length === 0 && (image.software?.isDatabase || image.facts.volumes.length > 0))
-    field.review('it has no volume, so its data is lost at every restart; add one to run.volumes')
+    field.review('the service has no volume, so its data is lost at every restart; add a volume to run.volumes')
 }

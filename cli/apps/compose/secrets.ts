@@ -3,7 +3,7 @@ import { secretName } from '../../../protocol/index.ts'
 import { type Credential, type Credentials, isMarker } from './credentials.ts'
 import type { Service } from './service.ts'
 
-/** Variables whose values may equal a weak password by chance. */
+/** Matches variables that hold names. Their values are not secrets, even if they equal a weak password. */
 const NAME_VARIABLE = /(USER|NAME|DB|DATABASE)$/i
 
 export class Secrets {

@@ -42,7 +42,7 @@ export interface Service {
   /** Whether the Compose file disables or replaces the image's own HEALTHCHECK. */
   readonly replacesImageCheck: boolean
   readonly ports: Port[]
-  /** The container ports that it is known to listen on, the likeliest first. */
+  /** The container ports that the service is known to listen on, most likely first. */
   readonly listens: readonly number[]
   /** The host port that other services connect to. */
   servicePort?: number | undefined

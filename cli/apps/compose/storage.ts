@@ -51,7 +51,7 @@ export async function readStorage(project: Project, service: Field): Promise<Sto
     if (type === 'tmpfs') {
       storage.writable.push(target.slice(1))
       field.review(
-        `the tmpfs mount is now in run.writable, which is on disk${options.length > 0 ? ' and has no options' : ''}`,
+        `the tmpfs mount is now in run.writable, which is on disk instead of in memory${options.length > 0 ? ' and takes no mount options' : ''}`,
       )
       continue
     }
@@ -70,7 +70,7 @@ export async function readStorage(project: Project, service: Field): Promise<Sto
 async function sourceOf(project: Project, mount: Mount): Promise<string | undefined> {
   const { field, type, source = '' } = mount
   if (type === 'bind') return bindSource(project, mount)
-  if (type !== 'volume') return field.drop(`fleetd has no mounts of type ${type}`)
+  if (type !== 'volume') return field.drop(`fleetd does not support mounts of type ${type}`)
   if (source === '') field.review('an anonymous volume is lost at every restart; give it a name to keep its data')
   const driver = project.root.get('volumes')?.get(source)?.get('driver')
   if (driver !== undefined && driver.text() !== 'local')

@@ -1,4 +1,4 @@
-// A Compose file as a tree whose nodes remember where they were written, and the rules by which Compose merges trees.
+// Parses Compose files into trees whose nodes record their file and line, and merges the trees by Compose's rules.
 import { dirname } from 'node:path'
 import { isAlias, isMap, isNode, isScalar, isSeq, type YAMLMap } from 'yaml'
 import { FleetError } from '../../../protocol/errors.ts'
@@ -12,7 +12,7 @@ export interface Node extends Partial<Pick<Text, 'unset' | 'fromShell'>> {
   readonly place: string
   /** The directory against which relative paths in this node are resolved. */
   readonly directory: string
-  /** `!reset` removes the earlier value, and `!override` replaces it. */
+  /** The YAML tag that controls merging: `!reset` removes an earlier file's value, and `!override` replaces it. */
   readonly tag?: string | undefined
 }
 

@@ -5,7 +5,10 @@ import { printable } from '../logs.ts'
 
 const OUTPUT_LINES = 20
 
-/** Reports when a rollout's pre-deploy command starts, and its last lines when it ends. Never rejects. */
+/**
+ * Returns a status listener that prints the start of the pre-deploy command, and its last output lines when it ends.
+ * The listener never rejects.
+ */
 export function followPreDeploy(
   { client }: Context,
   print: (line: string) => void,

@@ -74,8 +74,8 @@ export async function runSession(
   throw new FleetError(
     'unavailable',
     isSent
-      ? 'the connection to the host was lost; the host stops the command, and its audit log has the outcome'
-      : 'the host closed the connection, and nothing was run; it may have too many sessions',
+      ? 'the connection to the host was lost; the host will stop the command and record the outcome in its audit log'
+      : 'the host closed the connection, and nothing was run; the host may have too many open "fleetctl run" sessions',
   )
 }
 

@@ -46,7 +46,7 @@ export async function set(context: Context, name: string, options: Options): Pro
   if (hosts.length > LIMITS.secretHosts)
     throw new FleetError(
       'too-large',
-      `a secret can allow at most ${LIMITS.secretHosts} extra hosts; let the others join with "fleetctl invite --group ${group}"`,
+      `a secret can allow at most ${LIMITS.secretHosts} extra hosts that were not invited to its group; let the others join with "fleetctl invite --group ${group}"`,
     )
   const payload = Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
   // The latest timestamp wins, so date this version after the previous one, even if its signer's clock was ahead.
@@ -68,10 +68,10 @@ const describe = (deliveries: readonly SecretDelivery[], group: string): string[
   deliveryLines(deliveries, {
     stored: names => `stored on ${names}`,
     unreachable: names =>
-      `not yet on ${names}: unreachable; each authorized host fetches the secret when it reconnects`,
-    'too-old': names => `not on ${names}: fleetd is too old for secrets; upgrade it`,
+      `could not reach ${names} to store the secret; each authorized host will fetch it after reconnecting`,
+    'too-old': names => `could not store the secret on ${names}, where fleetd is too old for secrets; upgrade it`,
     'not-admitted': (names, hosts) =>
-      `not on ${names}: not invited to group ${group}; to grant access, set the secret again with ${hosts.map(host => `--allow-host ${host}`).join(' ')}`,
+      `the secret was withheld from ${names} (not invited to group ${group}); to grant access, set the secret again with ${hosts.map(host => `--allow-host ${host}`).join(' ')}`,
   })
 
 /** Finds the nodes that founded the fleet. They need explicit access to secrets, as their invite names no group. */
@@ -109,7 +109,7 @@ export async function remove(context: Context, name: string, options: GroupOptio
   const body = { statement: toDocument(removal.bytes) }
   const { hosts } = await client.call('POST /v1/secrets/:group', { params: { group }, body })
   const lines = deliveryLines(hosts, {
-    unreachable: names => `not yet deleted on ${names}: unreachable; each host deletes the secret when it reconnects`,
+    unreachable: names => `could not reach ${names} to delete the secret; each host will delete it after reconnecting`,
   })
   context.show({ group, name, hosts }, () => [`removed secret ${name} from group ${group}`, ...lines].join('\n'))
   return
@@ -126,6 +126,6 @@ function deliveryLines(deliveries: readonly SecretDelivery[], wording: Wording):
   })
   const failed = deliveries
     .filter(({ outcome }) => outcome === 'failed')
-    .map(({ name, reason }) => `failed on ${name}, which will retry by itself: ${reason}`)
+    .map(({ name, reason }) => `the change to the secret failed on ${name}, which will retry automatically: ${reason}`)
   return [...grouped, ...failed].map(line => `  ${plain(line)}`)
 }

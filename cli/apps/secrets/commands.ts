@@ -4,7 +4,7 @@ import { ENV, withEnv } from '../env-flag.ts'
 
 const GROUP: Flag = {
   flags: '--group <group>',
-  help: 'the group (default: the one in ./deploy.yaml, or the only one in the fleet)',
+  help: "the secret's group (default: the group in ./deploy.yaml, or the fleet's only group)",
 }
 
 export const SECRET: Group = {

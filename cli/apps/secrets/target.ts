@@ -12,7 +12,7 @@ export function assertSecretName(name: string): void {
   throw new FleetError(
     'bad-input',
     name.includes('=')
-      ? 'give the name alone, and the value on standard input or with --from-file; an argument shows in the process list and the shell history'
+      ? "pass only the secret's name as an argument, and the value on standard input or with --from-file; an argument shows in the process list and the shell history"
       : 'a secret is named like an environment variable, such as DATABASE_URL: at most 128 letters, digits and underscores, not starting with a digit',
   )
 }
@@ -28,6 +28,6 @@ export async function findGroup(
   if (group === undefined)
     throw new FleetError('bad-input', `the fleet has the groups ${groups.join(', ')}; choose one with --group`)
   if (!groups.includes(group))
-    throw new FleetError('not-found', `no member is in group ${group}; the fleet has: ${groups.join(', ')}`)
+    throw new FleetError('not-found', `no member is in group ${group}; existing groups: ${groups.join(', ')}`)
   return { group, members: present.filter(member => member.group === group) }
 }

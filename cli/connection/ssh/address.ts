@@ -28,7 +28,10 @@ export function parseSshTarget(text: string): SshTarget {
     PARTS.exec(trimmed.startsWith(SCHEME) ? trimmed.slice(SCHEME.length) : trimmed) ?? []
   if (user?.startsWith('-') || host.startsWith('-')) refuse('a user or host cannot begin with "-"')
   if (user?.includes(':'))
-    throw new FleetError('bad-input', 'an SSH address cannot hold a password; use a key, or let ssh ask for it')
+    throw new FleetError(
+      'bad-input',
+      'an SSH address cannot hold a password; use an SSH key, or let ssh prompt for the password',
+    )
   if (user !== undefined && !USER.test(user)) refuse('the user name is invalid')
   if (port?.includes(':')) refuse('an IPv6 address needs brackets, as in [2001:db8::1]')
   if (!HOST.test(host)) refuse('the host name is missing or invalid')
@@ -42,7 +45,7 @@ export function parseSshTarget(text: string): SshTarget {
   }
 }
 
-/** `user@host:port`, for messages. */
+/** Formats an SSH target as `user@host:port`, for messages. */
 export const nameOf = ({ user, host, port }: SshTarget): string =>
   `${user === undefined ? '' : `${user}@`}${host.includes(':') ? `[${host}]` : host}${port === undefined ? '' : `:${port}`}`
 

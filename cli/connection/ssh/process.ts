@@ -20,7 +20,7 @@ export interface RemoteScript {
   readonly stdout: Readable
   /** Resolves when ssh exits: with an error if ssh or the script failed, and otherwise with undefined. */
   readonly ended: Promise<FleetError | undefined>
-  /** Waits for the script's `READY` line, and returns the words on it. Earlier output, such as a greeting, is dropped. */
+  /** Waits for the script's `READY` line and returns its words. Discards earlier output, such as a login banner. */
   ready(): Promise<string[]>
   stop(): Promise<void>
 }
@@ -81,7 +81,10 @@ export function startScript(
   const endedEarly = async (): Promise<never> => {
     const error = await ended
     signal.throwIfAborted()
-    throw error ?? failure(target, 0, `${stderr}\nthe login did not run the command; the user needs a shell`)
+    throw (
+      error ??
+      failure(target, 0, `${stderr}\nthe SSH login did not run the command; the user needs a shell on that host`)
+    )
   }
   return {
     stdin: child.stdin,

@@ -25,7 +25,7 @@ export const RELAY_PROGRAM = `
   server.emit("connection", require("stream").Duplex.from({ readable: process.stdin, writable: process.stdout }));
 `.replaceAll(/\n\s*/g, ' ')
 
-/** Defines `as_root COMMAND...`, which never asks for a password. */
+/** Defines the shell function `as_root COMMAND...`, which runs a command as root without a password prompt. */
 export const AS_ROOT = `
 as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"; return; fi

@@ -30,7 +30,7 @@ async function findData(deb: string): Promise<{ start: number; end: number }> {
       if (header.startsWith('data.tar')) return { start, end: start + size - 1 }
       at = start + size + (size % 2)
     }
-    throw new Error('it has no complete data archive')
+    throw new Error("the package's data archive (data.tar) is missing or truncated")
   } finally {
     await file.close()
   }

@@ -52,7 +52,7 @@ export function installationOf(program: string): string {
   if ([DAEMON, 'node'].every(name => existsSync(join(directory, name)))) return directory
   throw new FleetError(
     'bad-input',
-    `this fleetctl runs from ${directory}, which is not a self-contained installation; name ${KINDS}`,
+    `this fleetctl runs from ${directory}, which is not a self-contained installation; pass the path of ${KINDS}`,
   )
 }
 
@@ -79,7 +79,7 @@ export async function openPackage(path: string, signal: AbortSignal): Promise<Pa
 }
 
 const unusable = (location: string, why: string): FleetError =>
-  new FleetError('bad-input', `cannot upgrade from ${quote(location)}: ${why}; name ${KINDS}`)
+  new FleetError('bad-input', `cannot upgrade from ${quote(location)}: ${why}; pass the path of ${KINDS}`)
 
 async function openDirectory(location: string, signal: AbortSignal): Promise<Files> {
   async function find(name: string): Promise<FileEntry | undefined> {
@@ -87,7 +87,7 @@ async function openDirectory(location: string, signal: AbortSignal): Promise<Fil
     const info = await stat(path, { bigint: true }).catch(() => undefined)
     return info?.isFile() === true ? readFileEntry(realpathSync(path), name, info) : undefined
   }
-  if ((await find(DAEMON)) === undefined) throw unusable(location, `it holds no ${DAEMON}`)
+  if ((await find(DAEMON)) === undefined) throw unusable(location, `the directory does not contain ${DAEMON}`)
   return { content: await openSource(location, {}, signal), find }
 }
 
@@ -104,7 +104,7 @@ async function openArchive(location: string, signal: AbortSignal): Promise<Files
     const all = unpacking.listing.entries()
     const daemons = all.filter(({ type, path }) => type === 'file' && posix.basename(path) === DAEMON)
     const [daemon] = daemons.map(({ path }) => path).sort((a, b) => a.length - b.length)
-    if (daemon === undefined) throw unusable(location, `it holds no ${DAEMON}`)
+    if (daemon === undefined) throw unusable(location, `the archive does not contain ${DAEMON}`)
     const root = daemon.slice(0, -DAEMON.length)
     const entries = all
       .filter(({ path }) => path.startsWith(root))

@@ -38,7 +38,10 @@ export async function upgradeGroup(
     ? start()
     : follow(context, { group, app: AGENT_LAYER, generation, untilPaused: true }))
   if (code === 0 || code === ROLLED_BACK || !(await abortFailedFirstUpgrade(context, signer, group))) return code
-  warn(context, `the upgrade of group ${group} was aborted; the host that failed goes back to its packaged fleetd`)
+  warn(
+    context,
+    `the upgrade of group ${group} was aborted; the host that failed is reverting to the fleetd from its installed package`,
+  )
   return ROLLED_BACK
 }
 

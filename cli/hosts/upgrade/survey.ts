@@ -53,11 +53,11 @@ function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Tar
     case 'no-layer':
       return 'the host has no agent layer, so it cannot self-upgrade; install the package there, or have fleetd-launcher start fleetd without "agentLayer: false"'
     case 'other-architecture':
-      return `the host is ${agentArchitectureOf(host.features)} and the package is for ${architecture}; upgrade group ${host.group} with its own package and --group, or install that package there`
+      return `the host is ${agentArchitectureOf(host.features)} but the package is for ${architecture}; upgrade group ${host.group} separately with --group and a matching package, or install that package on the host`
     case 'newer':
       return `fleetd ${host.version} is newer than ${version}; give a newer package, or --force to downgrade`
     default:
-      return `the host is ${host.status}, and is not upgraded now; run this again when it returns`
+      return `the host was skipped because its status is ${host.status}; run the upgrade again when it returns`
   }
 }
 

@@ -59,7 +59,8 @@ export class Listing {
     if (path === '') throw new MemberError(name, 'is not a name that a file can have')
     if (member.type === 'symlink' && member.target.length > MAX_PATH_BYTES)
       throw new MemberError(name, 'links to a name that is too long')
-    if (++this.#count > MAX_ENTRIES) throw new MemberError(name, `is past the limit of ${MAX_ENTRIES} entries`)
+    if (++this.#count > MAX_ENTRIES)
+      throw new MemberError(name, `takes the archive past the limit of ${MAX_ENTRIES} entries`)
     this.#members.set(path, { ...member, path })
   }
 
@@ -85,10 +86,11 @@ export class Listing {
       for (const parent of parentsOf(path)) {
         const directory = this.#members.get(parent) ?? { type: 'directory', path: parent, mode: 0o755 }
         if (directory.type !== 'directory')
-          throw new MemberError(path, `lies below ${quote(parent)}, which is not a directory`)
+          throw new MemberError(path, `has the parent path ${quote(parent)}, which is not a directory`)
         kept.set(parent, directory)
       }
-      if (kept.size > MAX_ENTRIES) throw new MemberError(path, `is past the limit of ${MAX_ENTRIES} entries`)
+      if (kept.size > MAX_ENTRIES)
+        throw new MemberError(path, `takes the archive past the limit of ${MAX_ENTRIES} entries`)
     }
     return [...kept.values()]
   }

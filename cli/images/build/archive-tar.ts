@@ -8,7 +8,7 @@ import type { Spool } from './spool.ts'
 const BLOCK = 512
 const CHECKSUM = { from: 148, to: 156 }
 
-/** What tar-stream adds to a header that it has read. */
+/** A tar header with the extra fields that tar-stream sets when it parses an archive. */
 type ReadHeader = Header & { readonly byteOffset: number; readonly pax: Record<string, string> | null }
 
 /** The state shared while unpacking an archive: `listing` collects the entries, and `spool` stores their content. */

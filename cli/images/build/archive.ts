@@ -68,7 +68,7 @@ async function* compressedTar(location: string, compression: ArchiveCompression)
   if (!isTar(head))
     throw new FleetError(
       'bad-input',
-      `${quote(location)} is compressed with ${compression} but holds no tar archive; decompress it first`,
+      `${quote(location)} is compressed with ${compression} but does not contain a tar archive; decompress it first`,
     )
 }
 
@@ -77,6 +77,6 @@ function explain(location: string, error: Error): FleetError {
   const cause =
     error instanceof MemberError
       ? error.message
-      : `it is damaged or incomplete (${error.message}); download or pack it again`
+      : `the archive is damaged or incomplete (${error.message}); download or pack it again`
   return new FleetError('bad-input', `cannot unpack ${quote(location)}: ${cause}`, { cause: error })
 }

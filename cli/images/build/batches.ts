@@ -7,7 +7,7 @@ const KEEP_ALIVE_MS = UPLOAD_LIMITS.idleMs / 10
 /** The maximum number of concurrent requests. It lets the daemon receive, write and sync batches in parallel. */
 const MAX_IN_FLIGHT = 3
 
-/** Packs chunks into requests. Several are under way while the next is being filled. */
+/** Batches chunks into upload requests. Several requests can be in flight while the next batch is filled. */
 export class Batches {
   readonly #send: (batch: Uint8Array) => Promise<unknown>
   readonly #onSent: (bytes: number) => void

@@ -30,5 +30,5 @@ export type Content = {
     }
 )
 
-/** The fields of a manifest that follow from its content. */
+/** The manifest fields that are computed from the image's content. */
 export type ContentFields = Pick<Manifest, 'kind' | 'size' | 'chunks' | 'index' | 'blobs'>

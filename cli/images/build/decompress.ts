@@ -60,7 +60,7 @@ async function* unbzip2(path: string): AsyncGenerator<Uint8Array> {
     yield* child.stdout
     const result = await exited
     if (result instanceof Error)
-      throw new FleetError('bad-input', 'it is compressed with bzip2, which is not installed; install bzip2')
+      throw new FleetError('bad-input', 'the file is compressed with bzip2, which is not installed; install bzip2')
     if (result !== 0) throw new Error('bzip2 cannot decode it')
   } finally {
     child.kill()
@@ -83,7 +83,7 @@ async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
       // The decoder is synchronous. Without a turn of the event loop, Ctrl-C would wait for the whole file.
       if (piece.byteLength > 0) yield await setImmediate(piece)
       // The library does not report a decoding error. It retries the same input forever, with no output.
-      else if (++emptyResults > MAX_EMPTY_RESULTS) throw new Error('the decoder makes no progress')
+      else if (++emptyResults > MAX_EMPTY_RESULTS) throw new Error('the zstd decoder stopped producing output')
     }
   } catch (cause) {
     throw new Error(

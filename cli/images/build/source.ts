@@ -29,7 +29,9 @@ export interface SourceOptions extends CredentialRules {
 export async function openSource(path: string, options: SourceOptions, signal: AbortSignal): Promise<Content> {
   const location = resolve(path)
   const info = await stat(location, { bigint: true }).catch((error: NodeJS.ErrnoException) => {
-    throw error.code === 'ENOENT' ? new FleetError('bad-input', `there is no ${location}`) : cannotRead(location, error)
+    throw error.code === 'ENOENT'
+      ? new FleetError('bad-input', `the source path ${location} does not exist`)
+      : cannotRead(location, error)
   })
   const kind = options.kind ?? (info.isDirectory() ? 'tree' : 'file')
   const rules = { ...options, select: options.select ?? keepAll }

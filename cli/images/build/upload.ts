@@ -78,7 +78,7 @@ function encodeBounded(manifest: Manifest): Uint8Array {
   if (bytes.byteLength > LIMITS.manifest)
     throw new FleetError(
       'too-large',
-      `the manifest of ${manifest.name}:${manifest.version} has ${bytes.byteLength} bytes, and the limit is ` +
+      `the manifest of ${manifest.name}:${manifest.version} has ${bytes.byteLength} bytes, but the limit is ` +
         `${LIMITS.manifest}; shorten its labels, provenance or run settings`,
     )
   return bytes

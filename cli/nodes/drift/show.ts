@@ -49,7 +49,7 @@ function driftLines(name: string, { layer, version, image, compared, marks, sinc
   ]
 }
 
-/** Exits with 1 if a node does not run its group's target, or a group's ledger could not be read. */
+/** Runs `fleetctl divergence`. Exits with 1 if a node does not run its group's target, or a ledger is unreadable. */
 export async function divergence(context: Context): Promise<number> {
   const found = await context.client.call('GET /v1/divergence')
   context.show(found, () =>

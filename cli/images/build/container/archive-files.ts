@@ -29,7 +29,8 @@ export async function extract(path: string, store: BlobStore): Promise<Files> {
     let count = 0
     let bytes = 0
     for await (const entry of reader) {
-      if (++count > MAX_ENTRIES) throw new FleetError('bad-input', `it has too many files for an image; ${SAVE_AGAIN}`)
+      if (++count > MAX_ENTRIES)
+        throw new FleetError('bad-input', `the archive has too many files for an image; ${SAVE_AGAIN}`)
       const { name, type, linkname, size = 0 } = entry.header
       bytes += size
       assertFits(bytes, 'its content')
@@ -42,7 +43,7 @@ export async function extract(path: string, store: BlobStore): Promise<Files> {
   const feeding = pipeline(decompress(path, compression), reader as unknown as Writable)
   await Promise.all([consume(), feeding]).catch((error: Error) => {
     if (error instanceof FleetError) throw error
-    throw new FleetError('bad-input', `it is not a complete tar archive (${error.message}); ${SAVE_AGAIN}`)
+    throw new FleetError('bad-input', `the file is not a complete tar archive (${error.message}); ${SAVE_AGAIN}`)
   })
   return name => lookUp(entries, normal(name), MAX_LINKS)
 }

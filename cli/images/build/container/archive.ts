@@ -65,7 +65,7 @@ function named<T>(images: readonly T[], namesOf: (image: T) => readonly string[]
 }
 
 function noChoice(count: number, names: readonly string[], name: string | undefined): FleetError {
-  const problem = name === undefined ? `it holds ${count} images` : `it has no image named ${name}`
+  const problem = name === undefined ? `it holds ${count} images` : `the archive has no image named ${name}`
   const choices =
     names.length === 0 ? '' : `FILE:NAME with one of ${JSON.stringify([...new Set(names)].slice(0, 20))}, or `
   return new FleetError('bad-input', `${problem}; write ${choices}FILE:@0 for the first`)
@@ -154,14 +154,15 @@ class ImageArchive {
     if (saved === undefined && this.files('index.json') === undefined)
       throw new FleetError(
         'bad-input',
-        `it has neither index.json nor manifest.json, so it is not an image ("docker export" does not write images); ` +
+        `the archive has neither index.json nor manifest.json, so it is not an image ("docker export" does not write images); ` +
           SAVE_AGAIN,
       )
     const all = saved ?? []
     const found =
       name === undefined ? distinct(all, ({ Config }) => Config) : named(all, namesOfSaved, name).slice(0, 1)
     if (found.length === 1) return this.manifestFor(found[0]!)
-    if (name === undefined && found.length === 0) throw new FleetError('bad-input', `it holds no image; ${SAVE_AGAIN}`)
+    if (name === undefined && found.length === 0)
+      throw new FleetError('bad-input', `the archive does not contain an image; ${SAVE_AGAIN}`)
     throw noChoice(found.length, [...otherNames, ...all.flatMap(namesOfSaved)], name)
   }
 

@@ -33,7 +33,10 @@ export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
         for await (const piece of bytes) {
           size += piece.byteLength
           if (size > maxBytes)
-            throw new FleetError('too-large', `an object is larger than the expected ${maxBytes} bytes`)
+            throw new FleetError(
+              'too-large',
+              `a blob or manifest of the image is larger than the expected ${maxBytes} bytes`,
+            )
           hash.update(piece)
           yield piece
         }

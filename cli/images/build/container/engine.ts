@@ -56,7 +56,8 @@ function query({ terminal, signal }: Caller, engine: Engine, args: readonly stri
     execFile(engine, args, options, (error, stdout, stderr) => {
       if (error === null) resolve(stdout.trim())
       else if (signal.aborted) reject(signal.reason)
-      else reject(failure(engine, args, error as NodeJS.ErrnoException, error.killed ? 'it does not answer' : stderr))
+      else
+        reject(failure(engine, args, error as NodeJS.ErrnoException, error.killed ? 'the command timed out' : stderr))
     })
   })
 }
@@ -75,12 +76,14 @@ export function start(
   const done = new Promise<void>((resolve, reject) => {
     const fail = (error: Error): void => reject(signal.aborted ? signal.reason : failure(engine, args, error, said))
     child.once('error', fail)
-    child.once('close', (code, killer) => (code === 0 ? resolve() : fail(new Error(`it ended with ${code ?? killer}`))))
+    child.once('close', (code, killer) =>
+      code === 0 ? resolve() : fail(new Error(`the command exited with ${code ?? killer}`)),
+    )
   })
   return { stdout: child.stdout, stderr: child.stderr, done }
 }
 
-/** Both engines, or the one that FLEETCTL_ENGINE names. */
+/** Returns the container engines to try: podman and Docker, or only the one that FLEETCTL_ENGINE names. */
 export function allowedEngines({ terminal }: Caller): readonly Engine[] {
   const wanted = terminal.env.FLEETCTL_ENGINE?.trim().toLowerCase() ?? ''
   const engines = ENGINES.filter(engine => wanted === '' || engine === wanted)
@@ -97,7 +100,7 @@ export async function problemOf(caller: Caller, engine: Engine): Promise<string 
   } catch (error) {
     caller.signal.throwIfAborted()
     const { message } = error as Error
-    // Some Docker clients fail on the template instead.
+    // When their daemon is down, some Docker clients report a nil pointer in the --format template.
     return message.includes('nil pointer') ? `${engine} does not answer` : message
   }
 }
@@ -121,7 +124,7 @@ export async function inspect(caller: Caller, engine: Engine, name: string): Pro
   }
 }
 
-/** The image of that name in each engine that has one. */
+/** Looks up an image by name in each allowed container engine, and returns the matches. */
 export async function findLocalImages(caller: Caller, name: string): Promise<LocalImage[]> {
   const found = await Promise.all(allowedEngines(caller).map(engine => inspect(caller, engine, name)))
   return found.filter(image => image !== undefined)

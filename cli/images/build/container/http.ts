@@ -21,7 +21,7 @@ export interface Response {
   /** The final URL, after redirects. */
   readonly url: URL
   header(name: string): string | undefined
-  /** Throws `TransientError` if the connection breaks. */
+  /** The response body. Reading it throws `TransientError` if the connection breaks. */
   readonly body: AsyncIterable<Uint8Array>
   discard(): void
 }
@@ -135,7 +135,8 @@ export class HttpClient {
     if (refusal === '407')
       return final(`the proxy requires authentication (407); add USER:PASSWORD@ to the URL in ${variable}`)
     if (refusal !== undefined && refusal !== '429') return final(`the proxy answered ${refusal}; ${remedy}`)
-    if (isNotTls(code)) return final('it does not speak HTTPS, and plain HTTP is for loopback addresses only')
+    if (isNotTls(code))
+      return final('the server does not speak HTTPS, and plain HTTP is allowed for loopback addresses only')
     if (/CERT|SIGNATURE|PRX_TLS/.test(code)) return final(`${cause.message}; name its CA's file in NODE_EXTRA_CA_CERTS`)
     if (code === 'ENOTFOUND') return final(`${cause.message}; ${remedy}`)
     const maxRetries = this.answered.has(url.host) ? undefined : RETRIES_FOR_STRANGERS

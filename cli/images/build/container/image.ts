@@ -81,7 +81,7 @@ export interface ContainerOrigin {
   close?(): Promise<void>
 }
 
-/** One platform's image, without its layers yet. */
+/** One platform's image, before its layers have been fetched. */
 interface Image {
   readonly descriptor: BlobDescriptor & { readonly platform: Platform }
   readonly config: ContentBlob
@@ -145,7 +145,10 @@ async function fetchImages(
   for (const descriptor of chosen) images.push(await readImage(origin, store, descriptor))
   const layers = [...new Map(images.flatMap(image => image.layers).map(layer => [layer.digest, layer])).values()]
   if (layers.length + 2 * images.length >= LIMITS.blobs)
-    throw new FleetError('too-large', `it has over ${LIMITS.blobs} objects; choose fewer platforms with ?platform=`)
+    throw new FleetError(
+      'too-large',
+      `the image has over ${LIMITS.blobs} objects (layers, manifests and configurations); choose fewer platforms with ?platform=`,
+    )
   assertFits(
     layers.reduce((sum, { size }) => sum + size, 0),
     'the size of its layers',
@@ -172,7 +175,7 @@ async function unpackImage(
   if (diffIds.length !== layers.length)
     throw new FleetError(
       'corrupt',
-      `its manifest has ${layers.length} layers, but its configuration lists ${diffIds.length}; build the image again`,
+      `the image's manifest has ${layers.length} layers, but its configuration lists ${diffIds.length}; build the image again`,
     )
   const tars: ContentBlob[] = []
   for (const [at, { digest }] of layers.entries()) tars.push(await plain.tarOf(fetched.get(digest)!, diffIds[at]!))
@@ -248,11 +251,11 @@ async function choose(
   const warnings = hostWarnings(chosen, hosts)
   if (deployed !== undefined)
     warnings.push(
-      `kept ${kept}, as in the current release; for ${namesOf(best).join(' and ')}, ` +
-        'name each with its variant, as in ?platform=linux/amd64/v1,linux/arm/v7',
+      `kept ${kept}, as in the current release; to deploy ${namesOf(best).join(' and ')} instead, ` +
+        'name each platform with its variant, as in ?platform=linux/amd64/v1,linux/arm/v7',
     )
   else if (wanted === undefined && namesOf(offered.filter(isLinux)).length > namesOf(chosen).length)
-    warnings.push(`kept only ${kept} of the image; choose others with ?platform=`)
+    warnings.push(`kept only ${kept} of the image's platforms; choose others with ?platform=`)
   return { chosen, warnings }
 }
 
@@ -261,10 +264,16 @@ async function readImage(origin: ContainerOrigin, store: BlobStore, entry: BlobD
   const raw = await store.json(manifest, 'the manifest')
   const { schemaVersion, mediaType } = parseAs(headSchema, raw, 'the manifest')
   if (schemaVersion !== 2 || isIndex(raw))
-    throw new FleetError('bad-input', 'its manifest is in an unsupported format; push it again with a current tool')
+    throw new FleetError(
+      'bad-input',
+      "the image's manifest is in an unsupported format; push the image again with a current tool",
+    )
   const { config, layers, annotations } = parseAs(manifestSchema, raw, 'the manifest')
   if (!CONFIG_TYPES.includes(config.mediaType))
-    throw new FleetError('bad-input', `it is not a container image, but an artifact of type ${config.mediaType}`)
+    throw new FleetError(
+      'bad-input',
+      `the source is not a container image, but an artifact of type ${config.mediaType}`,
+    )
   if (config.size > MAX_DOCUMENT_BYTES)
     throw new FleetError('too-large', `the image configuration is over ${MAX_DOCUMENT_BYTES} bytes`)
   const configBlob = await origin.fetch(config, 'blobs')

@@ -64,7 +64,7 @@ export class PlainLayers {
       if (this.unpackedBytes > maxBytes)
         throw new FleetError(
           'too-large',
-          `its layers expand to over ${maxBytes} bytes; make it smaller, or choose fewer platforms with ?platform=`,
+          `the image's layers expand to over ${maxBytes} bytes; make the image smaller, or choose fewer platforms with ?platform=`,
         )
       hash.update(piece)
       onProgress?.(this.unpackedBytes)

@@ -59,7 +59,7 @@ export function choosePlatforms<T extends Offer>(offered: readonly T[], wanted: 
     const names = namesOf(offered).filter(name => name !== 'unknown/unknown')
     throw new FleetError(
       'bad-input',
-      `it has no image for ${missing}; its platforms are: ${names.join(', ') || 'none'}`,
+      `the source has no image for ${missing}; its platforms are: ${names.join(', ') || 'none'}`,
     )
   }
   const chosen = (wanted ?? DEFAULT_PLATFORMS).map(best)

@@ -19,7 +19,7 @@ const MANIFEST_TYPES = [MEDIA_TYPE.index, MEDIA_TYPE.manifest, MEDIA_TYPE.docker
 
 type Kind = 'manifests' | 'blobs'
 
-/** Pulls with the OCI distribution protocol. */
+/** Opens a container image in a registry, using the OCI distribution protocol. */
 export async function openRegistry(location: string, store: BlobStore, context: Context): Promise<ContainerOrigin> {
   const reference = parseReference(location)
   const pull = new Pull(reference, store, context)

@@ -41,7 +41,8 @@ export function nextDelayMs(error: TransientError, failures: number, random: num
   const { remedy, retryAfterMs = 0, maxRetries = MAX_RETRIES } = error.advice
   const giveUp = (why: string): FleetError =>
     new FleetError('unavailable', `${error.message}, ${why}; ${remedy}`, { cause: error })
-  if (retryAfterMs > MAX_RETRY_AFTER_MS) return giveUp(`and asks for a wait of ${span(retryAfterMs)}`)
+  if (retryAfterMs > MAX_RETRY_AFTER_MS)
+    return giveUp(`and the server asks for a wait of ${span(retryAfterMs)} before a retry`)
   if (failures > maxRetries) return giveUp(`in the last of ${failures} attempts`)
   return Math.max(retryAfterMs, FIRST_DELAY_MS * 2 ** (failures - 1) * (1 + random / 4))
 }

@@ -7,7 +7,7 @@ interface Offer {
 }
 
 export interface EarlierChoice<T> {
-  /** The images that 0.2 chose from. */
+  /** The platform images that fleetctl 0.2 would have considered. */
   readonly offered: readonly T[]
   readonly wanted: readonly string[] | undefined
   /** The images that the current selection rules choose. */
