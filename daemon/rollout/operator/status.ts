@@ -63,7 +63,8 @@ export function statusOf(
     ...(writtenOff === 0 ? {} : { writtenOff }),
     permits: value.permits.map(permit => ({
       ...permitView(permit, nameOf),
-      ...(plan && reboots(permit) && { rebootBy: millis(permit.since + plan.body.deadline) }),
+      ...(plan &&
+        reboots(permit) && { rebootBy: millis(Math.min(permit.since + plan.body.deadline, Number.MAX_SAFE_INTEGER)) }),
     })),
     ...(plan === undefined ? {} : { strategy: plan.body.strategy, repeat: repeatOf(value, plan.body) }),
     waves: plan === undefined ? [] : wavesOf(value, plan.body),
