@@ -129,7 +129,10 @@ test("preserves a newer release's unknown fields and rejects its unknown critica
   await expect
     .poll(async () => (await ctl.run('--format', 'json', 'doctor')).stdout, POLL)
     .toContain('fleetd on n1, n2 is too old: it refused policy 4')
-  expect(await ctl.run(...grant('blog'))).toMatchObject({ code: 5, stderr: expect.stringContaining('would fork it') })
+  expect(await ctl.run(...grant('blog'))).toMatchObject({
+    code: 5,
+    stderr: expect.stringContaining('would create two conflicting policies'),
+  })
   await allRun('v2')
 
   // Once upgraded, a host fetches the policy that it rejected.

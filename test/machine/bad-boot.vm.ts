@@ -1,6 +1,6 @@
 import { testBadImages } from './bad-images.ts'
 
-const reason = 'the boot loader fell back to the old system: the new one did not boot as far as fleetd'
+const reason = 'the boot loader fell back to the old system: the new system failed before fleetd started'
 
 testBadImages([
   { fault: 'panic', reason, journal: 'the new system left no journal' },

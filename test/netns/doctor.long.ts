@@ -220,7 +220,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
       expect(await one(daemon, 'identity')).toMatchObject({
         severity: 'problem',
         what: expect.stringMatching(/^another daemon.* uses this node's key: the data directory \(.*\) was copied/),
-        mend: expect.stringMatching(/^Stop the copy/),
+        mend: expect.stringMatching(/^Stop the daemon that uses the copied key/),
         run: 'fleetctl invite',
       })
     expect(n2.log()).toContain('"event":"twin"')

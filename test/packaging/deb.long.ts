@@ -161,7 +161,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     put(debian, 'root/limited/file', '')
     put(debian, 'root/limited/deploy.yaml', stringify({ name: 'limited', source: '.', run }))
     expect(debian.run('fleetctl', 'deploy', '/root/limited', '--dry-run')).toContain(
-      'it cannot enforce run.resources: fleetd-programs.service has no memory controller',
+      'fleetd cannot enforce run.resources: fleetd-programs.service has no memory controller',
     )
   })
 

@@ -51,7 +51,7 @@ test('all receivers ban a peer that sends corrupt chunks, and store none of thos
       { seconds: 60, everyMs: 200, seen: () => receiver.log().slice(-1000) },
     )
     expect(banned.name).toBe('corrupter')
-    expect(receiver.log()).toMatch(/peer 12D3Koo\w+ is banned for image disk:1: /)
+    expect(receiver.log()).toMatch(/peer 12D3Koo\w+ is banned as a download source for image disk:1: /)
   }
   expect(corrupter.log()).toContain('a bit is flipped')
 

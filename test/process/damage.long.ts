@@ -187,7 +187,7 @@ describe("damage to a voter's data directory", () => {
       const members = await run(victim, 'members')
       expect(members).toMatch(/n1.*drained/)
       expect(await run(victim, '--format', 'json', 'members')).toContain('blue')
-      for (const file of spared) expect(victim.log()).toMatch(new RegExp(`${file} was \\w+: it was restored`))
+      for (const file of spared) expect(victim.log()).toMatch(new RegExp(`${file} was \\w+: the file was restored`))
       expect(await doctor(victim)).toMatch(/restored\s+from\s+its\s+spare/)
     },
   )

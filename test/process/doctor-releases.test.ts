@@ -74,7 +74,7 @@ test("reports a host that rejects its group's releases, and settings that need a
     layers: layers('3600'),
   })
   expect(await findingOf(first, 'releases')).toMatch(
-    /^closed does not run app shop of group web: it has releases turned off/,
+    /^closed does not run app shop of group web: the host has releases turned off/,
   )
 
   await first.json('image', 'build', join(box.dir, 'shop'), '--name', 'own', '--version', '1')

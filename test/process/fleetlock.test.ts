@@ -107,7 +107,7 @@ test('a reboot lock blocks a rollout, and an active rollout blocks new reboot lo
   expect((await start('v2', '--detach')).code).toBe(0)
   await eventually('the others to wait', async () => {
     const { reason } = await hosts[0]!.json<{ reason: string }>('rollout', 'explain', 'n0')
-    return /other hosts use up the budget of 1/.test(reason)
+    return /other hosts are using the whole disruption budget of 1/.test(reason)
   })
   expect(await ask(2, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('is rolling') })
   expect(watched.list()).toEqual([])

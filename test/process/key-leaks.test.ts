@@ -31,7 +31,7 @@ test.each<[string, string[], NodeJS.ProcessEnv]>([
     timeout: 60_000,
   })
   expect(status).toBeGreaterThan(0)
-  expect(stderr).toContain(`${flag} names no file`)
+  expect(stderr).toContain(`${flag} is not the path of a readable file`)
   for (const secret of [seed, token]) expect(stdout + stderr).not.toContain(secret)
   expect(readdirSync(box.dir)).toEqual(['data'])
 })

@@ -60,7 +60,7 @@ test('one operator cannot change a two-operator policy alone, and policy changes
   writeFileSync(file, stringify({ ...parse((await first.ctl('policy', 'show', '--yaml')).stdout), threshold: 1 }))
   expect(await first.ctl('policy', 'apply', file)).toMatchObject({
     code: 5,
-    stderr: expect.stringContaining('1 more signature of the operators of policy 3'),
+    stderr: expect.stringContaining('1 more signature from the operators of policy 3'),
   })
   const { stdout } = await first.ctl('audit', 'list')
   for (const version of [2, 3]) expect(stdout).toContain(`policy ${version} is in force`)

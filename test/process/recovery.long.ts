@@ -36,7 +36,10 @@ test('a lone host recovers its ledger, and a new host accepts the recovery after
   const status = await host.ctl('status')
   expect(status.stdout).toContain('\n  fleetctl ledger recover web --reason "ledger state lost"\n')
   const recovered = await host.ctl('ledger', 'recover', 'web', '--reason', 'ledger state lost')
-  expect(recovered).toMatchObject({ code: 0, stdout: expect.stringMatching(/Denials and write-offs .* were lost/) })
+  expect(recovered).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/denied images and written-off hosts .* were forgotten/),
+  })
   await expect.poll(() => ledgerAt(host), POLL).toMatchObject({ targets, fenced: [], permits: [] })
   await rollOut(host, 'v2')
 

@@ -172,7 +172,7 @@ test('a member restarts with an expired invite, but rejects an invite to another
   const foreign = createFleetGenesis(generateKeyPair(), self, Date.now() as Millis)
   const refused = await run(FLEETD, ...newcomer('settled'), '--join', formatToken({ ...foreign, bootstrap: [] }))
   expect(refused.code).toBe(5)
-  expect(sentence(refused)).toMatch(/member of fleet \w+ and the token is for fleet \w+.*empty data directory/)
+  expect(sentence(refused)).toMatch(/member of fleet \w+, but the token is for fleet \w+.*empty data directory/)
 })
 const invited = async (): Promise<string> => (await daemon.json<{ token: string }>('invite', '--ttl', '1h')).token
 const newcomer = (name: string): string[] => [

@@ -34,7 +34,7 @@ it('SIGHUP reloads handlers and tags, lists restart-only settings, and rejects a
   await daemon.ctl('tags', '--set', 'by=hand')
 
   expect(await reload(daemon, stringify(settings))).toBe(
-    'configuration reloaded; changed: tag, eventHandler; waits for a restart: lanOnly',
+    'configuration reloaded; changed: tag, eventHandler; needs a restart: lanOnly',
   )
   expect(await daemon.json('info')).toMatchObject({ tags: { role: 'db', by: 'hand' } })
 
@@ -49,7 +49,7 @@ it('SIGHUP reloads handlers and tags, lists restart-only settings, and rejects a
   expect(readFileSync(joined, 'utf8')).toBe('n1\t127.0.0.1\t\t\n')
 
   expect(await reload(daemon, stringify({}))).toBe(
-    'configuration reloaded; changed: tag, eventHandler; waits for a restart: nothing',
+    'configuration reloaded; changed: tag, eventHandler; needs a restart: nothing',
   )
   expect(await daemon.json('info')).toMatchObject({ tags: { by: 'hand' } })
   expect(daemon.process.exitCode).toBe(null)

@@ -147,7 +147,7 @@ test('returns a 401 problem document for a missing or wrong token', async () => 
     expect(problem).toMatchObject({
       status: 401,
       code: 'unauthenticated',
-      detail: expect.stringContaining('asks for a token'),
+      detail: expect.stringContaining('requires a token'),
     })
   }
   expect(await ask('/v1/info', bearer(`${TOKEN}0`))).toMatchObject({

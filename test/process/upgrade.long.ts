@@ -81,7 +81,7 @@ test('a package for another architecture is refused, and the hosts are named', a
   const directory = packageOf('8.0.0', 'exit 9')
   writeFileSync(join(directory, 'node'), Buffer.from('7f454c460201010000000000000000000200f300', 'hex'))
   const { code, stderr } = await upgrade(directory)
-  expect(stderr).toContain(`n0, n1: the host is ${process.arch} and the package is for riscv64`)
+  expect(stderr).toContain(`n0, n1: the host is ${process.arch} but the package is for riscv64`)
   expect(code).toBe(5)
 })
 

@@ -36,7 +36,7 @@ test('a drained host refuses to start in another group, where it could not relea
   await drained.exited()
   const flags = ['--data-dir', drained.dir, '--listen', '127.0.0.1:0', '--no-mdns', '--group', 'db']
   const refused = spawnSync(process.execPath, [FLEETD, ...flags], { encoding: 'utf8' })
-  expect(refused).toMatchObject({ status: 6, stderr: expect.stringContaining('under a permit of group web') })
+  expect(refused).toMatchObject({ status: 6, stderr: expect.stringContaining('holds a permit of group web') })
   const back = await drained.restart()
   expect(await back.ctl('node', 'undrain', 'n3')).toMatchObject({ code: 0 })
   await eventually('the permit to be given back', async () => (await permits()).length === 0)

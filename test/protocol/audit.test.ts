@@ -111,7 +111,7 @@ describe('an audit log', () => {
     )
     const { lines, heads } = logOf(whats)
     expect(examine(lines.slice(2)).problems).toEqual([
-      { entry: 1, problem: 'entries 1 to 2 are missing, and no log-trimmed entry accounts for that' },
+      { entry: 1, problem: 'entries 1 to 2 are missing, and no log-trimmed entry accounts for the gap' },
     ])
     const said = nextEntry(heads[3]!, 5 as Millis, {
       ...{ kind: 'log-trimmed', subject: '', by: '', text: 'let go' },

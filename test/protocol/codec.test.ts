@@ -190,7 +190,7 @@ describe('decoder resource limits', () => {
     ['a 4 GiB string', 'dbffffffff'],
     ['a 4 GiB byte array', 'c6ffffffff'],
   ])('rejects a short message whose header declares %s', (_, text) => {
-    refused(hex(text), 'corrupt', /cut short/)
+    refused(hex(text), 'corrupt', /truncated/)
   })
 })
 

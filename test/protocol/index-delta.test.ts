@@ -29,5 +29,5 @@ test.each([
   ['ends within an entry', 'ffffffff0000000200'],
   ['has an empty step', '00000000000000000000000000000002'],
 ])('rejects a chunk index delta that %s', (_, hex) => {
-  expect(() => applyIndexDelta(Buffer.from(hex, 'hex'), refsOf([1, 2]), 2)).toThrow(/does not fit its base/)
+  expect(() => applyIndexDelta(Buffer.from(hex, 'hex'), refsOf([1, 2]), 2)).toThrow(/does not match its base/)
 })

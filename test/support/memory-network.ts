@@ -308,7 +308,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
           outcome()
         }
         const late = () =>
-          settle(() => reject(new FleetError('timeout', `${wanted} did not answer the request ${service} in time`)))
+          settle(() => reject(new FleetError('timeout', `${wanted} did not answer the ${service} request in time`)))
         const lost = () =>
           settle(() => reject(new FleetError('unavailable', `${wanted} closed the connection before it answered`)))
         if (given.signal.aborted) return late()
@@ -348,7 +348,7 @@ async function answer(
   signal: AbortSignal,
 ): Promise<Uint8Array> {
   const handler = node.requestHandlers.get(service)
-  if (handler === undefined) throw new FleetError('not-found', `this daemon has no service ${service}`)
+  if (handler === undefined) throw new FleetError('not-found', `this daemon has no service named ${service}`)
   return Uint8Array.from(await handler(from, body, signal))
 }
 

@@ -72,8 +72,11 @@ test.each([
   ['run: { command: null }', ':12: environments.staging.run.command: it is required for a program'],
   ['run: { env: { LEVL: null } }', 'the file has no run.env.LEVL; did you mean LEVEL?'],
   ['placement:', ':12: environments.staging.placement: it is empty; give it a value, write null to remove'],
-  ['environments: { inner: {} }', ':12: environments.staging.environments: an environment cannot have environments'],
-  ['run: { env: { KEY: x } }', ':7: run.secrets.1: KEY is in run.env too; remove one of them (in environment staging)'],
+  ['environments: { inner: {} }', ':12: environments.staging.environments: environments cannot be nested'],
+  [
+    'run: { env: { KEY: x } }',
+    ':7: run.secrets.1: KEY is in both run.secrets and run.env; remove it from one of them (in environment staging)',
+  ],
   [`run: { env: { BIG: ${'x'.repeat(70_000)} } }`, ':12: run is larger than 64 KiB'],
 ])(
   'reports the line of an error in an environment, even if that environment is not selected (%#)',
@@ -153,10 +156,12 @@ test('refuses to deploy to a group that belongs to another environment', async (
   await expect(destination(withStaging(), 'staging', 'prod')).rejects.toThrow('deploy to that group without --env')
   const withoutGroup = withStaging().replace('group: prod\n', '')
   await expect(destination(withoutGroup)).rejects.toThrow('deploy to that group with --env staging')
-  await expect(destination(`${withoutGroup}  demo: {}\n`, 'demo')).rejects.toThrow('environment demo names no group')
+  await expect(destination(`${withoutGroup}  demo: {}\n`, 'demo')).rejects.toThrow(
+    'environment demo does not set a group',
+  )
 })
 
 test('warns about an environment that overrides settings but sets no group', async () => {
   const { warnings } = await destination(`${BASE}environments:\n  demo: { placement: null }\n`, 'demo')
-  expect(warnings).toEqual([expect.stringContaining(':10: environment demo names no group, so it replaces')])
+  expect(warnings).toEqual([expect.stringContaining(':10: environment demo does not set a group, so it replaces')])
 })

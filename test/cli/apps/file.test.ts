@@ -123,7 +123,7 @@ test('reports all errors at once, each with its line number', async () => {
 test.each([
   ['name: shop\nsource: .\n', 'deploy.yaml:1: run.command: it is required for a program'],
   [`${CLEAN}  ports: ["80:80"]\n`, 'deploy.yaml:8: run.ports: this setting is only for containers'],
-  [`${CLEAN}  secrets: [PORT]\n`, 'deploy.yaml:8: run.secrets.0: PORT is in run.env too'],
+  [`${CLEAN}  secrets: [PORT]\n`, 'deploy.yaml:8: run.secrets.0: PORT is in both run.secrets and run.env'],
   [
     CLEAN.replace('8080', '"${FLEET_ADRESS}"'),
     'deploy.yaml:7: run.env.PORT: there is no variable ${FLEET_ADRESS}; did you mean ${FLEET_ADDRESS}?',
@@ -146,7 +146,7 @@ test.each([
   ['name:\u00a0shop\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
   ['name:\u00a0shop\n# note\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
   [CLEAN.replace('shop', 'café'), 'é (U+00E9) is not an ASCII character'],
-  [Buffer.from(CLEAN, 'latin1'), 'it is not UTF-8'],
+  [Buffer.from(CLEAN, 'latin1'), 'the file is not UTF-8'],
 ])('rejects the deploy file %j with a specific error', async (content, message) => {
   expect((await problemsIn(content))[0]).toContain(message)
 })

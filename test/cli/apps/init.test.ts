@@ -64,9 +64,9 @@ test.each([
 })
 
 test.each([
-  ['build: {}\nsource: .', 'deploy.yaml:3: source: it cannot be used with build'],
+  ['build: {}\nsource: .', 'deploy.yaml:3: source: this setting cannot be used with build'],
   ['build: app', 'deploy.yaml:2: build: expected a mapping of build settings, as in "build: { context: . }"'],
-  ['build: {}\nexclude: [a]', 'deploy.yaml:3: exclude: it cannot be used with build'],
+  ['build: {}\nexclude: [a]', 'deploy.yaml:3: exclude: this setting cannot be used with build'],
   ['build:\n  contxt: .', 'deploy.yaml:3: unknown key build.contxt; did you mean context?'],
   ['build:\n  platform: windows/amd64', 'deploy.yaml:3: build.platform.0: expected a Linux platform'],
 ])('rejects the build settings %j with a specific error', async (lines, message) => {

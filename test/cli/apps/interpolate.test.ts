@@ -119,7 +119,7 @@ test.each([
 })
 
 test.each([
-  [{ A: '$B', B: '$A' }, 'variables refer to each other: A, B, A'],
+  [{ A: '$B', B: '$A' }, 'variables refer to each other in a cycle: A, B, A'],
   [chain(30, before => before.repeat(9)), 'larger than 64 KiB'],
   [chain(100, before => before), 'variable references are nested'],
 ])('rejects circular, oversized or too deeply nested variables (%#)', async (env, problem) => {

@@ -109,7 +109,7 @@ test('reports no findings and a summary of each check for a healthy fleet', () =
     'holders: no host is waiting for an unavailable image',
     'releases: none is deployed',
     'settings: no host needs a restart to apply changed run settings',
-    'names: not checked on alpha',
+    'names: DNS resolution was not checked on alpha',
     'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user',
     'invites: this daemon is too old to list invites',
   ])
@@ -185,7 +185,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     'reports a second daemon that uses a copy of the data directory',
     facts({ checkup: { twin: { at: fake.checkup.at, addresses: ['/ip4/192.0.2.77/tcp/7946' as Address] } } }),
     [
-      /^identity problem: another daemon at 192\.0\.2\.77:7946 uses this node's key: the data directory .* was copied.*\| Stop the copy/,
+      /^identity problem: another daemon at 192\.0\.2\.77:7946 uses this node's key: the data directory .* was copied.*\| Stop the daemon that uses the copied key/,
     ],
   ],
   [
@@ -240,7 +240,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'warns when free disk space is near the minimum',
     facts({ checkup: { disk: { ...fake.checkup.disk, free: 1.5 * 2 ** 30 } } }),
-    [/^disk warning: .* has 1.5 GiB left; fetching images stops at 1.0 GiB/],
+    [/^disk warning: .* has 1.5 GiB left; fleetd stops fetching images when less than 1.0 GiB is free/],
   ],
   [
     'reports an image store that has reached its quota',
@@ -264,8 +264,8 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       ],
     }),
     [
-      /^health problem: a check of this host fails: http 500 \|.*\| on alpha: fleetctl why alpha$/,
-      /^health problem: checks fail on beta: no answer \|.*\| on alpha: fleetctl why beta$/,
+      /^health problem: a health check is failing on this host: http 500 \|.*\| on alpha: fleetctl why alpha$/,
+      /^health problem: health checks are failing on beta: no answer \|.*\| on alpha: fleetctl why beta$/,
     ],
   ],
   [

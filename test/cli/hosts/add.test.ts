@@ -97,7 +97,7 @@ test('fails if the host is already a member of another group', async () => {
   await found(alpha)
   expect(await add(['alpha', '--group', 'db'])).toMatchObject({
     code: 6,
-    stderr: expect.stringContaining('alpha: it is a member already, with group web, not db'),
+    stderr: expect.stringContaining('alpha: the host is already a member, with group web, not db'),
   })
 })
 
@@ -117,7 +117,7 @@ test('leaves a host that belongs to another fleet unchanged, and still adds the 
   await found(gamma, join(world.dir, 'other.key'))
   deb = world.deb('2.0.0')
   const { code, stderr } = await add(['gamma', 'beta', 'down'])
-  expect(stderr).toMatch(/ssh to down failed.*\n.*gamma: it belongs to fleet \w+, not to/)
+  expect(stderr).toMatch(/ssh to down failed.*\n.*gamma: the host belongs to fleet \w+, not to/)
   expect([code, installs(gamma), gamma.tokens.length]).toEqual([8, 0, 1])
   expect(beta.fake.authority?.fleet).toBe(alpha.fake.authority!.fleet)
 })

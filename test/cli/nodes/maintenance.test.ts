@@ -29,7 +29,7 @@ test('node drain waits for the drain, members shows the node as drained, and und
 
 test.each([
   ['refused', 5, 'the budget is 1'],
-  ['conflict', 6, 'layer app of this host is replaced first'],
+  ['conflict', 6, 'layer app of this host is being replaced'],
   ['no-quorum', 7, 'too few voters answer'],
 ] as const)('node drain prints the reason for a %s error and exits with %i', async (code, exit, why) => {
   fake.refuseMark = new FleetError(code, why)

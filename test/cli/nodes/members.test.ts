@@ -33,7 +33,7 @@ test('a second init fails and leaves the key unchanged', async () => {
   const before = await readFile(ctl.keyFile)
   const again = await ctl.run(['init'])
   expect(again).toMatchObject({ code: 5, stdout: '' })
-  expect(again.stderr).toMatch(/^fleetctl: init: this daemon belongs to fleet [0-9a-f]{12} already; .*\n$/)
+  expect(again.stderr).toMatch(/^fleetctl: init: this daemon already belongs to fleet [0-9a-f]{12}; .*\n$/)
   expect(again.stderr).toContain('fleetctl invite --group ')
   expect(await readFile(ctl.keyFile)).toEqual(before)
 })

@@ -51,7 +51,7 @@ test('start rejects a plan with too few signatures and explains how to get appro
 test("approve collects operators' signatures and submits the plan once there are enough", async () => {
   const file = join(ctl.dir, 'plan.signed')
   expect(await ctl.json(...start('--sign', file, '--reason', 'friday'))).toEqual({ file, signed: 1, needed: 2 })
-  expect((await ctl.run(start('--sign', file))).stderr).toMatch(/exists already/)
+  expect((await ctl.run(start('--sign', file))).stderr).toMatch(/already exists/)
   const shown = await ctl.run(['rollout', 'approve', file, '--dry-run'])
   expect(shown.stdout).toMatch(/plan 1 for group web: layer app to shop:v2.*\n.*at most 1 down at once/)
   expect(shown.stdout).toMatch(/reason: friday\n.*(alpha|beta|gamma), /)

@@ -110,7 +110,7 @@ test('warns about hosts that lack a required layer image, and rejects the plan i
   ])
   const all = draft(2, { lacking })
   expect(() => composePlan(all, {}, { policy: policy(), groupSize: 2, now: 0 as Millis, tagOf, classOf })).toThrow(
-    /which no host of group web does/,
+    /but no host of group web runs that image/,
   )
 })
 
@@ -126,7 +126,7 @@ test('surge requires an instance driver on every host and may replace all hosts 
   expect(plan).toMatchObject({ strategy: 'surge', maxUnavailable: 3, canary: 0, waves: [] })
   expect(warnings(plan, able).join()).not.toMatch(/down at once/)
   expect(() => composePlan(of([true, false, true]), request, context)).toThrow(
-    /instance driver .* layer app of n1 uses another driver; use --strategy rolling/,
+    /instance driver .* layer app of n1 uses a different driver; use --strategy rolling/,
   )
 })
 

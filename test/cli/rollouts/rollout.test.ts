@@ -244,7 +244,7 @@ test.each(['pause', 'undo'])('rollout %s --sign writes the order to a file that 
   const statement = Buffer.from((await readFile(file, 'utf8')).trim(), 'base64url')
   await fake.handlers['POST /v1/orders']({ body: { statement } }, AbortSignal.timeout(1_000))
   expect(fake.orders).toMatchObject([{ verb, generation: 1 }])
-  expect(await ctl.run(order)).toMatchObject({ code: 6, stderr: expect.stringContaining('exists already') })
+  expect(await ctl.run(order)).toMatchObject({ code: 6, stderr: expect.stringContaining('already exists') })
 })
 
 test('pause exits with a conflict if there is no rollout or the ledger rejects the order', async () => {

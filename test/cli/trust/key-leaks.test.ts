@@ -34,7 +34,7 @@ test.each<[string, string[], NodeJS.ProcessEnv, string]>([
   ['a PEM key that is not an operator', ['--format', 'json', 'invite'], { FLEETCTL_KEY: pem }, 'is not an operator'],
   ['a truncated key', ['invite'], { FLEETCTL_KEY: content.slice(0, -5) }, 'not a key file'],
   ['a bare seed', ['invite'], { FLEETCTL_KEY: seed }, 'neither the path'],
-  ['key new', ['key', 'new'], { FLEETCTL_KEY: content }, 'holds a key already'],
+  ['key new', ['key', 'new'], { FLEETCTL_KEY: content }, 'already contains a key'],
   ['a key as --key', ['--key', content, 'key', 'new'], {}, 'put the key in FLEETCTL_KEY'],
   ['an unquoted key as --key', ['invite', '--key', ...words(content)], {}, 'fleetctl: '],
   ['an unquoted PEM key as --key', ['invite', '--key', ...words(pem)], {}, 'fleetctl: '],

@@ -37,7 +37,7 @@ test('a key that is made with a passphrase is encrypted, and signs only with tha
 
 test('key new never overwrites an existing key', async () => {
   const before = await readFile(ctl.keyFile)
-  expect(await ctl.run(['key', 'new'])).toMatchObject({ code: 6, stderr: expect.stringContaining('exists already') })
+  expect(await ctl.run(['key', 'new'])).toMatchObject({ code: 6, stderr: expect.stringContaining('already exists') })
   expect(await readFile(ctl.keyFile)).toEqual(before)
 })
 

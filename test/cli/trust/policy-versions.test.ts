@@ -112,7 +112,7 @@ describe('signedOrders', () => {
 
   test('policy edit toggles signedOrders, and policy apply keeps the setting if the file omits it', async () => {
     await edit('s/^# signedOrders/signedOrders/')
-    expect((await ctl.run(['policy', 'show'])).stdout).toMatch(/orders +voters accept only signed ones/)
+    expect((await ctl.run(['policy', 'show'])).stdout).toMatch(/orders +voters accept only signed orders/)
     announce()
     await apply({ signedOrders: undefined, pushes: 'publishers' })
     expect(policy()).toMatchObject({ version: 3, signedOrders: true })

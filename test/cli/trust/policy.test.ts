@@ -69,7 +69,9 @@ test("adding an operator with a threshold of two requires the new operator's sig
   const alone = await apply(file)
   expect(alone).toMatchObject({
     code: 5,
-    stderr: expect.stringMatching(/1 more signature of the operators of policy 2; .*--sign FILE.*policy approve FILE/),
+    stderr: expect.stringMatching(
+      /1 more signature from the operators of policy 2; .*--sign FILE.*policy approve FILE/,
+    ),
   })
   const kept = join(ctl.dir, 'policy.signed')
   expect(await ctl.json('policy', 'apply', file, '--sign', kept)).toEqual({
@@ -77,7 +79,7 @@ test("adding an operator with a threshold of two requires the new operator's sig
     version: 2,
     missing: { current: 0, own: 1 },
   })
-  expect((await apply(file, '--sign', kept)).stderr).toMatch(/exists already/)
+  expect((await apply(file, '--sign', kept)).stderr).toMatch(/already exists/)
   const stranger = await ctl.run(['policy', 'approve', kept, '--key', third.file])
   expect(stranger).toMatchObject({
     code: 5,
@@ -90,7 +92,7 @@ test("adding an operator with a threshold of two requires the new operator's sig
   expect(done).toMatchObject({ code: 0, stdout: expect.stringMatching(/^policy 2 is in force/) })
   expect(policy()).toMatchObject({ version: 2, threshold: 2, operators: { length: 2 } })
   const late = await ctl.run(['policy', 'approve', kept, '--key', second.file])
-  expect(late).toMatchObject({ code: 6, stderr: expect.stringMatching(/does not follow the current policy 2/) })
+  expect(late).toMatchObject({ code: 6, stderr: expect.stringMatching(/is not based on the current policy 2/) })
 })
 
 test('replacing the operator requires signatures from both the old and the new operator', async () => {
@@ -99,7 +101,7 @@ test('replacing the operator requires signatures from both the old and the new o
   const alone = await apply(file, '--key', second.file)
   expect(alone).toMatchObject({
     code: 5,
-    stderr: expect.stringContaining('1 more signature of the operators of policy 1'),
+    stderr: expect.stringContaining('1 more signature from the operators of policy 1'),
   })
   const kept = join(ctl.dir, 'handed.signed')
   await ctl.json('policy', 'apply', file, '--sign', kept)

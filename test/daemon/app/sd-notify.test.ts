@@ -56,7 +56,7 @@ it('logs a warning and continues when systemd-notify is missing or fails', async
   vi.stubEnv('PATH', `${dir}:/bin:/usr/bin`)
   program('exit 3')
   await notify('READY=1', log)
-  expect(warnings[1]).toBe('could not tell systemd READY=1')
+  expect(warnings[1]).toBe('failed to send the READY=1 notification to systemd')
 })
 
 it('retries READY=1 until it is delivered', async () => {

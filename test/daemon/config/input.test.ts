@@ -110,7 +110,7 @@ test.each([
 
 test.each([
   ['tag:\n\track: 1', 'f.yaml:2: not valid YAML: indent with spaces, not tabs'],
-  [Buffer.from(CLEAN, 'latin1'), 'f.yaml:1: it is not UTF-8'],
+  [Buffer.from(CLEAN, 'latin1'), 'f.yaml:1: the file is not UTF-8'],
   ['zone: Zürich', 'ü (U+00FC) is not an ASCII character'],
   ['tag:\n\u00a0\u00a0rack: 1', 'replace the no-break space'],
   ['quota: 1,5G', 'without a comma'],

@@ -315,7 +315,7 @@ describe('validation errors', () => {
     ],
     [
       'advertise: ["0.0.0.0:7946"]',
-      'f.yaml:1: advertise.0: expected an address that others can dial, with its port, found "0.0.0.0:7946"',
+      'f.yaml:1: advertise.0: expected an address that others can dial, not a wildcard address or port 0, found "0.0.0.0:7946"',
     ],
     [
       'interface: 10.0.0.1',
@@ -340,7 +340,7 @@ describe('validation errors', () => {
     const yaml = 'layers:\n  host: { driver: instance, launch: ./launch, terminate: ./terminate }\n'
     expect(Object.keys((await load(['--config', file('g.yaml', yaml)])).layers)).toEqual(['host'])
     expect(await refusalOf(`stateful: true\n${yaml}`)).toMatch(
-      /^layers\.host: this host is stateful, and the instance driver/,
+      /^layers\.host: this host is stateful, so it cannot use the instance driver/,
     )
   })
 
@@ -415,7 +415,9 @@ describe('validation errors', () => {
     expect(await refusal(['--download-limit', 'fast'])).toMatch(/expected bytes per second, such as 4MiB/)
     expect(await refusal(['--zone-upload-limit', 'ship=1'])).toMatch(/at least 10000 bytes/)
     for (const wrong of ['500MiB', '500MiB/1s', '/24h', '1MiB/day'])
-      expect(await refusal(['--zone-budget', wrong])).toMatch(/expected a size and a time of at least a minute/)
+      expect(await refusal(['--zone-budget', wrong])).toMatch(
+        /expected SIZE\/PERIOD with a period of at least a minute/,
+      )
   })
 
   it('accepts a public API address with a token, and requires cert, key and token for TLS', async () => {

@@ -115,7 +115,7 @@ test('refuses to recover from empty state if plans exist for the group', async (
   expect(draft(found)).toMatchObject({ generation: 100, lost: [FOUNDER] })
   const plans = createPlans()
   plans.add(plan({ group: 'web' }))
-  expect(() => draft(found, plans)).toThrow(/no reachable host has any state of its ledger/)
+  expect(() => draft(found, plans)).toThrow(/no reachable host has a copy of its ledger/)
 })
 
 test('refuses to prepare a recovery until the host has received the recovery that a voter accepted', async () => {
@@ -125,10 +125,10 @@ test('refuses to prepare a recovery until the host has received the recovery tha
   const [one, stranger] = [await start(1, diskWith(second)), await start(5)]
   one.view.acceptRecovery(recovery)
   await expect(survey(stranger)).rejects.toThrow(
-    /a recovery .* is signed already.*wait until this host has received it/,
+    /a recovery .* has already been signed.*wait until this host has received that recovery/,
   )
   // The same error occurs when the host queries the voter directly, without first asking its neighbours.
-  await expect(stranger.quorum.survey(second, soon())).rejects.toThrow(/is signed already/)
+  await expect(stranger.quorum.survey(second, soon())).rejects.toThrow(/has already been signed/)
   stranger.view.acceptRecovery(recovery)
   expect((await survey(stranger)).newest.epoch).toBe(recovery.epoch)
 })
@@ -138,5 +138,7 @@ test('rejects a recovery before signing if it would leave the ledger no room for
   const silent = new Map(second.voters.slice(1).map(node => [node, 'gone'] as const))
   const found = { newest: second, silent, abstaining: new Set(), hasLostState: false }
   expect(draft(found).lost).toEqual([...silent.keys()])
-  expect(() => draft({ ...found, newest: { ...second, overflow } })).toThrow(/would be too large with a permit/)
+  expect(() => draft({ ...found, newest: { ...second, overflow } })).toThrow(
+    /would be too large, because it must hold a permit/,
+  )
 })

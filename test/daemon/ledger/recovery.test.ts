@@ -96,7 +96,7 @@ test('two competing ledger recoveries get separate epoch ranges and permit token
 
 test('refuses a recovery whose permit tokens would overlap the range reserved for local ledgers', async () => {
   const a = await host(1, diskWith({ ...last, nextToken: 2 ** 39 }, first), { failed: [ids[2]!] })
-  await expect(a.draft()).rejects.toThrow(/tokens are used up/)
+  await expect(a.draft()).rejects.toThrow(/used up its permit sequence numbers/)
 })
 
 test("a recovery's member list includes a host that is known only to another member", async () => {
@@ -147,9 +147,9 @@ test("lists a removed operator's recovery as orphaned until a current operator r
 
 test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   ['omits the member', () => ({ members: [] })],
-  ['drops the denial', () => ({ denied: [] })],
+  ['drops image', () => ({ denied: [] })],
   ['drops the write-off', ({ lost }) => ({ fenced: lost })],
-  ['would repeat tokens', () => ({ nextToken: 1 })],
+  ['would reuse permit tokens', () => ({ nextToken: 1 })],
 ])('a voter abstains under a recovery that %s, and drafts a valid replacement', async (fault, change) => {
   const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()

@@ -20,7 +20,7 @@ test('rejects a frame that arrives in too many fragments', async () => {
   const whole = frames(streamOf(...byByte(frame)), 64 * 1024)
   await expect(whole.incoming.next()).rejects.toMatchObject({
     code: 'corrupt',
-    message: 'frame arrived in too many fragments',
+    message: 'the peer sent a frame in too many fragments',
   })
   // Fragments are counted per frame, so any number of small fragmented frames is accepted.
   const small = encode.single(new Uint8Array(200)).subarray()

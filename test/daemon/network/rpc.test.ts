@@ -33,6 +33,6 @@ test('resets the stream when the client does not read the response in time', asy
     },
   } as unknown as Stream
   const served = Promise.resolve(handler?.({ peer: 'asker' } as unknown as Session, stream))
-  await expect(served).rejects.toThrow('not read in time')
+  await expect(served).rejects.toThrow('timed out waiting for the peer to read the response')
   await eventually('the stream to be reset', () => aborted !== undefined)
 })

@@ -6,10 +6,10 @@ import { grant, group } from '../../rollout/ledger/group.ts'
 test('the lock is exclusive and reentrant, and only its holder can release it', () => {
   const turns = createHostLock()
   expect(turns.take('os')).toBeUndefined()
-  expect(turns.take('app')).toBe('layer os of this host is replaced first')
+  expect(turns.take('app')).toBe('layer os of this host is being replaced')
   expect(turns.take('os')).toBeUndefined()
   turns.end('app')
-  expect(turns.take('app')).toBe('layer os of this host is replaced first')
+  expect(turns.take('app')).toBe('layer os of this host is being replaced')
   turns.end('os')
   expect(turns.take('app')).toBeUndefined()
 })
@@ -18,9 +18,9 @@ test('stays locked until every layer that reacquired the lock at startup has rel
   const turns = createHostLock()
   turns.resume('os')
   turns.resume('app')
-  expect(turns.take('web')).toBe('layer os of this host is replaced first')
+  expect(turns.take('web')).toBe('layer os of this host is being replaced')
   turns.end('os')
-  expect(turns.take('web')).toBe('layer app of this host is replaced first')
+  expect(turns.take('web')).toBe('layer app of this host is being replaced')
   turns.end('app')
   expect(turns.take('web')).toBeUndefined()
 })
@@ -31,7 +31,7 @@ test('a host drain and a layer update exclude each other', () => {
   expect(turns.take('os')).toBe('the host is drained')
   turns.end(HOST)
   expect(turns.take('os')).toBeUndefined()
-  expect(turns.take(HOST)).toBe('layer os of this host is replaced first')
+  expect(turns.take(HOST)).toBe('layer os of this host is being replaced')
 })
 
 test('several layers can hold the lock in shared mode, and a host drain waits for all of them', () => {

@@ -192,7 +192,7 @@ describe.skipIf(lacks(...NEEDS))(
       expect(await deploy).toMatchObject({ code: 4 })
       await expect
         .poll(async () => (await here.ctl('rollout', 'explain', here.name)).stdout, POLL)
-        .toContain('the rollout is paused; to go on')
+        .toContain('the rollout is paused; to resume the rollout')
       await runPrinted(here, (await here.ctl('doctor')).stdout, `rollout ${verb}`)
       await expect.poll(status, POLL).toMatchObject({ phase })
     })

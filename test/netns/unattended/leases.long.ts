@@ -112,7 +112,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
     host.plug(world.lan(), 'eth1', ['10.78.0.1/24'])
     host.run('ip', 'route', 'add', 'default', 'dev', 'eth1')
     const restarted = await daemon.restart({ init: false })
-    await eventually('the change to be noticed', () => restarted.log().includes('has the old value'), WAIT)
+    await eventually('the change to be noticed', () => restarted.log().includes('keeps using the old value'), WAIT)
     await passed(5)
     expect(await pageAt(client, addressOf(0))).toEqual([addressOf(0)])
 

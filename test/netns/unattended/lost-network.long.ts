@@ -14,8 +14,8 @@ const firstToVerifyV2 = live =>
 
 describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a rollout', { timeout: 300_000 }, () => {
   test.each([
-    ['pass', 'true', 'its checks pass, but its peers did not confirm that within 20 s'],
-    ['need the network', NEEDS_NETWORK, 'it was cut off from its peers'],
+    ['pass', 'true', "the host's checks pass, but its peers did not confirm its health within 20 s"],
+    ['need the network', NEEDS_NETWORK, 'the host was cut off from its peers'],
   ])('a host disconnected during its update reverts and retries if its checks %s', async (_, check, reason) => {
     const { live, release, firstOn, allServe, ledger } = await lanFleet(3)
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })

@@ -62,7 +62,7 @@ describe.skipIf(lacks(...NAMESPACES))('eight overloaded daemons', () => {
           daemon
             .log()
             .slice(logged[at])
-            .match(/gets [13] voters[^"]*/g) ?? [],
+            .match(/to have [13] voters[^"]*/g) ?? [],
       ),
     ).toEqual([])
     await votersBecome(first, 5)

@@ -128,7 +128,7 @@ test('secrets keep their versions while every device is offline, and stay out of
   await kill(hosts[0])
   const second = await release('v2')
   expectExit(second, 0)
-  expect(second.stderr).toMatch(/secrets keep the versions of the current release.*the bundle holds no secrets/s)
+  expect(second.stderr).toMatch(/reuses the secret versions of the current release.*the bundle holds no secrets/s)
 
   await kill(shore)
   const lacking = await hosts[1].restart()

@@ -48,7 +48,7 @@ describe.concurrent('deploy', () => {
     expectExit(await release('shop', run, server(port)), 0)
     const refused = await release('store', run, server(port))
     expect(refused.code).not.toBe(0)
-    expect(refused.stderr).toContain(`n0: app shop uses port ${port} already`)
+    expect(refused.stderr).toContain(`n0: app shop already uses port ${port};`)
   })
 
   test('fails an app whose check is answered by another app', async ({ expect }) => {
@@ -87,7 +87,7 @@ describe.concurrent('deploy', () => {
   }) => {
     const done = await release('limited', { command: 'sleep 600', resources: { memory: '64M' } })
     expectExit(done, 0)
-    expect(done.stderr).toContain('n0: it cannot enforce run.resources')
-    expect((await host.ctl('status', 'limited')).stdout).toContain('limited on n0: it cannot enforce run.resources')
+    expect(done.stderr).toContain('n0: fleetd cannot enforce run.resources')
+    expect((await host.ctl('status', 'limited')).stdout).toContain('limited on n0: fleetd cannot enforce run.resources')
   })
 })

@@ -146,7 +146,7 @@ test.concurrent('rejects unauthorized, expired, replayed and stolen run requests
   const send = (key: KeyPair, signed = order) => runSession(context, key, signed, false)
 
   const stranger = generateKeyPair()
-  await expect(send(stranger)).rejects.toThrow('does not come from a key that signed it')
+  await expect(send(stranger)).rejects.toThrow('key did not sign this run request')
   await expect(send(stranger, sign(RUN_ORDER, id, order.clock, order.body, [stranger]))).rejects.toThrow(
     'may not deploy shop',
   )

@@ -75,7 +75,10 @@ test('reports both an outdated host and the unhealthy host that blocks its updat
   await group.breakCheck('n0')
   await group.breakCheck('n1')
   group.hosts[2] = await group.hosts[2]!.restart()
-  await untilPrinted('n2 does not run shop:v3, the target of layer app in group web: it waits for a permit', 'doctor')
+  await untilPrinted(
+    'n2 does not run shop:v3, the target of layer app in group web: the host is waiting for a permit',
+    'doctor',
+  )
   expect((await targetsCheck()).findings).toMatchObject([
     { severity: 'problem', what: expect.stringContaining('n1 fails its checks') },
   ])

@@ -21,7 +21,7 @@ test('rejects undo if every earlier rollout used the same image', LONG, async ()
   await group.roll('v1')
   const undo = await group.ctl('rollout', 'undo')
   expectExit(undo, 5)
-  expect(undo.stderr).toContain('it repeats shop:v1, and there is no previous image')
+  expect(undo.stderr).toContain('it rolled out shop:v1 again, and there is no previous image')
 })
 
 test('after two rollouts of v2, the API rejects a raw undo but fleetctl reverts to v1', LONG, async () => {

@@ -81,7 +81,7 @@ test('an env-only change creates a release that transfers no content and can be 
   expect(dry.stdout).toMatch(/~ run.env.TEXT: "one .*" -> "two"/)
   const taken = await app.deploy('two', {}, '--version', 'v1')
   expectExit(taken, 6)
-  expect(taken.stderr).toContain('env:v1 exists with other files or settings')
+  expect(taken.stderr).toContain('env:v1 already exists with different files or settings')
   expect(await generation()).toBe(before)
 
   expectExit(await app.deploy('two', {}, '--version', 'v2'), 0)
@@ -232,7 +232,7 @@ test.skipIf(lacks('root')).each([
   [{ run: { env: { A: '${FLEET_TAG_RACK}' } } }, 'this host has no such tag'],
   [{ run: { secrets: ['MISSING'] } }, 'group web has no secret MISSING'],
   [{ group: 'wbe' }, 'no host is in group wbe; set "group" or --group to one of: web'],
-  [{ source: './dist' }, 'build it first'],
+  [{ source: './dist' }, 'build the source first'],
   [{ rollout: { select: { role: 'db' } } }, 'rollout.select matches no host'],
 ])('rejects a deploy file with %j before uploading anything', async (file, message) => {
   // Wait until no image is marked busy, because a background drift scan can set that mark at any time.
@@ -273,5 +273,5 @@ test('a host that joins later gets the releases that select it, and runs them ag
   await untilAlive(hosts[0], 3)
   const refused = await everywhere.deploy('newer')
   expectExit(refused, 5)
-  expect(refused.stderr).toContain('late: it has releases turned off')
+  expect(refused.stderr).toContain('late: the host has releases turned off')
 })

@@ -101,7 +101,7 @@ test('rejects reusing a version with different files, or with different settings
   checkOut('three')
   expect(await productionPipeline('deploy', '--version', 'c2')).toMatchObject({
     code: 6,
-    stderr: expect.stringContaining('shop:c2 exists with other files'),
+    stderr: expect.stringContaining('shop:c2 already exists with different files'),
   })
   checkOut('one', 'error')
   expect(await productionPipeline('deploy', '--version', 'c1')).toMatchObject({

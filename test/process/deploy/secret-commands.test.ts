@@ -26,7 +26,7 @@ const listed = async (): Promise<SecretView[]> =>
 test('--allow-host applies to later secret versions until --drop-host, and rm deletes all versions', async () => {
   expect(secret(['set', 'A', '--allow-host', 'n1'], 'value-number-1\n').stdout).toContain('stored on n0, n1\n')
   expect(secret(['set', 'A'], 'value-number-2\n').stdout).toContain('stored on n0, n1\n')
-  expect(secret(['set', 'A', '--drop-host', 'n1'], 'value-number-3\n').stdout).toContain('not on n1')
+  expect(secret(['set', 'A', '--drop-host', 'n1'], 'value-number-3\n').stdout).toContain('withheld from n1')
   expect([1, 2, 3].map(n => holds(unbound, `value-number-${n}`))).toEqual([true, true, false])
   expect(await listed()).toMatchObject([{ name: 'A', hosts: [{ name: 'n0' }] }])
   expect(secret(['list']).stdout).toMatch(/^NAME +VERSION .*\nA +[0-9a-f]{12} .* n0\n$/)

@@ -97,7 +97,7 @@ test('rejects a release until its secret is set, then passes the secret to the a
   expect((await run(release('hello'), 1)).stderr).toContain('group web has no secret TOKEN')
   const { stdout } = await setToken(outsider, VALUES[0])
   expect(stdout).toContain('stored on founder, invited\n')
-  expect(stdout).toMatch(/not on claimer: .*--allow-host claimer/)
+  expect(stdout).toMatch(/withheld from claimer .*--allow-host claimer/)
   await run(release('hello'))
   expect(await answers()).toEqual(both(`hello ${VALUES[0]}`))
 })

@@ -38,7 +38,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer with slow peers', () => {
     const waiting = fetchImage(slow, image)
     const { held, chunks } = await toHold(slow, image, 0)
     expect(held).toBeLessThan(chunks)
-    await eventually('the mute peer to be given up', () => slow.log().includes('it has sent nothing for 10 s'), {
+    await eventually('the mute peer to be given up', () => slow.log().includes('the peer has sent nothing for 10 s'), {
       seconds: 60,
     })
     site.heal()

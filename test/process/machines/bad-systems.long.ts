@@ -35,7 +35,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
         await fails('panic', 'panic', 'the boot loader fell back')
         expectExit(await rollOut('good'), 0)
         await fails('offline', 'no-network', 'the host reconnected once it was back on the old system')
-        await fails('breaking', 'breaks-app', 'shop was healthy before, and is not now')
+        await fails('breaking', 'breaks-app', 'shop was healthy before the system update, but is not now')
         await expect
           .poll(async () => (await ops.ctl('evidence', 'list')).stdout, POLL)
           .toMatch(/(?=.*os:panic)(?=.*os:breaking)/s)

@@ -22,5 +22,5 @@ test('doctor on a peer reports two daemons that run from copies of one data dire
     seconds: 60,
     everyMs: 500,
   })
-  expect(found).toMatch(/two daemons use the key of b .*Stop the copy/)
+  expect(found).toMatch(/two daemons use the key of b .*Stop the daemon that uses the copied key/)
 }, 120_000)

@@ -37,7 +37,7 @@ test('rejects used, revoked and expired invites with a reason, even after a rest
   const c = await box.start({ name: 'c' })
   await expiryOf(brief)
   await isToldWhy(c, brief, /invite (has )?expired.*this host's clock/s)
-  await isToldWhy(c, once.token, /for one host, and another has used it/)
+  await isToldWhy(c, once.token, /single-use, and a different host has already used it/)
   await isToldWhy(c, leaked.token, /revoked this node's invite/)
   await c.json('join', await invite(a))
 

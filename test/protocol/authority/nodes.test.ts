@@ -46,7 +46,7 @@ describe('a node record', () => {
     )
     const borrowed = { id: member.id, certificate: other.certificate }
     expect(thrown(() => openRecord(home.authority, spoken(borrowed, [member.key]), NOW))).toEqual(
-      unauthorized(/certificate of another node/),
+      unauthorized(/a different node's certificate/),
     )
   })
 

@@ -18,7 +18,7 @@ test.each([
   const compile = vi.spyOn(RE2JS, 'compile')
   await expect(matcherOf(patterns, 256)).rejects.toMatchObject({
     code: 'bad-input',
-    message: expect.stringContaining('too large together'),
+    message: expect.stringContaining('combined patterns are too large'),
   })
   expect(compile).not.toHaveBeenCalled()
 })

@@ -36,7 +36,7 @@ describe('ports', () => {
     ['localhost:80:80', /IP address/],
     [70_000, /65535/],
     ['0:80', /65535/],
-    ['90-80', /lower end/],
+    ['90-80', /LOW-HIGH/],
     ['80-81:80-85', /same length/],
   ])('rejects the port mapping %j', (port, message) => expect(problemOf({ ports: [port] })).toMatch(message))
 })

@@ -27,7 +27,7 @@ test('a protected host waits for operator consent, and names the command that gi
   world.submit(planFor(world, { image: v2 }))
   expect(world.run(() => world.value.permits.length > 0, 120)).toBe(false)
   expect(world.hosts[0]!.machine.view().waitingFor).toBe(
-    "its group is protected: waiting for an operator's consent (fleetctl node consent n0)",
+    "the host's group is protected: waiting for an operator's consent (fleetctl node consent n0)",
   )
   world.consent(world.hosts[1]!, until(world, 600))
   expect(world.run(() => world.hosts[1]!.current === v2 && world.value.permits.length === 0, 120)).toBe(true)

@@ -76,7 +76,7 @@ function firstHost(terms: Partial<Plan> = {}, layer = {}) {
 }
 
 test.each([
-  ['no peer confirms its health', [PASSING, DEADLINE_MS], 'its peers did not confirm that within 40 s'],
+  ['no peer confirms its health', [PASSING, DEADLINE_MS], 'its peers did not confirm its health within 40 s'],
   ['its checks need the network', [FAILING, CUT_OFF, DEADLINE_MS], 'cut off from its peers'],
   ['the network returns too late', [FAILING, CUT_OFF, DEADLINE_MS - 1, PASSING, 1], 'cut off from its peers'],
   ['it is cut off just before the deadline', [FAILING, DEADLINE_MS, { ...IN_CONTACT, isCutOff: true }], 'cut off'],

@@ -67,5 +67,5 @@ test.each([
 
   observe(ledger.order('abort').start('v3'))
   expect(step({ type: 'reread', asked: NOW, value })).toEqual(['undrain'])
-  expect(machine.view().waitingFor).toContain('a newer plan has superseded this one')
+  expect(machine.view().waitingFor).toContain('a newer plan has superseded the plan for this update')
 })

@@ -106,7 +106,7 @@ test('a new host needs a permit and operator consent to install its first system
   observe(ledger)
   const ready = step(1, { type: 'staged', image: image('v1') }, { type: 'ready', answer: 'ok', reason: '' }, 5_000)
   expect(ready.filter(({ type }) => type === 'flip' || type === 'ask-permit')).toEqual([])
-  expect(machine.view().waitingFor).toContain('its group is protected')
+  expect(machine.view().waitingFor).toContain("the host's group is protected")
   expect(step({ type: 'consent', consent: null }, 5_000)).toContainEqual({
     type: 'ask-permit',
     converges: true,
@@ -189,7 +189,9 @@ test('does not report a host as updated during a trial boot without a permit', (
 test('a host that cannot roll back its system releases its permit', () => {
   const { step } = hostWith('v1', {}, intentOf({ failure: 'it fell back' }))
   step(0, NO_QUORUM, PERSISTED, { type: 'undrain-failed', reason: 'it has rebooted 3 times', isFinal: true })
-  expect(releaseIn(step(PERSISTED)).reason).toBe('it fell back; the host cannot go back: it has rebooted 3 times')
+  expect(releaseIn(step(PERSISTED)).reason).toBe(
+    'it fell back; the host cannot roll back to the previous system: it has rebooted 3 times',
+  )
 })
 
 test('a new host stages the system image of a fleetd 0.1 plan', () => {

@@ -48,7 +48,7 @@ describe('a host outside the roster', () => {
 
   test('waits for an active rollout to finish, unless the host is unhealthy', () => {
     const ledger = group().roll('v1').start('v2', { canary: 1 })
-    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/follows when it has finished/))
+    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/will update after the rollout finishes/))
     expect(moveOf(ledger, 'v1', { failing: true })).toMatchObject(goesTo('v2', { failing: true }))
   })
 
@@ -65,7 +65,7 @@ describe('a host outside the roster', () => {
     for (let count = 0; count < 20; count++) ledger.roll(`other-${count}`, { layer: 'other' })
     const { older: _, ...value } = ledger.value
     expect(moveOf(ledger, 'v1', { value: appState(value, 'app', knownPlans) })).toMatchObject(
-      stays(/no longer says which hosts/),
+      stays(/no longer records which hosts/),
     )
   })
 
@@ -143,7 +143,7 @@ describe('conditions that block convergence', () => {
 
   test('a host keeps its image if its substitute failed the rollout', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(OUTSIDER, 'rolledback', NODES[0]).finish()
-    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or a stand-in for it/))
+    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or its substitute/))
   })
 
   test('a host that failed the first rollout reports that it has no previous image', () => {

@@ -43,10 +43,14 @@ test('a directory, a tarball and a Debian package give the same image, version a
 
 test.each([
   ['true', 'missing.deb', /does not exist/],
-  ['true', 'root', /holds no fleetd.js/],
+  ['true', 'root', /does not contain fleetd.js/],
   ['echo text > notes', 'notes', /neither a Debian package nor a tar archive/],
-  ['tar -cf other.tar root/usr/bin', 'other.tar', /holds no fleetd.js/],
-  ['head -c 300 fleetd.deb > cut.deb', 'cut.deb', /no complete data archive; download or build it again/],
+  ['tar -cf other.tar root/usr/bin', 'other.tar', /does not contain fleetd.js/],
+  [
+    'head -c 300 fleetd.deb > cut.deb',
+    'cut.deb',
+    /data archive .* is missing or truncated; download or build it again/,
+  ],
   ['head -c 100 fleetd.tar.gz > cut.tgz', 'cut.tgz', /download or build it again/],
   [`echo {} > ${PROGRAMS}/package.json`, PROGRAMS, /no package.json with a version/],
   [`chmod -x ${PROGRAMS}/fleetd.js`, PROGRAMS, /is not executable/],
@@ -64,5 +68,5 @@ test("uses fleetctl's own installation as the default package only if the instal
   const program = join(dir, 'root/usr/bin/fleetctl')
   expect(installationOf(program)).toBe(join(dir, PROGRAMS))
   sh(dir, `rm ${PROGRAMS}/node`)
-  expect(() => installationOf(program)).toThrow(/not a self-contained installation; name/)
+  expect(() => installationOf(program)).toThrow(/not a self-contained installation; pass the path/)
 })

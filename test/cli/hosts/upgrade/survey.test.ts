@@ -41,7 +41,7 @@ test('groups hosts that cannot be upgraded for the same reason on one line', () 
   const hosts = [host({ name: 'b', features: [] }), host({ features: [] }), host({ name: 'c', features: ARM })]
   expect(describeObstacles(hosts, target, false)).toEqual([
     expect.stringMatching(/^a, b: the host has no agent layer, so it cannot self-upgrade; install the package there/),
-    expect.stringMatching(/^c: the host is arm64 and the package is for x64; upgrade group web/),
+    expect.stringMatching(/^c: the host is arm64 but the package is for x64; upgrade group web/),
   ])
 })
 

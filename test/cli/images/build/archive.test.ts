@@ -56,7 +56,7 @@ with zipfile.ZipFile('release', 'w') as z:
     ['tar -cPf release ../"$(basename "$PWD")"/f', /"\.\.\/.*\/f" points outside the archive/],
     ['tar -cPf release "$PWD/f"', /\/f" points outside the archive/],
     ['mkdir d; cd d; zip -q ../r.zip ../f; mv ../r.zip ../release', /"\.\.\/f" points outside the archive/],
-    ['ln -s . link; tar -cf release link link/f', /"link\/f" lies below "link", which is not a directory/],
+    ['ln -s . link; tar -cf release link link/f', /"link\/f" has the parent path "link", which is not a directory/],
     ['tar -cf release -C / dev/null', /"dev\/null" is a device/],
     ['mkfifo p; tar -cf release p', /"p" is a named pipe/],
     ['ln f g; tar -cf release f g; tar --delete -f release f', /"g" is a hard link to "f"/],
@@ -65,7 +65,7 @@ with zipfile.ZipFile('release', 'w') as z:
     [`touch "$(printf 'caf\\351')"; tar -cf release caf*`, /"caf.": its name is not valid UTF-8/],
     ['zip -q -P word r.zip f; mv r.zip release', /"f" is encrypted/],
     ['printf BZh91AY > release; chmod +x release', /bzip2 is not supported/],
-    ['gzip < f > release', /compressed with gzip but holds no tar archive/],
+    ['gzip < f > release', /compressed with gzip but does not contain a tar archive/],
     ['tar -c f | head -c 1024 > release', /damaged or incomplete \(the end-of-archive marker is missing/],
   ])('rejects the archive created by "%s"', async (command, message) => {
     await expect(openAsTree(join(workspace(`echo x > f; ${command}`), 'release'))).rejects.toThrow(message)
@@ -82,7 +82,7 @@ with zipfile.ZipFile('release', 'w') as z:
     const [file, bytes] = packed(command)
     for (const length of [600, 150_000, bytes.byteLength - 3]) {
       writeFileSync(file, bytes.subarray(0, length))
-      await expect(openAsTree(file)).rejects.toThrow(/release": it is damaged or incomplete/)
+      await expect(openAsTree(file)).rejects.toThrow(/release": the archive is damaged or incomplete/)
     }
   })
 

@@ -79,14 +79,14 @@ test('refuses to replace a regular file at the socket path', async () => {
 })
 
 test('rejects a socket path that is too long', async () => {
-  await expect(api.listen(`unix:${join(dir, 'x'.repeat(120))}`)).rejects.toThrow(/bytes long and the system allows/)
+  await expect(api.listen(`unix:${join(dir, 'x'.repeat(120))}`)).rejects.toThrow(/bytes long, but the system allows/)
 })
 
 test('refuses to listen on a port in use or on a non-loopback address', async () => {
   const other = createSocketServer()
   await new Promise<void>(done => void other.listen(0, '127.0.0.1', done))
   const { port } = other.address() as { port: number }
-  await expect(api.listen(`127.0.0.1:${port}`)).rejects.toThrow(/another program listens there/)
+  await expect(api.listen(`127.0.0.1:${port}`)).rejects.toThrow(/the address is already in use/)
   await new Promise(done => void other.close(done))
   await expect(api.listen('0.0.0.0:0')).rejects.toMatchObject({ code: 'bad-input' })
 })

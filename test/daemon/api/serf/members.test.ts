@@ -40,7 +40,7 @@ test('matches member filters as anchored RE2 expressions', async () => {
   expect(names(await filtered(fleet, { ...all, status: 'alive' }))).toEqual(['web-1', 'web-10'])
   await expect(filtered(fleet, { ...all, name: '[' })).rejects.toThrow('missing closing ]')
   await expect(filtered(fleet, { ...all, name: 'a'.repeat(513) })).rejects.toThrow('at most 512')
-  await expect(filtered(fleet, { ...all, name: '(a{0,30}){0,30}' })).rejects.toThrow('too large together')
+  await expect(filtered(fleet, { ...all, name: '(a{0,30}){0,30}' })).rejects.toThrow('combined patterns are too large')
 })
 
 test("maps member statuses to Serf's status names", () => {

@@ -117,7 +117,7 @@ test('returns 503 without a page bundle, and fails on a busy port only if the po
   const answer = await fetch(`http://${bare.address}/`)
   expect(answer.status).toBe(503)
   expect(await answer.text()).toContain('this build has no web page')
-  await expect(serveWeb({ ...init, address: bare.address })).rejects.toThrow(/another program listens there.*--web/)
+  await expect(serveWeb({ ...init, address: bare.address })).rejects.toThrow(/the address is already in use.*--web/)
   await expect(serveWeb({ ...init, address: '0.0.0.0:0' })).rejects.toThrow(/loopback/)
   expect(await serveWeb({ ...init, address: 'off' })).toBeUndefined()
   await bare.close()

@@ -271,7 +271,7 @@ describe('format version', () => {
     const before = everyFile()
     await expect(openDataDir(path)).rejects.toMatchObject({
       code: 'refused',
-      message: `${path} was written by a newer fleetd (format 3; this build understands up to 2); run the newer fleetd, or use another --data-dir; if none has ever run here, delete ${path}/format`,
+      message: `${path} was written by a newer fleetd (format 3; this build understands up to 2); run the newer fleetd, or use another --data-dir; if no newer fleetd has ever run here, delete ${path}/format`,
     })
     expect(everyFile()).toEqual(before)
   })

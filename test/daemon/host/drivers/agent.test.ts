@@ -55,7 +55,7 @@ async function replaced(driver: Driver, name: string, within = 10_000): Promise<
 test('refuses to start unless fleetd runs under fleetd-launcher', async () => {
   delete process.env.FLEET_LAUNCHER
   await expect(started()).rejects.toThrow(
-    /started by fleetd-launcher, and it was not; start it with: fleetd-launcher \//,
+    /started by fleetd-launcher, but it was not; start it with: fleetd-launcher \//,
   )
 })
 

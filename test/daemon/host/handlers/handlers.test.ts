@@ -233,7 +233,7 @@ describe('user events', () => {
     second.follow(events)
     await until('out', ['1', '4'])
     expect(warnings).toEqual([
-      expect.stringMatching(/missed user events and resumes after cursor 3: they are kept no more/),
+      expect.stringMatching(/missed user events and will resume after event log position 3: they are kept no more/),
     ])
   })
 

@@ -52,7 +52,9 @@ describe('secret access control', () => {
     expect((await stat((await filesOf(a))[0]!)).mode & 0o777).toBe(0o600)
     for (const { notes } of [a, outsider])
       expect(notes).toMatchObject([{ by: site.fleet.operator.publicKey, text: 'secret TOKEN of group web was set' }])
-    await expect(resolved(claimer, entry)).rejects.toEqual(refusal('unauthorized', /not admitted.*--allow-host/))
+    await expect(resolved(claimer, entry)).rejects.toEqual(
+      refusal('unauthorized', /not authorized to hold.*--allow-host/),
+    )
   })
 
   test("withholds a secret from a host not invited to its group, even with another host's certificate", async () => {
@@ -82,8 +84,10 @@ describe('secret access control', () => {
     const claimer = await site.add('claimer', undefined)
     const store = (to: Host, { statement, payload }: SecretEntry) =>
       request(to === a ? claimer : a, to, 'secret-store', [statement.bytes, payload])
-    await expect(store(claimer, site.entry('x'))).rejects.toEqual(refusal('unauthorized', /not admitted/))
-    await expect(store(a, site.entry('x', { group: 'db' }))).rejects.toEqual(refusal('unauthorized', /not admitted/))
+    await expect(store(claimer, site.entry('x'))).rejects.toEqual(refusal('unauthorized', /not authorized to hold/))
+    await expect(store(a, site.entry('x', { group: 'db' }))).rejects.toEqual(
+      refusal('unauthorized', /not authorized to hold/),
+    )
     for (const value of ['x', null])
       await expect(store(a, site.entry(value, {}, claimer.key))).rejects.toEqual(refusal('unauthorized', /operator/))
     const changed = { ...site.entry('x'), payload: site.entry('y').payload }

@@ -46,7 +46,9 @@ test('exports a compressed bundle, or a small patch when --since is given', asyn
 
 test('rejects a patch bundle and explains the fix if its --since image is missing or incomplete', async () => {
   const { old, whole, patch } = await versions()
-  await expect(take(patch)).rejects.toThrow(/--since image \w{12}, which is not on this host; import that one first/)
+  await expect(take(patch)).rejects.toThrow(
+    /--since image \w{12}, which is not on this host; import that base image first/,
+  )
   expect(site.store.images()).toEqual([])
   await take(whole)
   await site.store.remove({ images: [], chunks: [old.index[0]!.digest] })

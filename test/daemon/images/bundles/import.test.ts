@@ -55,7 +55,7 @@ test('a --since bundle holds only changed chunks and is rejected without its bas
   const delta = await bundleBytes(origin, image, { since: old })
   expect(delta.byteLength).toBeLessThan(image.manifest.size / 4)
   await expect(take(delta)).rejects.toThrow(
-    /chunks of its image are neither in the bundle nor on this host: it was exported with --since image [0-9a-f]{12}/,
+    /chunks of its image are neither in the bundle nor on this host: the bundle was exported with --since image [0-9a-f]{12}/,
   )
   expect(site.store.images()).toEqual([])
   await take(await bundleBytes(origin, old))
@@ -146,7 +146,7 @@ test('applies newer policies from a bundle and rejects a forked policy chain', a
 
 test("includes the image's plan on request and rejects a plan that no operator signed", async () => {
   const image = await imageWith(noise(100 * KIB, 8))
-  await expect(bundleBytes(origin, image, { withPlan: true })).rejects.toThrow('knows no plan for shop:v1')
+  await expect(bundleBytes(origin, image, { withPlan: true })).rejects.toThrow('has no rollout plan for shop:v1')
   const { body } = plan({ image: image.digest, version: 'shop:v1' })
   const good = sign(PLAN, FLEET.id, NOW, body, [FLEET.operator])
   origin.plans.push(good)

@@ -23,13 +23,13 @@ test.each([
   [
     'a process beside a container with volumes',
     [container('a', { ...NO_SECRETS, hasUnpinnedVolumes: true }), program('b', NO_SECRETS)],
-    ['a and b run as the same user, www, so b can redirect the volumes of a to any path of the host'],
+    ['a and b run as the same user, www, so b can redirect the volumes of a to any path on the host'],
   ],
   [
     'a process beside a container with secrets and volumes',
     [container('a', { hasUnpinnedVolumes: true }), program('b')],
     [
-      'a and b run as the same user, www, so b can read the secrets of a, and b can redirect the volumes of a to any path of the host',
+      'a and b run as the same user, www, so b can read the secrets of a, and b can redirect the volumes of a to any path on the host',
     ],
   ],
   [

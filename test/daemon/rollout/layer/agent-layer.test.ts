@@ -40,7 +40,9 @@ test('warns if an app is named agent or the launcher uses a different directory'
   const taken = { warning: expect.stringMatching(/another layer is named agent/) }
   expect(builtInAgent({ ...HOST, layers: { agent: app } }, LAUNCHER, [])).toEqual(taken)
   expect(builtInAgent(HOST, LAUNCHER, ['agent'])).toEqual(taken)
-  expect(builtInAgent(HOST, '/elsewhere', [])).toEqual({ warning: expect.stringContaining(`give it ${LAUNCHER}`) })
+  expect(builtInAgent(HOST, '/elsewhere', [])).toEqual({
+    warning: expect.stringContaining(`start it with ${LAUNCHER}`),
+  })
 })
 
 test.each<[string, Partial<Manifest>, boolean]>([

@@ -107,7 +107,7 @@ test('a layer does not use a legacy permit that another layer of its host holds'
   layer('os', BOUND, image('o1'))
   const app = layer('app', null, image('v1'))
   app.observe({ value, plans: knownPlans })
-  await eventually('it to wait for the other', () => /layer os of this host is replaced first/.test(app.explain()))
+  await eventually('it to wait for the other', () => /layer os of this host is being replaced/.test(app.explain()))
   expect(asked).toEqual([])
   expect(app.idle()).toBe(false)
 })

@@ -35,7 +35,7 @@ function hostWithEarlierPermit(purpose: object) {
 test('a reboot does not reuse a permit that was granted before an app was added to the host', async () => {
   const { ledger, init } = hostWithEarlierPermit({ reboot: 'zincati' })
   const reboots = await createReboots(init)
-  await expect(reboots.lock('zincati', soon())).rejects.toThrow('another app; try again')
+  await expect(reboots.lock('zincati', soon())).rejects.toThrow('reboot permit does not cover; try again')
   await reboots.lock('zincati', soon())
   expect(ledger.value.permits).toMatchObject([{ kind: 'reboot', apps: ['app', 'db'] }])
 })
@@ -44,6 +44,6 @@ test('a drain does not reuse a permit that was granted before an app was added t
   const { ledger, init } = hostWithEarlierPermit({ drain: true })
   const drains = await createDrains(init)
   onTestFinished(() => drains.stop())
-  await expect(drains.drain('new disk', '', soon())).rejects.toThrow('another app; try again')
+  await expect(drains.drain('new disk', '', soon())).rejects.toThrow('drain permit does not cover; try again')
   await expect.poll(() => ledger.value.permits).toEqual([])
 })

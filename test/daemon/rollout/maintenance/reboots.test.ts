@@ -73,12 +73,12 @@ test('blocks layer updates until a rebooted host is healthy, even after ledger r
   await before.reboots.lock('zincati', signal)
   expect(host.holds()).toEqual(['reboot'])
   host.lose()
-  expect(before.turns.take('app')).toBe('the host restarts')
+  expect(before.turns.take('app')).toBe('the host is rebooting')
 
   const after = await host.start()
-  expect(after.turns.take('app')).toBe('the host restarts')
+  expect(after.turns.take('app')).toBe('the host is rebooting')
   await after.reboots.unlock('another', signal)
-  expect(after.turns.take('app')).toBe('the host restarts')
+  expect(after.turns.take('app')).toBe('the host is rebooting')
   // Locking again succeeds: the reboot was granted before the ledger was recovered, and has not happened yet.
   await after.reboots.lock('zincati', signal)
   await expect(after.reboots.lock('another', signal)).rejects.toThrow(/try again/)

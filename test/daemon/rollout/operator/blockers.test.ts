@@ -54,7 +54,7 @@ test('reports an unhealthy host outside the roster that uses up the budget', () 
 test('reports a failed permit holder as a blocker if it uses up the budget or is the last host', () => {
   expect(rollout({ 0: FAILED }, [grant(0)]).message).toContain('n0 is down and holds permit 1')
   expect(rollout({ 0: FAILED }, [grant(0)], { roster: [NODES[0]!], maxUnavailable: 2 }).message).toContain(
-    'it waits for hosts that do not serve: n0 is down and holds permit 1',
+    'the rollout is waiting for hosts that are out of service: n0 is down and holds permit 1',
   )
 })
 
@@ -99,6 +99,6 @@ test('suggests no rollout command when a failed host causes the stall', () => {
 test('reports a host that is booting a new system as rebooting, not down', () => {
   const layers = [{ layer: 'app', state: 'starting', wholeHost: true }]
   expect(rollout({ 0: { ...FAILED, layers } }, [grant(0)]).message).toContain(
-    'n0 is rebooting into another system image and holds permit 1 (it should return by itself;',
+    'n0 is rebooting into a different system image and holds permit 1 (wait for the host to finish rebooting or,',
   )
 })

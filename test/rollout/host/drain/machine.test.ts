@@ -86,7 +86,10 @@ test('releases the permit after a timeout if the undrained host stays unhealthy'
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual([])
   expect(later(1_000)).toEqual(['check-health'])
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual(['release'])
-  expect(disk()).toMatchObject({ act: 'release', failure: 'back in service but still unhealthy: layer app: refused' })
+  expect(disk()).toMatchObject({
+    act: 'release',
+    failure: 'the host was still unhealthy after the drain ended: layer app: refused',
+  })
 })
 
 test('retries a busy drain hook; a failed hook undrains the host unless the drain had already completed', () => {

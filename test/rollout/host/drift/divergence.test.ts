@@ -118,9 +118,9 @@ describe('divergenceOf', () => {
       [null, 1],
     ])
     expect(app.stragglers.map(({ name, since, state, reason }) => [name, since, state, reason])).toEqual([
-      ['n3', NOW, 'converging', 'its layer is waiting'],
+      ['n3', NOW, 'converging', "the host's layer is waiting"],
       ['n4', NOW, 'down', 'it is failed'],
-      ['n5', NOW, 'converging', 'its layer is waiting'],
+      ['n5', NOW, 'converging', "the host's layer is waiting"],
     ])
   })
 

@@ -89,12 +89,12 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
   const reasons: [boolean, RegExp][] = [
     [value.fenced.includes(host.node), /written off/],
     [isHeldByAbort(rollouts, host, layer), /aborted|does not select|applies only to/],
-    [!isBound, /does not select|applies only to|no longer says/],
+    [!isBound, /does not select|applies only to|no longer records/],
     [value.denied.includes(image!) || hasFailures, /has failed in this group|failure limit/],
-    [hasFailures && world.checks.targets.wasStoodInFor(host, newest!), /a stand-in for it/],
+    [hasFailures && world.checks.targets.wasStoodInFor(host, newest!), /or its substitute/],
     [layer.wasUnwellIn === newest?.generation && hasFailures, /became unhealthy afterwards/],
     [layer.hasFailedOnce, /retrying at|failed in generation/],
-    [layer.isSystem && layer.hasFailedOnce, /failed on this host .* not booted again/],
+    [layer.isSystem && layer.hasFailedOnce, /failed on this host .* not boot this image again/],
   ]
   return reasons.filter(([isTrue]) => isTrue).map(([, pattern]) => pattern)
 }

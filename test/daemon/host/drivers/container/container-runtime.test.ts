@@ -236,7 +236,9 @@ describe('container runtime with a fake docker', () => {
     const runtime = runtimeOf()
     await commandOf(instanceOf({ user: '7:8' }), runtime)
     await describeEngine({ SecurityOptions: ['name=userns'], DockerRootDir: '/var/lib/docker/700000.800000' })
-    await expect(commandOf(instanceOf({ user: '70000:8' }), runtime)).rejects.toThrow(/no ids for user 70000:8/)
+    await expect(commandOf(instanceOf({ user: '70000:8' }), runtime)).rejects.toThrow(
+      /no host ids mapped for container user 70000:8/,
+    )
   })
 
   it('explains why no container engine is usable', async () => {
@@ -257,7 +259,7 @@ describe('container runtime with a fake docker', () => {
     expect(existsSync(inBin('loaded.tar'))).toBe(false)
     const layout = new Layout()
     await writeFiles(slot, layout.files(await layout.image([], {}, 'linux/mips')))
-    await expect(runtimeOf().load(image, slot, signal)).rejects.toThrow(/is for linux\/mips, and this host is linux\//)
+    await expect(runtimeOf().load(image, slot, signal)).rejects.toThrow(/is for linux\/mips, but this host is linux\//)
     await writeFiles(slot, layout.files(await layout.image([], { Env: ['AWS_*'] })))
     await expect(runtimeOf().load(image, slot, signal)).rejects.toThrow(/expected NAME=VALUE/)
   })
@@ -294,7 +296,7 @@ describe('container runtime with a fake docker', () => {
     )
     await runtimeOf().verify({ ...instance, fromRelease: false })
     const missing = { ...instanceOf({ volumes: [`${dir}/none:/host`] }), fromRelease: false }
-    await expect(runtimeOf().verify(missing)).rejects.toThrow(/there is no .*none to mount/)
+    await expect(runtimeOf().verify(missing)).rejects.toThrow(/cannot mount .*none: the path does not exist/)
   })
 
   it('rejects a volume that escapes FLEET_DATA through a symlink or a variable', async () => {

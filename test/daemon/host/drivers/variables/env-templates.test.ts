@@ -64,7 +64,7 @@ test.each(['DAEMON_TOKEN', 'TZ', 'constructor'])(
     vi.stubEnv('DAEMON_TOKEN', 'private')
     vi.stubEnv('TZ', undefined)
     const workload = workloadOf('tree', { envTemplates: { COPY: `\${${name}}` } })
-    await expect(runtimes.verify(workload)).rejects.toThrow(`it uses \${${name}}, which is not set here`)
+    await expect(runtimes.verify(workload)).rejects.toThrow(`its value uses \${${name}}, which is not set on this host`)
     await expect(instanceOf(workload)).rejects.toThrow('cannot set the variable COPY')
   },
 )
@@ -89,7 +89,9 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
     await runtime.stopped()
     for (const line of ['PATH=/app:/bin', 'OPTIONS=-Da=b -v', `URL=pg://${PASSWORD}@db`, `line\n${PASSWORD}`])
       expect(stdout).toContain(`${line}\n`)
-    await expect(instanceOf(workloadOf('oci', { envTemplates: { A: '${LANG}' } }))).rejects.toThrow('not set here')
+    await expect(instanceOf(workloadOf('oci', { envTemplates: { A: '${LANG}' } }))).rejects.toThrow(
+      'not set on this host',
+    )
   },
   60_000,
 )
