@@ -46,7 +46,7 @@ export const APPS: readonly Spec[] = [
     summary: 'Build a release from deploy.yaml, sign it and roll it out',
     flags: [
       GROUP,
-      { flags: '--env <environment>', help: 'apply the overrides of this entry under "environments" in deploy.yaml' },
+      { flags: '--env <environment>', help: 'apply the overrides that deploy.yaml defines for this environment' },
       {
         flags: '--version <version>',
         help: "the release's version (default: a hash of its files and settings)",

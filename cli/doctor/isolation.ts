@@ -25,7 +25,7 @@ function unprivilegedDaemon(facts: Facts): Finding[] {
     {
       severity: 'warning',
       what:
-        `fleetd is not root, so the programs of its releases (${names(apps)}) run as its own user, ` +
+        `fleetd is not root, so apps (${names(apps)}) run as the same user as fleetd, ` +
         `${checkup.user.name}: they can read ${info.dataDir}/node.key, use its API socket, ` +
         "and read each other's data and secrets",
       mend:

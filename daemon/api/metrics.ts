@@ -118,7 +118,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     'Bytes received from peers, excluding image chunks on dedicated connections.',
     () => traffic().receivedBytes,
   )
-  counter('fleet_connections_total', 'Connections to and from peers.', () => traffic().connections)
+  counter('fleet_connections_total', 'Total inbound and outbound peer connections opened.', () => traffic().connections)
   counterBy(
     'fleet_gossip_messages_total',
     'Gossiped messages received, without duplicates.',

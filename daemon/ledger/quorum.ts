@@ -31,8 +31,8 @@ const MAX_MOVES = 3
  */
 const HEDGE_MS = 2_000
 /**
- * The same delay for permit holders, scaled by the number of permits. Otherwise a busy voter would cause all holders to
- * dial the other voters at once.
+ * A permit holder waits `perPermit` for each permit in the group, between HEDGE_MS and `most`, so that a busy voter
+ * does not make all holders dial the other voters at once.
  */
 const HOLDER_HEDGE_MS = { perPermit: 500, most: 15_000 }
 

@@ -39,7 +39,7 @@ export function withPolicy(authority: Authority, bytes: Uint8Array): Authority {
   if (next.body.version !== authority.policy.version + 1 || next.body.previous !== current.id) {
     throw new FleetError(
       'conflict',
-      `policy ${next.body.version} does not follow policy ${authority.policy.version}, which is the current one`,
+      `policy version ${next.body.version} is not based on the current policy (version ${authority.policy.version})`,
     )
   }
   assertThreshold(next, authority.policy)

@@ -172,7 +172,7 @@ const app = z
   })
   .refine(
     ({ plan, terms }) => plan === (terms?.plan ?? null),
-    "the rollout's stored terms refer to a different plan than the rollout itself",
+    'the ledger is inconsistent: a rollout and its stored settings refer to different plans',
   )
 
 /** The list of apps may exceed LIMITS.apps, because a converted ledger also lists past layers that have no target. */

@@ -1,6 +1,7 @@
 import { TREE } from '../../cli/program.ts'
 import type { Flag, Spec } from '../../cli/spec.ts'
 import { ALL_OPTIONS } from '../../daemon/config/options.ts'
+import { globalFlags } from '../../packaging/commands.ts'
 
 // Extracts the parts of a Markdown document that can be checked against the code.
 
@@ -55,18 +56,8 @@ export const commandsOf = (markdown: string): string[] =>
     )
     .filter(line => /^(fleetctl|fleetd|npm run) [\w-]/.test(line))
 
-const GLOBAL = [
-  '--api',
-  '--api-token-file',
-  '--api-fingerprint',
-  '--format',
-  '--timeout',
-  '--no-color',
-  '--key',
-  '--help',
-  '--version',
-]
 const long = ({ flags }: Pick<Flag, 'flags'>): string => /--[\w-]+/.exec(flags)![0]
+const GLOBAL = [...globalFlags().map(long), '--help', '--version']
 const DAEMON = [...ALL_OPTIONS.map(long), '--config', '--check-config', '--help', '--version']
 
 /** Names the unknown command, flag or script in a command line, if there is one. */

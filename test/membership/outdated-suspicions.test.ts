@@ -33,7 +33,7 @@ test('sends no direct reply to a suspicion of the current incarnation', () => {
   expect(answers('suspicion', { epoch: 2, seq: 1 })).toEqual([])
 })
 
-test('gossips a newer record to refute a synced suspicion of the current incarnation', () => {
+test('gossips a newer record to refute a suspicion that it receives during state sync', () => {
   const statement = suspicion(self, { epoch: 2, seq: 1 })
   const at = bench({ epoch: 2, open: () => ({ kind: 'suspicion', statement, observer: peer }) })
   at.hear({ kind: 'record', statement: record(peer) })

@@ -60,7 +60,7 @@ async function unprivileged(name: string): Promise<Partial<DaemonOptions>> {
 test('warns that apps of a non-root daemon can access its key and API socket', async () => {
   const plain = await box.start({ name: 'plain', group: 'web', join: [token], ...(await unprivileged('plain')) })
   expect(await findingOf(plain, 'isolation')).toMatch(
-    /\(shop\) run as its own user, .*plain\/node\.key, use its API socket/,
+    /\(shop\) run as the same user as fleetd, .*plain\/node\.key, use its API socket/,
   )
 }, 60_000)
 

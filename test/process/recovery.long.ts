@@ -57,9 +57,9 @@ test('a lone host recovers its ledger, and a new host accepts the recovery after
   await host.json('policy', 'apply', file, '--sign', signed, '--key', heirKey)
   // The outgoing operator approves last. Their key is then removed, so it cannot re-sign the ledger recovery.
   await host.json('policy', 'approve', signed)
-  expect((await host.ctl('doctor')).stdout).toMatch(/hosts\s+that\s+join\s+cannot\s+follow/)
+  expect((await host.ctl('doctor')).stdout).toMatch(/new\s+hosts\s+cannot\s+verify/)
   await host.json('policy', 'apply', file, '--key', heirKey)
-  expect((await host.ctl('doctor')).stdout).not.toMatch(/cannot\s+follow/)
+  expect((await host.ctl('doctor')).stdout).not.toMatch(/cannot\s+verify/)
   const { token } = await host.json<{ token: string }>('invite', '--key', heirKey)
   const late = await box.start({ name: 'late', group: 'web', join: [token] })
   await expect.poll(() => ledgerAt(late), POLL).toMatchObject({ phase: 'done' })

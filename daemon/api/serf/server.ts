@@ -38,7 +38,7 @@ export async function createSerfRpc({ host, port, token, backend, log }: SerfRpc
   })
   server.maxConnections = connectionLimit(SERF_LIMITS.clients)
   server.on('drop', () =>
-    log.debug(`rejected a Serf client: the limit of ${SERF_LIMITS.clients} connections is reached`),
+    log.debug(`rejected a Serf client: the limit of ${server.maxConnections} connections is reached`),
   )
   await new Promise<void>((done, fail) => {
     server.once('error', error =>

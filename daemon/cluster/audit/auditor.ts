@@ -61,7 +61,7 @@ export interface VerifiedLog {
 
 /** Reads and verifies the audit logs of this node and of other members. */
 export interface Auditor {
-  /** One page of a node's log, verbatim, with the next position. Throws the node's error or `unavailable`. */
+  /** Returns a raw page of a node's log and the next page's position. Throws `unavailable`, or the node's own error. */
   page(node: NodeId, from: AuditPosition, signal: AbortSignal): Promise<AuditLogPage>
   /** All parsable entries of a node's log, starting at `from`. */
   entries(node: NodeId, from: AuditPosition, signal: AbortSignal): AsyncGenerator<AuditEntry & { hash: Digest }>

@@ -405,7 +405,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'warns when the voters cannot be queried',
     facts({ votersError: 'timed out' }),
-    [/^quorum warning: .*asked.*timed out/],
+    [/^quorum warning: failed to query .*timed out/],
   ],
   [
     'warns when one more voter failure would lose the quorum',
@@ -492,7 +492,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     'warns when a non-root daemon runs a release as its own user',
     facts({ releases: [SHOP], checkup: UNPRIVILEGED }),
     [
-      /^isolation warning: .*\(shop\) run as its own user, fleetd: they can read \/var\/lib\/fleetd\/node.key, use its API socket/,
+      /^isolation warning: .*\(shop\) run as the same user as fleetd, fleetd: they can read \/var\/lib\/fleetd\/node.key, use its API socket/,
     ],
   ],
   ['does not warn when a root daemon runs a release', facts({ releases: [SHOP] }), []],

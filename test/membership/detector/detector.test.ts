@@ -205,7 +205,7 @@ describe('indirect probes', () => {
   })
 })
 
-test.each([0, 1, 3, 8])('multiplies probe timeouts by score + 1 at a health score of %i', score => {
+test.each([0, 1, 3, 8])('with a local health score of %i, multiplies probe timeouts by that score plus one', score => {
   for (let n = 0; n < score; n += 1) awareness.refuted()
   probed()
   const began = world.now

@@ -41,7 +41,7 @@ describe('a policy chain', () => {
     expect(thrown(() => authorityFrom([fleet().first.bytes], fleet().id))).toEqual(unauthorized(/belongs to fleet/))
   })
 
-  it('rejects a chain that is empty or does not start with a valid policy 1', () => {
+  it('rejects a chain that is empty or does not start with a valid first policy', () => {
     const operator = generateKeyPair()
     const home = fleet(operator)
     expect(thrown(() => authorityFrom([]))).toEqual(refusal('bad-input'))
@@ -104,7 +104,7 @@ describe('a policy chain', () => {
       [now, rival.bytes],
       [withPolicy(now, third.bytes), second.bytes],
     ] as [Authority, Uint8Array][])
-      expect(thrown(() => withPolicy(authority, bytes))).toEqual(refusal('conflict', /does not follow/))
+      expect(thrown(() => withPolicy(authority, bytes))).toEqual(refusal('conflict', /is not based on/))
     expect(authorityFrom([home.first.bytes, second.bytes, third.bytes]).policy.version).toBe(3)
     expect(thrown(() => authorityFrom([home.first.bytes, third.bytes, second.bytes]))).toEqual(refusal('conflict'))
   })

@@ -71,7 +71,7 @@ export interface LayerImages {
   readonly images: readonly { readonly digest: string | null; readonly version: string; readonly count: number }[]
 }
 
-/** The images that each layer runs across the live members. */
+/** The images that each layer runs across the members that have not left. */
 export function divergenceOf(fleet: Fleet): LayerImages[] {
   const layers = new Map<string, Map<string, { digest: string | null; version: string; count: number }>>()
   for (const member of fleet.members.values()) {

@@ -4,7 +4,7 @@ import type { CheckConfig, Health } from '../../../../protocol/index.ts'
 export interface Check extends CheckConfig {
   /** A command to run on the host without a shell. If set, `exec` is used only in messages. */
   readonly argv?: readonly string[]
-  /** Until its first verdict, the check runs at this `interval`, and failures within `period` do not count. */
+  /** Until the check is first marked passing or failing, it runs at `interval` and ignores failures for `period`. */
   readonly startup?: { readonly period: number; readonly interval: number }
   /** Disables the extra probes that normally run between intervals until the check first passes. */
   readonly keepsInterval?: true

@@ -78,7 +78,7 @@ async function describe(name: Engine['name'], answer: string): Promise<Engine> {
   return name === 'podman' ? describePodman(podmanInfo.parse(info)) : describeDocker(dockerInfo.parse(info))
 }
 
-/** Compares the engine's version with `wanted`. A non-numeric version, such as a development build, counts as new. */
+/** Whether the engine is older than `wanted`. False for a non-numeric version, such as a development build. */
 export const isOlderThan = ({ version }: Pick<Engine, 'version'>, wanted: string): boolean =>
   /^\d+\.\d+/.test(version) && version.localeCompare(wanted, 'en', { numeric: true }) < 0
 

@@ -35,7 +35,7 @@ export type Invocation = Pick<Shell, 'env' | 'isolated'> & Omit<Launch, 'env' | 
 
 export interface ProgramSpec {
   readonly cwd: string
-  /** Milliseconds until SIGKILL for processes left behind by a crash. Defaults to the most recent `grace` argument. */
+  /** Milliseconds until SIGKILL for processes left by a crash. Defaults to the `grace` of the last start or stop. */
   readonly stopTimeout?: number
   readonly stopMethod?: StopMethod
   /** The user that runs the program. Defaults to the daemon's user. */

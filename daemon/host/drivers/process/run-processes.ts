@@ -22,7 +22,7 @@ const ENGINE_HELPER =
 export interface ProgramRun {
   /** The value of FLEET_RUN. */
   readonly name: string
-  /** The directory of its layer. */
+  /** The directory of the layer that the program belongs to. */
   readonly directory: string
   /** The process that was started. Undefined if its pid never reached the disk. */
   readonly leader: ProcessIdentity | undefined

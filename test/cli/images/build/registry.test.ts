@@ -118,7 +118,11 @@ describe.concurrent('registry pulls', () => {
   })
 
   test.for<[string, Fault, RegExp]>([
-    ['a long Retry-After', status(429, { 'retry-after': '7200' }), /429 .*asks for a wait of 2h; .*docker login/],
+    [
+      'a long Retry-After',
+      status(429, { 'retry-after': '7200' }),
+      /429 .*asks for a wait of 2h before a retry; .*docker login/,
+    ],
     ['a 404', status(404), /answered 404/],
     ['a 403', status(403), /answered 403/],
   ])('fails without retrying after %s', async ([, fault, message], context) => {

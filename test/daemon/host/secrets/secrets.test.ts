@@ -96,7 +96,7 @@ describe('secret access control', () => {
     expect([...(await filesOf(a)), ...(await filesOf(claimer))]).toEqual([])
   })
 
-  test('fails to set a secret when no host stores it', async () => {
+  test('setting a secret fails if no host is allowed or able to store it', async () => {
     await site.add('claimer', undefined, 'db')
     await expect(published('x', { group: 'db' })).rejects.toEqual(refusal('refused', /--allow-host claimer/))
     await writeFile(join(a.dir, 'secrets'), 'a file in the way')

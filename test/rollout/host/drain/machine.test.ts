@@ -131,7 +131,7 @@ test('never drains under a permit that is being released, even after a restart',
   expect(disk()!.act).toBe('release')
 })
 
-test('releases an orphaned permit, and adopts the new permit after a ledger recovery', () => {
+test('releases an unneeded drain permit, but adopts one that a recovery reissues while drained', () => {
   const forgotten = host()
   expect(forgotten.give(ledger(permit(7)))).toEqual(['release'])
   const out = host({ act: 'stay', token: 7, since: NOW, reason: '', by: '', failure: '' })
