@@ -71,7 +71,7 @@ describe('input that exceeds a limit', () => {
   test('rejects a duration that overflows the date range', async () => {
     const result = await daemon.ctl('invite', '--ttl', '14285000w')
     expectExit(result, 2)
-    expect(result.stderr).toContain('at most')
+    expect(result.stderr).toContain('the latest supported date')
   })
 })
 
