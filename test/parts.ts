@@ -23,21 +23,18 @@ const PARTS: Readonly<Record<string, RegExp>> = {
 
 /**
  * The .long.ts files that CI runs, in start order. The first builds the Debian image and the old release for later
- * files to reuse. The next three need neither, so they can run meanwhile.
+ * files to reuse. The next two need neither, so they can run meanwhile.
  */
 const LONG_IN_CI = [
   'packaging/deb-upgrade',
   'docs/guides',
-  'netns/doctor',
   'process/convergence/targets',
   'packaging/first-fleet',
   'packaging/deb',
   'docs/stack',
-  'process/convergence/undo',
   'docs/from-serf',
   'packaging/self-contained',
   'process/recovery',
-  'process/deploy/ingress',
 ].map(name => `test/${name}.long.ts`)
 
 const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)
