@@ -20,7 +20,7 @@ function svgOf(lines: readonly string[]): string {
     const escaped = line.replaceAll('&', '&amp;').replaceAll('<', '&lt;')
     return `<text x="16" y="${(at + 1.5) * LINE_PX}" fill="${colour}" xml:space="preserve">${escaped}</text>`
   })
-  const size = `width="700" height="${(lines.length + 1.5) * LINE_PX}"`
+  const size = `width="860" height="${(lines.length + 1.5) * LINE_PX}"`
   return `<svg xmlns="http://www.w3.org/2000/svg" ${size} font-family="monospace" font-size="14">
 <title>A deploy and an automatic rollback</title>
 <rect ${size} rx="8" fill="#1b1e24"/>
