@@ -47,12 +47,13 @@ test(
 )
 
 test(
-  'npm pack in a fresh clone includes only the programs, man pages and licences',
+  'npm pack in a fresh clone includes only the programs, man pages, schemas and licences',
   async () => {
     const files = (await run(dir, ['tar', '-tzf', await packed()]))
       .split('\n')
       .map(file => file.replace('package/', ''))
     const named = ['LICENSE', 'README.md', 'package.json', 'dist/THIRD-PARTY.txt', 'dist/sbom.cdx.json']
+    named.push('dist/schemas/fleetd-deploy.schema.json', 'dist/schemas/fleetd.schema.json')
     named.push('dist/man/fleetctl.1', 'dist/man/fleetd.8', 'dist/zstd.wasm', 'dist/fleetd-launcher')
     const kinds =
       /^dist\/(fleetd(-[a-z0-9-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|node_modules\/classic-level\/.+)$/
