@@ -27,20 +27,12 @@ const DETAIL_INDENT = ' '.repeat(6)
 const EMPTY_CELL = '-'
 
 /** Returns the maximum width of tables and lists. Undefined with --wide or in a pipe, where rows are not wrapped. */
-export const listWidth = ({ options, width }: Context): number | undefined =>
-  options.wide === true ? undefined : width
+const listWidth = ({ options, width }: Context): number | undefined => (options.wide === true ? undefined : width)
 
 /** A command's table, with the columns and the width that the user asked for. */
 export function tableFor<T>(context: Context, columns: readonly TableColumn<T>[], rows: readonly T[]): string {
   const shown = columns.filter(({ wide }) => wide !== true || context.options.wide === true)
   return table(shown, rows, context.paint, listWidth(context))
-}
-
-/** Joins parts with semicolons if the result fits in `width`, and otherwise returns one line per part. */
-export function clauses(parts: readonly string[], width: number | undefined): string[] {
-  const line = parts.join('; ')
-  if (width === undefined || widthOf(line) <= width) return [line]
-  return parts.map((part, at) => (at === 0 ? part : `  ${part}`))
 }
 
 /**

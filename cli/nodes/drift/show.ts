@@ -2,7 +2,7 @@
 import type { Divergence, DriftReportView, EvidenceList, Hotfixes, LayerDrift } from '../../../protocol/api/index.ts'
 import { runningName } from '../../../protocol/system.ts'
 import type { Context } from '../../context.ts'
-import { clauses, fields, listWidth, type TableColumn, tableFor } from '../../output/table.ts'
+import { fields, type TableColumn, tableFor } from '../../output/table.ts'
 import { plain, plural, releaseName, short, size, span, stamp } from '../../output/text.ts'
 import { shortKeys } from '../../trust/audit/log.ts'
 
@@ -53,30 +53,21 @@ function driftLines(name: string, { layer, version, image, compared, marks, sinc
 export async function divergence(context: Context): Promise<number> {
   const found = await context.client.call('GET /v1/divergence')
   context.show(found, () =>
-    [...found.layers.flatMap(each => divergenceLines(each, listWidth(context))), ...found.unknown.map(unreadableLedger)]
-      .map(plain)
-      .join('\n'),
+    [...found.layers.flatMap(divergenceLines), ...found.unknown.map(unreadableLedger)].map(plain).join('\n'),
   )
   return found.unknown.length === 0 && found.layers.every(({ stragglers }) => stragglers.length === 0) ? 0 : 1
 }
 
 const unreadableLedger = (group: string): string => `group ${group}: its ledger could not be read`
 
-function divergenceLines(found: Divergence['layers'][number], width: number | undefined): string[] {
+function divergenceLines(found: Divergence['layers'][number]): string[] {
   const { group, layer, wanted, running, stragglers, unselected = 0, wholeHost } = found
   const run = running
     .map(each => `${plural(each.nodes, 'node')} ${releaseName(layer, runningName({ ...each, wholeHost }))}`)
     .join(', ')
   const should = wanted === null ? 'no target yet' : `wanted ${releaseName(layer, runningName(wanted))}`
   return [
-    ...clauses(
-      [
-        `group ${group}, layer ${layer}: ${should}`,
-        `running: ${run || 'nowhere'}`,
-        ...(unselected === 0 ? [] : [`${unselected} not selected`]),
-      ],
-      width,
-    ),
+    `group ${group}, layer ${layer}: ${should}; running: ${run || 'nowhere'}${unselected === 0 ? '' : `; ${unselected} not selected`}`,
     ...stragglers.map(
       ({ name, version, digest, since, reason, remedy }) =>
         `  ${name} runs ${runningName({ version, digest, wholeHost })}${since === null ? '' : `, out of date for ${span(Math.max(0, Date.now() - since))}`}: ${reason}${remedy === undefined ? '' : ` (${remedy})`}`,
