@@ -33,6 +33,8 @@ const secretDraftSchema = z.object({
   after: time,
   /** The extra hosts of the current version that are still members of the group. */
   hosts: list(nodeId),
+  /** Set if `hosts` comes from a current version, so that any host it lacks was left out on purpose. */
+  inherited: z.literal(true).optional(),
   /** The versions of the secret that the next change should keep. */
   keep: list(digest),
 })

@@ -41,7 +41,8 @@ export async function set(context: Context, name: string, options: Options): Pro
   const value = await readValue(context, name, options)
 
   const draft = await client.call('GET /v1/secrets/:group/:name/draft', { params: { group, name } })
-  const candidates = new Set([...foundersAmong(members, authority), ...draft.hosts, ...allowed])
+  const founders = draft.inherited === true ? [] : foundersAmong(members, authority)
+  const candidates = new Set([...founders, ...draft.hosts, ...allowed])
   const hosts = [...candidates].filter(node => !dropped.includes(node))
   if (hosts.length > LIMITS.secretHosts)
     throw new FleetError(

@@ -128,11 +128,13 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
       const current = newest.get(name)
       // Reuse the host list only if a current operator signed it. The list is signed again without review, so a former
       // operator must not be able to add a host.
-      const hosts = current !== undefined && isByOperator(authority, current) ? current.body.hosts : []
+      const hosts = current !== undefined && isByOperator(authority, current) ? current.body.hosts : undefined
+      const isSet = current !== undefined && current.body.payload !== null
       return {
-        isSet: current !== undefined && current.body.payload !== null,
+        isSet,
         after: current?.clock ?? millis(0),
-        hosts: hosts.filter(node => isStillIn(group, node)),
+        hosts: (hosts ?? []).filter(node => isStillIn(group, node)),
+        ...(isSet && hosts !== undefined && { inherited: true as const }),
         keep: versionsToKeep(current, { versions, isComplete: lookupError === undefined }),
       }
     },

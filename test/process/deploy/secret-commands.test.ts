@@ -37,6 +37,14 @@ test('--allow-host applies to later secret versions until --drop-host, and rm de
   expect(secret(['rm', 'A'])).toMatchObject({ status: 1, stderr: expect.stringContaining('has no secret A') })
 })
 
+test('--drop-host also withholds later versions from the host that founded the fleet', () => {
+  secret(['set', 'B', '--allow-host', 'n1', '--drop-host', 'n0'], 'first-value\n')
+  const { stdout } = secret(['set', 'B'], 'second-value\n')
+  expect(secret(['rm', 'B']).status).toBe(0)
+  expect(stdout).toContain('stored on n1\n')
+  expect(stdout).toContain('withheld from n0')
+})
+
 test.each([
   [['A', 'hunter2!']],
   [['A=hunter2!']],
