@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { endpointOf, parseAddress } from '../../network/index.ts'
+import { endpointOf, expandWildcard, parseAddress } from '../../network/index.ts'
 import type { NodeDeps } from '../deps.ts'
 import { type Access, openAccess } from './access.ts'
 import { isUnix } from './listen.ts'
@@ -18,14 +18,14 @@ export async function configuredAccess(
   const { config, dataDir, now } = node
   const tcp = tcpAddresses(apiAddresses(node))
   if (config.apiTokenFile === undefined || tcp.length === 0) return undefined
-  const hosts = [...tcp, ...config.advertise].map(address => endpointOf(parseAddress(address)).host)
+  const endpoints = [...tcp, ...config.advertise].flatMap(address => expandWildcard(endpointOf(parseAddress(address))))
   return openAccess({
     tokenFile: config.apiTokenFile,
     certFile: config.apiCertFile,
     keyFile: config.apiKeyFile,
     directory: dataDir.path,
     damage: dataDir.damage,
-    names: [config.name, ...hosts.filter(host => host !== '0.0.0.0' && host !== '::')],
+    names: [config.name, ...endpoints.map(({ host }) => host)],
     now,
   })
 }
