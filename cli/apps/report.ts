@@ -49,15 +49,18 @@ export function appReport(context: Context, app: string, action: Action): Report
       context.hint(`See how far behind each device is with: fleetctl status ${app}`)
     },
     async conclude(status, code, failures) {
-      const { phase, group } = status
-      if (code === 0 && phase === 'rolled-back') return (await healthOf(context, app, group)).lines.forEach(say)
+      const { phase } = status
+      if (code === 0 && phase === 'rolled-back') return (await healthOf(context, app, status)).lines.forEach(say)
       const failure = failureOf(status, failures)
       failure.forEach(complain)
       if (code === 0) return say(successOf(app, action, status))
       const isExplained = failure.length > 0 && (status.cause?.code ?? 'host-failed') === 'host-failed'
       const reason = reasonsOf(isExplained ? { ...status, reason: '' } : status)
-      const back = phase === 'rolled-back' ? await healthOf(context, app, group) : undefined
-      const ending = back?.isDown === true ? 'failed, and the earlier release has not recovered' : endingOf(app, status)
+      const back = phase === 'rolled-back' ? await healthOf(context, app, status) : undefined
+      const ending =
+        back?.isDown === true && !failedInPreDeploy(status)
+          ? 'failed, and the earlier release has not recovered'
+          : endingOf(app, status)
       complain(plain(`fleetctl: ${subjectOf(status)} ${ending}${reason && `: ${reason}`}`))
       back?.lines.map(plain).forEach(complain)
       if (code === PAUSED) context.hint(pausedHint(status))
@@ -84,19 +87,27 @@ function successOf(app: string, action: Action, status: RolloutStatusView): stri
   return `${image?.version ?? app} ${action === 'restart' ? 'was restarted' : 'runs'} on ${hosts}`
 }
 
-function endingOf(app: string, { phase, stopped }: RolloutStatusView): string {
+const failedInPreDeploy = ({ cause }: RolloutStatusView): boolean => cause?.code === 'pre-deploy-failed'
+
+function endingOf(app: string, status: RolloutStatusView): string {
+  const { phase, stopped } = status
+  if (failedInPreDeploy(status)) return 'stopped before any host changed'
   if (stopped === true)
     return `failed; there is no earlier release to go back to, so ${app} is stopped; see "fleetctl logs ${app}"`
   return phase === 'paused' ? 'is paused' : phase === 'aborted' ? 'was aborted' : 'was rolled back'
 }
 
 /** Describes the health of the release that a rollback restored. Never rejects, so it cannot alter the exit code. */
-async function healthOf(context: Context, name: string, group: string): Promise<{ lines: string[]; isDown?: boolean }> {
-  const app = await findApp(context, name, group, true).catch(() => undefined)
+async function healthOf(
+  context: Context,
+  name: string,
+  status: RolloutStatusView,
+): Promise<{ lines: string[]; isDown?: boolean }> {
+  const app = await findApp(context, name, status.group, true).catch(() => undefined)
   if (app?.target == null) return { lines: [`the health of ${name} is unknown; see "fleetctl status ${name}"`] }
   if (isUndeployment(app.target.version)) return { lines: [`${name} is undeployed again`] }
   const hosts = app.hosts.filter(({ standing }) => standing?.state !== 'unselected')
-  const back = `${imageName(app.target)} is back`
+  const back = `${imageName(app.target)} is ${failedInPreDeploy(status) ? 'still in place' : 'back'}`
   if (app.healthy > 0 && app.healthy === hosts.length)
     return { lines: [`${back} and healthy on ${plural(hosts.length, 'host')}`] }
   const lines = [

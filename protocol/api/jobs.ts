@@ -17,8 +17,13 @@ const jobSchema = z.object({
   job: z.string(),
   /** Null for the pre-deploy command, and for a job that the current release no longer has. */
   schedule: z.object({ cron: z.string(), timezone: z.string(), next: time.nullable() }).nullable(),
-  /** The job's runs, oldest first. Each has its `scheduled` time, or its `generation` if the job is `preDeploy`. */
-  runs: list(jobRunSchema.extend({ scheduled: time.optional(), generation: counter.optional() })),
+  /**
+   * The job's runs, oldest first. Each has its `scheduled` time. A run of `preDeploy` has its `generation` instead, and
+   * its `release` as `name:version` while the app's history lists that generation.
+   */
+  runs: list(
+    jobRunSchema.extend({ scheduled: time.optional(), generation: counter.optional(), release: z.string().optional() }),
+  ),
   /**
    * Ranges of consecutive scheduled times at which the job did not run. `to` and `count` are null beyond 100 misses.
    */

@@ -19,11 +19,13 @@ export const runView = ({ node, since, end }: JobRun, nameOf: NameOf): JobRunVie
 /** Lists the jobs of an app's target release, plus any other jobs that are still recorded in the ledger. */
 export function jobViews(app: AppState, jobs: RunSettings['jobs'] = {}, nameOf: NameOf, now: Millis): JobView[] {
   const names = [...new Set([...Object.keys(jobs), ...(app.jobs ?? []).map(({ name }) => name)])].sort()
+  const releaseOf = (generation: number): string | undefined =>
+    app.history.find(past => past.generation === generation)?.version
   return names.map(job => {
     const settings = Object.hasOwn(jobs, job) ? jobs[job] : undefined
     const runs = (jobOf(app, job)?.runs ?? []).map(run => ({
       ...runView(run, nameOf),
-      ...(job === PRE_DEPLOY ? { generation: run.due } : { scheduled: run.due as Millis }),
+      ...(job === PRE_DEPLOY ? { generation: run.due, release: releaseOf(run.due) } : { scheduled: run.due as Millis }),
     }))
     if (settings === undefined) return { job, schedule: null, runs, missed: [] }
     const schedule = { cron: settings.schedule, timezone: settings.timezone, next: nextTime(settings, now) ?? null }

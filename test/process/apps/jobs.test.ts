@@ -70,6 +70,7 @@ test.concurrent('runs preDeploy once before any host updates, and not on rollbac
   expectExit(await hosts[0].ctl('rollback', 'shop'), 0)
   expectExit(await hosts[0].ctl('restart', 'shop'), 0)
   expect(linesOf('shop', 'migrations')).toEqual(['v1', 'v2'])
+  expect((await hosts[0].ctl('jobs', 'shop')).stdout).toMatch(/preDeploy of shop:v1 .*\npreDeploy of shop:v2 /)
 })
 
 test.concurrent('a failed preDeploy updates no host, and the same release can be deployed again', async ({
@@ -85,7 +86,8 @@ test.concurrent('a failed preDeploy updates no host, and the same release can be
   expectExit(await release('cart', 'v2', {}), 0)
   const failed = await release('cart', 'v1', { preDeploy })
   expectExit(failed, 3)
-  expect(failed.stderr).toMatch(/preDeploy on n\d failed with exit code 7/)
+  expect(failed.stderr).toMatch(/stopped before any host changed: .*preDeploy on n\d failed with exit code 7/)
+  expect(failed.stderr).toContain('cart:v2 is still in place')
   const slow = await release('cart', 'v3', { preDeploy: { command: ['sleep', '3600'], timeout: '300ms' } })
   expectExit(slow, 3)
   expect(slow.stderr).toMatch(/preDeploy on n\d timed out/)
@@ -103,6 +105,8 @@ test.concurrent('runs each scheduled job on one host, and skips runs that would 
     slow: { command: `${record('slow')}; until ${done.isOpen}; do sleep 0.2; done`, schedule },
   }
   expectExit(await release('report', 'v1', { jobs }), 0)
+  // Wait for the first run, because the times that pass during a slow deploy are listed as missed too.
+  await expect.poll(() => linesOf('report', 'slow'), POLL).toEqual(['v1'])
   await expect.poll(async () => (await jobsOf('report'))[0]?.missed.at(-1)?.count, POLL).toBeGreaterThanOrEqual(2)
   expect(linesOf('report', 'slow')).toEqual(['v1'])
   // Check for missed runs before the job ends. Afterwards, a delayed request to the voters could still start one of
