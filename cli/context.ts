@@ -74,17 +74,19 @@ export function createContext(
   const width = live ? stdout.columns || undefined : undefined
   const say = (text: string): void => print(fitted(text, options.wide === true ? undefined : width))
   const emit = (value: unknown): void => print(JSON.stringify(value))
+  const closed = new AbortController()
   const client = createClient({
     endpoint: selection.endpoint,
     prover: async () => proverOf?.(context),
     timeout,
-    signal,
+    signal: AbortSignal.any([signal, closed.signal]),
     onLongCall: activity => showElapsed({ json, terminal }, activity),
     ssh: { env },
   })
   const context: Context & { close(): Promise<void> } = {
     client,
-    close: client.close,
+    // A request whose answer is no longer needed must not keep the process alive.
+    close: () => client.close().finally(() => closed.abort()),
     selection,
     options,
     terminal,

@@ -10,7 +10,7 @@ import { LedgerTraffic } from './traffic.ts'
 
 /**
  * Returns each simulated host's ledger read interval in milliseconds. It is 5 s up to 50 hosts, and then grows so that
- * the total read rate stays constant.
+ * the voters' load stays constant. This approximates the daemon, in which other hosts poll a neighbour, not the voters.
  */
 const readEvery = (hosts: number): number => 5_000 * Math.max(1, hosts / 50)
 const VOTERS = 5

@@ -25,6 +25,12 @@ const addressOf = ({ addresses }: PeerCheck): string =>
 const START = 'systemctl start fleetd'
 const LISTENING = 'ss -ltn'
 
+const SEE_QUORUM = 'follow the advice on the lost quorum above.'
+
+/** Whether a member is a voter of a group without a quorum. The `quorum` check then has the remedy for its loss. */
+const isLostVoter = ({ voters = [] }: Facts, id: string): boolean =>
+  voters.some(group => group.recover !== null && group.voters.some(({ node }) => node === id))
+
 const FLEET: Check = {
   name: 'fleet',
   inspect(facts) {
@@ -52,7 +58,9 @@ const FLEET: Check = {
         {
           severity: 'problem',
           what: `this daemon has no connection to any of ${plural(others.length, 'other member')}`,
-          mend: "Check this host's network, then join a member that it can reach.",
+          mend: others.some(({ id }) => isLostVoter(facts, id))
+            ? `If they are down, ${SEE_QUORUM} Otherwise check this host's network, and join one of them.`
+            : "Check this host's network, then join a member that it can reach.",
           on: info.name,
           run: `fleetctl join ${hostPort(others.find(({ addrs }) => addrs[0] !== undefined)?.addrs[0] ?? '192.0.2.10:7946')}`,
         },
@@ -155,10 +163,12 @@ const MEMBERS: Check = {
       if (some.length === 0) return
       const [first] = some
       const { remedy, command } = diagnoseMember(facts, first!)
+      const withoutHost =
+        command === undefined ? `Otherwise ${remedy}.` : `To continue without the host, run: ${command}`
       found.push({
         severity: 'problem',
         what: `${names(some.map(nameOf))} ${some.length === 1 ? 'has' : 'have'} failed${how}`,
-        mend: `Start fleetd on that host. ${command === undefined ? `Otherwise ${remedy}.` : `To continue without the host, run: ${command}`}`,
+        mend: `Start fleetd on that host. ${some.some(({ id }) => isLostVoter(facts, id)) ? `If it is gone, ${SEE_QUORUM}` : withoutHost}`,
         on: first!.name,
         run: START,
       })

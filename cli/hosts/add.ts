@@ -250,7 +250,7 @@ function printStep({ context }: Pick<Job, 'context'>, text: string): void {
 /** Combines the failures into one error, with a line per host. The first failure determines the exit code. */
 function failureOf({ failures }: Job, ...advice: readonly string[]): FleetError {
   const [first, ...more] = failures.map(({ host, error: { message } }) =>
-    message.includes(host) ? message : `${host}: ${message}`,
+    message.split(' ').some(word => word.replace(/^ssh:\/\/|[:;,]$/g, '') === host) ? message : `${host}: ${message}`,
   )
   const detail = { failed: failures.map(({ host }) => host), more: [...more, ...advice] }
   return new FleetError(failures[0]!.error.code, first!, { detail })

@@ -162,14 +162,15 @@ interface View {
   note(line: string): void
 }
 
-/** A terminal redraws the status in place. A file or pipe gets one line per change. */
+/** A terminal redraws the status in place. A file or pipe gets one line per change, and each reason once. */
 function createView(context: Context): View {
   if (context.json) return { show: context.emit, note: () => undefined }
   if (!context.live) {
-    let last = ''
+    let last: RolloutStatusView | undefined
     const show = (status: RolloutStatusView): void => {
-      if (oneLine(status) !== last) context.print(oneLine(status))
-      last = oneLine(status)
+      if (last === undefined || oneLine(status) !== oneLine(last))
+        context.print(oneLine(status.reason === last?.reason ? { ...status, reason: '' } : status))
+      last = status
     }
     return { show, note: context.print }
   }
@@ -247,7 +248,9 @@ export function reportOr(context: Context, report: Report | undefined): Report {
       if (live && code === 0)
         print(`done: ${image?.version ?? 'the image'} runs on ${ok} of ${total}${skippedText(status)}`)
       if (json || code === 0) return
-      const reason = reasonsOf(status)
+      const isExplained =
+        status.cause?.code === 'host-failed' && failures.some(({ name }) => name === status.cause?.name)
+      const reason = reasonsOf(isExplained ? { ...status, reason: '' } : status)
       const why = reason === '' ? '' : `: ${reason}`
       terminal.stderr.write(
         plain(`fleetctl: rollout: generation ${generation} of group ${group} is ${phase}${why}`) + '\n',

@@ -1,6 +1,5 @@
 // Tells a user who starts or follows a rollout that its group has no quorum, instead of leaving them to a timeout.
 import type { GroupVoters, RolloutStatusView } from '../../protocol/api/index.ts'
-import { quorumLoss } from '../../protocol/diagnosis.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
@@ -13,7 +12,7 @@ const INTERVAL_MS = 5_000
 export async function requireQuorum(context: Context, group: string): Promise<void> {
   const [suspected] = await lostQuorums(context, group)
   if (suspected === undefined || suspected.local) return
-  if (!context.json) printWarnings(context, [plain(`${quorumLoss(suspected)}; trying once more`)])
+  if (!context.json) printWarnings(context, [`too few voters of group ${group} answer; trying once more`])
   const [lost] = await lostQuorums(context, group)
   if (lost !== undefined) throw new FleetError('no-quorum', `no rollout was started: ${quorumError(lost).message}`)
 }

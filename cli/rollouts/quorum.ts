@@ -44,10 +44,16 @@ export function quorumError(lost: GroupVoters): FleetError {
   return new FleetError('no-quorum', `${quorumLoss(lost)}. ${advice} ${command}`)
 }
 
-/** Throws `no-quorum`, with the remedy, if the group has lost its quorum and this host has no local ledger to show. */
-export async function assertQuorum(context: Context, group: string): Promise<void> {
-  const [lost] = await lostQuorums(context, group)
-  if (lost !== undefined && !lost.local) throw quorumError(lost)
+/**
+ * Waits for a read of a group's ledger while checking its voters. Throws `no-quorum`, with the remedy, if the group has
+ * lost its quorum and this host has no local ledger to show.
+ */
+export function unlessQuorumLost<T>(context: Context, group: string, read: Promise<T>): Promise<T> {
+  const checked = lostQuorums(context, group).then(([lost]) => {
+    if (lost !== undefined && !lost.local) throw quorumError(lost)
+    return read
+  })
+  return Promise.race([read.catch(() => checked), checked])
 }
 
 /** Returns the warnings that `fleetctl leave` prints if the node did not transfer all its voter roles. */

@@ -7,7 +7,7 @@ import { fields, type TableColumn, tableFor } from '../output/table.ts'
 import { plain, short, stamp } from '../output/text.ts'
 import { findRollout, noRolloutYet, readHistory } from './find.ts'
 import { draw, follow, oneLine, phaseTint } from './follow.ts'
-import { assertQuorum, lostQuorums, showAfterQuorumLoss } from './quorum.ts'
+import { lostQuorums, showAfterQuorumLoss, unlessQuorumLost } from './quorum.ts'
 import { reasonsOf } from './reasons.ts'
 
 interface RolloutStatusOptions {
@@ -19,9 +19,8 @@ interface RolloutStatusOptions {
 export async function rolloutStatus(context: Context, options: RolloutStatusOptions): Promise<number> {
   const group = await groupOr(context, options.group)
   const ref = { group, app: options.app }
-  await assertQuorum(context, group)
   // Read the status even with --watch, so that a lost quorum is reported as an error instead of an empty view.
-  const status = await findRollout(context, ref)
+  const status = await unlessQuorumLost(context, group, findRollout(context, ref))
   if (options.watch === true) {
     if (status.phase === 'idle') await hintAtGroups(context, group)
     return follow(context, { ...ref, generation: undefined, untilPaused: false })
@@ -105,6 +104,7 @@ export async function ledgerShow(context: Context, group: string | undefined): P
   const params = { group: await groupOr(context, group) }
   const ledger = await context.client.call('GET /v1/ledger/:group', { params })
   const { permits, voters } = ledger
+  const writtenOff = context.json ? [] : await namesOf(context, ledger.fenced)
   const lastWrite = ledger.progressAt === 0 ? '' : `, the last at ${stamp(ledger.progressAt)}`
   if (ledger.version === 0) await hintAtGroups(context, ledger.group)
   context.show(ledger, () =>
@@ -125,7 +125,7 @@ export async function ledgerShow(context: Context, group: string | undefined): P
         ['next token', String(ledger.nextToken)],
         ...Object.entries(ledger.targets).map(([layer, digest]) => [`target ${layer}`, short(digest)] as const),
         ['denied', listed(ledger.denied.map(short), ledger.unlisted?.denied)],
-        ['written off', listed(ledger.fenced, ledger.unlisted?.fenced)],
+        ['written off', listed(writtenOff, ledger.unlisted?.fenced)],
         ['writes', `${ledger.version || 'none yet'}${lastWrite}`],
       ],
       context.paint,
@@ -133,6 +133,16 @@ export async function ledgerShow(context: Context, group: string | undefined): P
     ),
   )
   return
+}
+
+/** Replaces each node id with the member's name, unless the member is no longer listed or shares its name. */
+async function namesOf({ client }: Context, nodes: readonly string[]): Promise<string[]> {
+  if (nodes.length === 0) return []
+  const { members } = await client.call('GET /v1/members')
+  return nodes.map(node => {
+    const name = members.find(({ id }) => id === node)?.name
+    return name === undefined || members.some(other => other.name === name && other.id !== node) ? node : name
+  })
 }
 
 function listed(entries: readonly string[], older = 0): string {

@@ -126,7 +126,12 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     () => traffic().heard,
   )
   counterBy('fleet_requests_total', 'Requests sent to peers.', 'service', () => traffic().requests)
-  counterBy('fleet_ledger_rounds_total', 'Requests sent to all voters of a group.', 'phase', () => groups.stats.rounds)
+  counterBy(
+    'fleet_ledger_rounds_total',
+    'Rounds of requests to the voters of a group.',
+    'phase',
+    () => groups.stats.rounds,
+  )
   counter(
     'fleet_ledger_notices_total',
     'Notices of new ledger values that this node gossiped.',

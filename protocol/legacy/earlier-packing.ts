@@ -40,11 +40,11 @@ export async function findEarlierImage(search: EarlierSearch): Promise<EarlierIm
     const manifest = { ...current, size, chunks, index }
     const digest = digestOf(manifest)
     if (!namesakes.includes(digest)) continue
-    const kept = `${current.name}:${current.version} was built from these files by an earlier release, and is kept as it is`
+    const kept = `${current.name}:${current.version} was built from these files by an earlier version of fleetd, so that image is reused`
     const warning =
       size === current.size
-        ? `${kept}: its private files are readable by all, and its bytecode is stale; use another --version to change that`
-        : `${kept}: it still holds the keys or .env files that are now left out; replace them, and use another --version`
+        ? `${kept}: it lacks the files' permissions and timestamps, so all users can read its private files; build with a new --version to fix that`
+        : `${kept}: it still holds keys or .env files, which fleetd now leaves out; rotate those credentials, and build with a new --version`
     return { digest, manifest, warning }
   }
   return undefined

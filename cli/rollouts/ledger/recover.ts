@@ -125,7 +125,7 @@ function assertNamed(
   const flags = silent.map(({ node }) => `--lost ${nameOf(node)}`).join(' ')
   throw new FleetError(
     'refused',
-    `${silent.map(({ node, reason }) => `${nameOf(node)} (${reason})`).join(', ')} do not answer; confirm that each is powered off and will never come back, then run: fleetctl ledger recover ${group} ${flags} --reason ...`,
+    `${silent.map(({ node, reason }) => `${nameOf(node)} (${reason})`).join(', ')} ${silent.length === 1 ? 'does not answer; confirm that it' : 'do not answer; confirm that each'} is powered off and will never come back, then run: fleetctl ledger recover ${group} ${flags} --reason ...`,
   )
 }
 

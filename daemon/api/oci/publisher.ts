@@ -135,8 +135,8 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
   const isWhole = (image: Digest): boolean => store.image(image)?.index.every(ref => store.has(ref.digest)) === true
 
   /**
-   * True if this node has already published the same push. Another node's record does not count, because it expires
-   * when that node leaves the fleet.
+   * True if this node has already published the same push. Another node's record does not count, because it is
+   * ignored once that node is revoked.
    */
   const isPublished = (repository: string, reference: string, pushed: Pushed): boolean => {
     const known = pushes.resolve(repository, reference)?.body

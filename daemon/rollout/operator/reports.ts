@@ -30,6 +30,8 @@ import { archivedOutcome, historyOf, remediesOf, statusOf } from './status.ts'
 
 /** How long to wait for the voters when this node can continue without them. */
 export const OPTIONAL_READ_TIMEOUT_MS = 5_000
+/** Replaces that timeout for the status of a host that has no connection to any member. */
+const OFFLINE_READ_TIMEOUT_MS = 1_000
 
 /** Rollout status and history for operators. Without `app`, a status method reports the group's newest rollout. */
 export interface RolloutReports {
@@ -126,7 +128,9 @@ export function createRolloutReports(
     const isLocal = group === node.labels().group && (app === undefined || ledger.host.localKeyOf(app) !== undefined)
     const own = isLocal ? [...ledger.host.local().values()] : []
     if (own.length === 0) return { ledgers: [{ value: await readOrThrow(ledger, group, signal), plans }] }
-    const value = await ledger.read(group, timeLimit(OPTIONAL_READ_TIMEOUT_MS, signal))
+    const isOffline = node.directory.members()?.links().length === 0
+    const timeoutMs = isOffline ? OFFLINE_READ_TIMEOUT_MS : OPTIONAL_READ_TIMEOUT_MS
+    const value = await ledger.read(group, timeLimit(timeoutMs, signal))
     const note = "no voter of the group can be reached; this is the status in this host's local ledger"
     return value === null ? { ledgers: own, note } : { ledgers: [{ value, plans }] }
   }

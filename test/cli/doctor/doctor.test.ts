@@ -384,6 +384,19 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [/^quorum problem: group web has lost its quorum.*beta \(failed\), gamma \(left\).*on alpha: fleetctl ledger rec/],
   ],
   [
+    'gives one remedy when the failed members are the lost voters',
+    facts({
+      members: [ALPHA, dead(BETA), dead(GAMMA)],
+      checkup: { links: 0, peers: [] },
+      voters: [asked([null, 'failed', 'failed'], 'fleetctl ledger recover web --lost beta --lost gamma --reason x')],
+    }),
+    [
+      /^quorum problem: .*fleetctl ledger recover/,
+      /^fleet problem: .*If they are down, follow the advice on the lost quorum/,
+      /^members problem: (?!.*force-leave).*follow the advice on the lost quorum/,
+    ],
+  ],
+  [
     'gives an offline device one warning',
     facts({
       members: [ALPHA, { ...BETA, status: 'failed' }, GAMMA],

@@ -72,6 +72,23 @@ test.for([
   },
 )
 
+test("prints a host's failure once in the progress, and once in the error", async () => {
+  const failing = { reason: 'web-1 failed: no disk', cause: { code: 'host-failed', name: 'web-1', detail: 'no disk' } }
+  const context = contextOf([
+    async function* () {
+      yield { ...status('reversing'), ...failing }
+      yield { ...status('rolled-back'), ...failing }
+    },
+  ])
+  const failure = { reason: 'no disk', output: '' }
+  const hosts = [{ node: 'a', name: 'web-1', outcome: 'failed', steps: [], problem: null, failure }]
+  const [print, write] = [vi.fn(), vi.fn()]
+  const client = { ...context.client, call: async () => ({ generation: 1, hosts }) }
+  const watching = { ...context, client, json: false, print, terminal: { stderr: { write } } } as unknown as Context
+  expect(await follow(watching, { group: 'web', generation: 1, untilPaused: false })).toBe(3)
+  for (const output of [print, write]) expect(output.mock.calls.join().match(/no disk/g)).toHaveLength(1)
+})
+
 test('the terminal view counts skipped hosts and names the hosts that block the rollout', () => {
   const blocked = { hosts: [], message: 'the budget of 1 is used up: c is down' }
   const counts = { total: 3, ok: 1, failed: 0, pending: 1, passedOver: 1, permits: [], waves: [] }

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
@@ -226,6 +227,19 @@ test("status prints the rollout's phase, and --watch follows it until it ends", 
   expect(await ctl.json('rollout', 'list')).toMatchObject({ rollouts: [{ group: 'web' }] })
 })
 
+test('status prints an available status without waiting for the check of the voters', async () => {
+  fake.handlers['GET /v1/voters'] = (_request, signal) => once(signal, 'abort').then(() => ({ groups: [] }))
+  expect(await ctl.run(['--timeout', '1h', 'rollout', 'status'])).toMatchObject({ code: 0 })
+})
+
+test('ledger show lists written-off hosts by name, unless another member has that name', async () => {
+  fake.members = [member('burnt'), member('rebuilt'), member('rebuilt')]
+  const fenced = fake.members.slice(0, 2).map(({ id }) => id)
+  const read = fake.handlers['GET /v1/ledger/:group']
+  fake.handlers['GET /v1/ledger/:group'] = async (...args) => ({ ...(await read(...args)), fenced })
+  expect((await ctl.run(['ledger', 'show', 'web'])).stdout).toContain(`burnt ${fenced[1]}`)
+})
+
 test.each(['pause', 'resume', 'promote', 'abort', 'undo'])(
   'rollout %s signs an order for the latest generation',
   async verb => {
@@ -313,7 +327,7 @@ test('ledger recover requires --lost to name exactly the unreachable voters', as
   const [lost] = RECOVERED.lost
   const recover = (...more: string[]) => ctl.run(['ledger', 'recover', 'web', '--reason', 'burnt', ...more])
   const unnamed = await recover()
-  expect(unnamed.stderr).toContain(`${lost} (connection refused) do not answer`)
+  expect(unnamed.stderr).toContain(`${lost} (connection refused) does not answer`)
   expect(unnamed).toMatchObject({ code: 5, stderr: expect.stringContaining(`ledger recover web --lost ${lost} `) })
   const wrong = await recover('--lost', lost!, '--lost', 'beta')
   expect(wrong).toMatchObject({ code: 5, stderr: expect.stringMatching(/beta is not an unreachable voter/) })
