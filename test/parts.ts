@@ -33,7 +33,6 @@ const LONG_IN_CI = [
   'packaging/deb',
   'docs/stack',
   'docs/from-serf',
-  'packaging/self-contained',
   'process/recovery',
 ].map(name => `test/${name}.long.ts`)
 
