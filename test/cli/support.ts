@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { build } from 'esbuild'
@@ -23,6 +23,8 @@ export interface Bench {
   readonly fake: Fake
   readonly address: string
   readonly keyFile: string
+  /** A directory with one small file, to build images from. */
+  readonly source: string
   run(
     args: readonly string[],
     options?: { env?: NodeJS.ProcessEnv; onStdout?: (text: string, kill: () => void) => void },
@@ -42,6 +44,7 @@ export async function bundle(dir: string): Promise<{ file: string; inputs: reado
     outExtension: { '.js': '.mjs' },
     bundle: true,
     splitting: true,
+    minify: true,
     format: 'esm',
     platform: 'node',
     target: 'node20.19',
@@ -72,6 +75,9 @@ export async function bench(): Promise<Bench> {
   const dir = await mkdtemp(join(tmpdir(), 'fleetctl-test-'))
   const { file } = await bundle(join(dir, 'bin'))
   const keyFile = join(dir, 'operator.key')
+  const source = join(dir, 'small-source')
+  await mkdir(source)
+  await writeFile(join(source, 'index.html'), 'hello')
   // The API server's handlers cannot be replaced after creation, so a proxy forwards each call to the current fake.
   let fake = fakeService()
   const service = new Proxy(fake.handlers, { get: (_, name) => fake.handlers[name as keyof typeof fake.handlers] })
@@ -82,6 +88,7 @@ export async function bench(): Promise<Bench> {
     dir,
     address,
     keyFile,
+    source,
     get fake() {
       return fake
     },

@@ -14,7 +14,7 @@ let third: string
 beforeAll(async () => {
   ctl = await bench()
   fake = await ctl.claimed()
-  await ctl.json('image', 'build', join(ctl.dir, 'bin'), '--name', 'shop', '--version', 'v2')
+  await ctl.json('image', 'build', ctl.source, '--name', 'shop', '--version', 'v2')
   second = join(ctl.dir, 'second.key')
   third = join(ctl.dir, 'third.key')
   for (const file of [second, third]) await ctl.json('--key', file, 'key', 'new')

@@ -13,7 +13,7 @@ beforeAll(async () => {
 })
 beforeEach(async () => {
   fake = await ctl.claimed()
-  await ctl.json('image', 'build', join(ctl.dir, 'bin'), '--name', 'shop', '--version', 'v2')
+  await ctl.json('image', 'build', ctl.source, '--name', 'shop', '--version', 'v2')
 })
 afterAll(() => ctl.close())
 
