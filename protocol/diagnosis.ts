@@ -153,6 +153,6 @@ export function quorumRemedy({ recover, mayBePartitioned, offline }: GroupVoters
     }
   const advice = recover.includes(' --lost ')
     ? 'Start those voters again with their data directories. Only if they are permanently gone, recover the ledger:'
-    : 'Those voters are running, so no host will be written off. Recover the ledger:'
+    : 'Those voters are running, so a recovery will not take any host out of service. Recover the ledger:'
   return { advice, command: recover }
 }

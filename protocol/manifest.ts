@@ -215,7 +215,7 @@ export function indexBytes(manifest: Manifest): number {
   if (manifest.chunks > most)
     throw new FleetError(
       'corrupt',
-      `image ${manifest.name}:${manifest.version} has ${manifest.chunks} chunks for ${manifest.size} bytes, but at most ${most} are possible`,
+      `the manifest of ${manifest.name}:${manifest.version} is invalid: it lists ${manifest.chunks} chunks for ${manifest.size} bytes, but at most ${most} are possible`,
     )
   const bytes = manifest.chunks * INDEX_ENTRY_BYTES
   if (bytes > LIMITS.chunkIndex)

@@ -38,7 +38,7 @@ export async function assertExportable(
   if (sign !== undefined) refuse('the plan must be approved first; then deploy again with --export and without --sign')
   if (file.placement !== undefined)
     refuse(
-      `${file.path} has a placement, which offline devices cannot follow without the group's voters; choose the devices with rollout.select`,
+      `${file.path} has a placement, but replicas cannot be assigned to offline devices; remove "placement" and choose the devices with rollout.select`,
     )
   if (output === '' || output === '-') refuse('name a file')
   if ((await stat(output).catch(() => undefined))?.isDirectory() || output.endsWith('/'))

@@ -187,7 +187,7 @@ function assertFitsManifest(yaml: YamlFile, variant: Resolved): void {
   if (encode(writtenOf(variant)).byteLength > LIMITS.manifest)
     throw new FleetError(
       'bad-input',
-      `${yaml.placeOf(variant.locate(['run']))}: run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files of the source`,
+      `${yaml.placeOf(variant.locate(['run']))}: run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files that are deployed with the app`,
     )
 }
 
@@ -240,7 +240,10 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
     const report = (key: string, message: string): void =>
       context.addIssue({ code: 'custom', path: ['run', key], message })
     if (run.command === undefined)
-      report('command', 'it is required for a program, as in "command: ./server --port 8080"')
+      report(
+        'command',
+        'this setting is required unless the source is a container image, as in "command: ./server --port 8080"',
+      )
     for (const key of ['ports', 'volumes'] as const)
       if (run[key].length > 0)
         report(

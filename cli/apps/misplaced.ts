@@ -30,7 +30,7 @@ export function missingReplicas({ app, group, placement, assigned, hosts, memory
   const isUnassigned = assigned !== undefined && assigned < placement.replicas
   if (memory !== undefined && memory.full.length > 0 && (isUnassigned || placement.failover !== null))
     return `${shortfall}; no other host has the ${size(memory.needed)} of memory that a replica needs: ${leftOn(memory.full)}`
-  if (isUnassigned) return `${shortfall}; too few hosts in service match its placement`
+  if (isUnassigned) return `${shortfall}; too few available hosts match its placement`
   const outlook =
     placement.failover === null
       ? 'failover is set to never, so replicas are not moved automatically'

@@ -49,7 +49,10 @@ export async function restart(
   const { group } = app
   const target = settledTarget(app)
   if (target === null)
-    throw new FleetError('refused', `no rollout of ${name} has completed in group ${group}; deploy it instead`)
+    throw new FleetError(
+      'refused',
+      `no rollout of ${name} has completed in group ${group}; run "fleetctl deploy" first`,
+    )
   const only = node === undefined ? undefined : await findNode(context, node)
   const running = app.hosts.filter(host => host.digest === target.digest && host.node === (only?.id ?? host.node))
   if (running.length === 0)

@@ -43,7 +43,7 @@ export function appReport(context: Context, app: string, action: Action): Report
       failureOf(status, failures).forEach(complain)
       const back = action === 'rollback' ? 'has started' : 'is being rolled back'
       const state = status.phase === 'reversing' ? back : `has reached ${status.ok} of ${plural(status.total, 'host')}`
-      const text = `${subjectOf(status)} ${state}, and goes on by itself as these offline devices return: ${listed(devices)}`
+      const text = `${subjectOf(status)} ${state}, and will continue automatically when these offline devices reconnect: ${listed(devices)}`
       if (context.json) warn(context, text)
       else say(text)
       context.hint(`See how far behind each device is with: fleetctl status ${app}`)

@@ -78,7 +78,7 @@ const CLOCKS: Check = {
     else
       found.push({
         severity: severity(drift),
-        what: `the daemon's clock is ${span(drift)} ahead of the host's: the host's clock was set back, and the daemon's never goes back`,
+        what: `the daemon's clock is ${span(drift)} ahead of the host's: the host's clock was set back, and fleetd 0.1 does not follow such a change until it restarts`,
         mend: 'Restart fleetd.',
         on: info.name,
         run: 'systemctl restart fleetd',
@@ -159,7 +159,7 @@ const LOAD: Check = {
       : [
           {
             severity: 'warning',
-            what: `this daemon is slow to answer its neighbours (health score ${healthScore} of 8)`,
+            what: `this daemon is slow to answer its neighbours (health score ${healthScore} of 8; 0 is best)`,
             mend: 'Find what keeps this host busy; fleetd needs CPU time promptly to answer probes.',
             on: info.name,
             run: 'top -o %CPU',

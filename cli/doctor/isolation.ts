@@ -29,7 +29,7 @@ function unprivilegedDaemon(facts: Facts): Finding[] {
         `${checkup.user.name}: they can read ${info.dataDir}/node.key, use its API socket, ` +
         "and read each other's data and secrets",
       mend:
-        'Anyone who may deploy to this host can act as this member. To keep programs apart from the daemon, ' +
+        'Anyone who may deploy to this host can impersonate it in the fleet. To isolate apps from the daemon, ' +
         'run fleetd as root (User=root in its unit) with a data directory that root owns.',
       on: info.name,
       run: 'systemctl edit fleetd',
@@ -75,7 +75,7 @@ function daemonUser({ checkup: { user }, releasesError }: Facts): string {
   if (user?.uid === 0) return 'fleetd is root, so releases run as another user'
   return releasesError !== undefined
     ? `a release would run as ${user?.name}, like fleetd itself`
-    : `no release runs here outside a container; such a release would run as ${user?.name}, like fleetd itself`
+    : `this host runs no apps outside containers; such an app would run as ${user?.name}, like fleetd itself`
 }
 
 export const ISOLATION: Check = {

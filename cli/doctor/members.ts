@@ -92,7 +92,7 @@ function oldIdentities({ info, members }: Facts): Finding[] {
     .filter(member => !current.has(member) && member.status !== 'left')
     .map(({ id, name, status }) => ({
       severity: 'problem',
-      what: `${name} runs under a new key, and its old identity ${id} is still listed as ${status}${status === 'failed' ? ' and counts against the budgets of its apps' : ''}`,
+      what: `${name} runs under a new key, and its old identity ${id} is still listed as ${status}${status === 'failed' ? ' and counts against the max-unavailable limits of its apps' : ''}`,
       mend: 'If the host was rebuilt, mark the old identity as left. The running host is not affected.',
       on: info.name,
       run: `fleetctl force-leave ${id}`,

@@ -208,7 +208,7 @@ const MEMBERS: Check = {
       found.push({
         severity: 'warning',
         what: `${names(suspects.map(nameOf))} ${isAre(suspects.length)} suspected to have failed`,
-        mend: 'Wait a few seconds for the suspicion to be confirmed or refuted.',
+        mend: 'Wait a few seconds for the status to change to alive or failed.',
         on: info.name,
         run: 'fleetctl members --watch',
       })

@@ -28,7 +28,7 @@ function stopped(status: RolloutStatusView, { rollouts, info }: Facts): Finding[
   return [
     {
       severity: 'problem',
-      what: `${title} ${phase === 'paused' ? 'is paused' : 'cannot go on'}${why && `: ${why}`}`,
+      what: `${title} ${phase === 'paused' ? 'is paused' : 'is blocked'}${why && `: ${why}`}`,
       mend: `${lead} ${orders.map(sentenceOf).join('; ')}`.trim(),
       on: info.name,
       run: next?.command ?? `fleetctl rollout status ${flagsFor({ group, app })} --watch`,
@@ -48,7 +48,7 @@ function deadPermits(facts: Facts): Finding[] {
       return {
         severity: 'problem',
         what: `in group ${group}, ${hostText(diagnosis)}`,
-        mend: 'The host counts against the max-unavailable budget until its permit is released.',
+        mend: 'The host counts against the max-unavailable budget until its permit (its turn to restart) is released.',
         on: info.name,
         run: diagnosis.command ?? `fleetctl ledger show ${group}`,
       }

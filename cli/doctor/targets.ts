@@ -123,7 +123,7 @@ export const TARGETS: Check = {
     const wanted = layers.filter(layer => layer.wanted !== null)
     if (wanted.length === 0) return 'no rollout has completed yet'
     const unselected = wanted.reduce((sum, layer) => sum + (layer.unselected ?? 0), 0)
-    const others = unselected === 0 ? '' : `, except ${unselected} that the target does not select`
-    return `every live member runs its target in ${plural(wanted.length, 'layer')}${others}`
+    const others = unselected === 0 ? '' : `, except ${unselected} that the rollout did not select`
+    return `every live member runs its target image in ${plural(wanted.length, 'layer')}${others}`
   },
 }

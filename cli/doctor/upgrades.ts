@@ -12,7 +12,7 @@ export function upgradesNeeded({ members }: Facts): Finding[] {
   return [...byReason].map(([reason, hosts]) => ({
     severity: 'problem',
     what: `fleetd on ${names(hosts)} is too old: it ${reason}`,
-    mend: 'Upgrade fleetd on those hosts. They will then fetch the documents that the old version rejected from their peers.',
+    mend: 'Upgrade fleetd on those hosts. They will then automatically fetch the signed changes that the old version rejected.',
     on: hosts[0]!,
     run: 'fleetctl version',
   }))

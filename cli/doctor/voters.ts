@@ -66,7 +66,7 @@ function minorityLost({ members }: Facts, asked: GroupVoters): Finding[] {
       what: `group ${group} has ${voters.length} voters, and ${names(silentVoters(asked))} cannot vote${hasMargin ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
       mend: isRunning
         ? 'fleetd is running on that voter, but stops voting if its disk fails or fills up. Fix the cause and restart fleetd.'
-        : 'Bring the voter back with its data directory. Otherwise it is replaced within minutes, if another member is available.',
+        : 'Bring the voter back with its data directory. Otherwise another member, if one is available, takes over as voter within minutes.',
       on: first.name,
       run: `systemctl ${isRunning ? 'restart' : 'start'} fleetd`,
     },
@@ -77,7 +77,7 @@ function unreadable({ members, info }: Facts, group: string, error: string): Fin
   const failed = members.filter(member => member.group === group && member.status === 'failed').map(({ name }) => name)
   return {
     severity: 'problem',
-    what: `the ledger of group ${group} cannot be read from a majority of its voters, so none of its hosts can be replaced: ${error}`,
+    what: `the ledger of group ${group} cannot be read from a majority of its voters, so none of its hosts can be updated: ${error}`,
     mend:
       failed.length === 0
         ? 'No host of the group is down. A voter whose disk filled up stops voting until it is restarted: free space and restart fleetd on each host whose log reports this.'

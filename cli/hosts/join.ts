@@ -47,7 +47,7 @@ export async function assertTakesOneTimeInvites({ client }: Fleet): Promise<void
   if (old !== undefined)
     throw new FleetError(
       'refused',
-      `no host was added: fleetd 0.1 does not enforce one-time invites, and runs on ${old}; upgrade those hosts, run "fleetctl force-leave" for a host that is gone, or add hosts with "fleetctl invite"`,
+      `no host was added: fleetd 0.1 does not enforce one-time invites, and is still running on ${old}; upgrade those hosts, run "fleetctl force-leave" for a host that is gone, or add hosts with "fleetctl invite"`,
     )
 }
 

@@ -160,7 +160,7 @@ export async function imageVerify(context: Context, ref: string, options: { repa
     which.length === 0 ? '' : ` (${which.join(', ')}${result.damaged.length > MAX_LISTED_CHUNKS ? ', ...' : ''})`
   throw new FleetError(
     'corrupt',
-    `${ref}: of ${chunks} chunks ${result.damaged.length} are damaged${damaged} and ${missing} are missing; ${options.repair === true ? `repaired ${repaired}, but no reachable member has the rest` : `get them from other members with: fleetctl image verify --repair ${ref}`}`,
+    `${ref}: ${result.damaged.length} of ${chunks} chunks are damaged${damaged} and ${missing} are missing; ${options.repair === true ? `repaired ${repaired}, but no reachable member has the rest` : `get them from other members with: fleetctl image verify --repair ${ref}`}`,
     { detail: { damaged: result.damaged, missing: result.missing } },
   )
 }

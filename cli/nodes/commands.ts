@@ -20,7 +20,7 @@ export const NODE: Group = {
       summary: 'Take a host out of service for maintenance, until undrain',
       flags: [REASON, DETACH],
       example: `fleetctl node drain gamma --reason "new disk"
-    stops traffic to gamma and runs its drain hooks; holds a permit until undrain, so it is refused if the budget is used up`,
+    stops traffic to gamma and runs its drain hooks; counts as down until undrain, so it is refused if the budget is used up`,
       load: async () => (await import('./index.ts')).drain,
     },
     {
@@ -28,7 +28,7 @@ export const NODE: Group = {
       summary: 'Put a drained host back into service',
       flags: [{ flags: REASON.flags, help: 'a note for the audit log', parse: reason }, DETACH],
       example: `fleetctl node undrain gamma
-    gamma releases its permit once its layers are healthy, then catches up on the rollouts that it missed`,
+    gamma counts as down until its layers are healthy, then catches up on the rollouts that it missed`,
       load: async () => (await import('./index.ts')).undrain,
     },
     {
@@ -41,7 +41,7 @@ export const NODE: Group = {
     },
     {
       usage: 'consent <node>',
-      summary: 'Allow a rollout to replace a host in a protected group',
+      summary: 'Allow a rollout to update a host in a protected group',
       flags: [
         { flags: '--ttl <time>', help: 'how long the consent is valid (default: 24h; at most 31d)', parse: duration },
         { flags: REASON.flags, help: 'a note for the audit log', parse: reason },
@@ -52,7 +52,7 @@ export const NODE: Group = {
     },
     {
       usage: 'write-off <node>',
-      summary: 'Release the permit of a node that will not come back, and fence the node',
+      summary: 'Fence a permanently lost node, so that it no longer blocks rollouts',
       flags: [{ flags: '--reason <text>', help: 'why the node is written off', parse: reason, required: true }],
       example: `fleetctl node write-off gamma --reason "disk died"
     only for a node that is certainly down; if it returns, it gets no updates or traffic until it is readmitted`,
@@ -63,7 +63,7 @@ export const NODE: Group = {
       summary: 'Undo the write-off of a node that has come back',
       flags: [{ flags: REASON.flags, help: 'a note for the audit log', parse: reason }],
       example: `fleetctl node readmit gamma
-    gamma catches up with its group, and is offered as a service again`,
+    gamma catches up with its group, and receives traffic again`,
       load: async () => (await import('./index.ts')).readmit,
     },
   ],
@@ -111,9 +111,9 @@ export const MEMBERS: readonly Spec[] = [
   },
   {
     usage: 'promises [node]',
-    summary: 'Show whether host promises are kept (default: all nodes)',
+    summary: 'Show the status of host checks, called promises (default: all nodes)',
     example: `fleetctl promises
-    KEPT is the share of the last 24 hours; exits with 1 if a promise is broken;
+    KEPT is how much of the last 24 hours the check passed; exits with 1 if a promise is broken;
     for the repairs that were tried, run: fleetctl why beta`,
     load: async () => promises,
   },
@@ -163,7 +163,7 @@ export const MEMBERS: readonly Spec[] = [
     usage: 'shutdown',
     summary: 'Drain this host, and stop its programs and daemon for a reboot',
     example: `fleetctl shutdown && reboot
-    needs no key and takes no permit; the host stays a member, and serves again when fleetd starts`,
+    needs no key and ignores the disruption budget; the host stays a member, and serves again when fleetd starts`,
     load: async () => shutdown,
   },
   {

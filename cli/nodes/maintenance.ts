@@ -102,7 +102,7 @@ export const drain = command({
     const why = drainFailure === '' ? 'the host was undrained before the drain finished' : drainFailure
     throw new FleetError('conflict', `${name} stays in service: ${why}`)
   },
-  begun: 'holds a permit and is being drained',
+  begun: 'is being drained, and counts against the disruption budget',
   over: name => `is drained; put it back into service with: fleetctl node undrain ${name}`,
   warnings: unservedApps,
 })
@@ -114,7 +114,7 @@ export const undrain = command({
       throw new FleetError('timeout', `${name} is in service again, but ${drainFailure}`)
     return drain === null
   },
-  begun: 'is returning to service, and releases its permit once it is healthy',
+  begun: 'is returning to service, and counts against the disruption budget until it is healthy',
   over: () => 'is in service again',
 })
 
@@ -139,7 +139,7 @@ export async function consent(
   context.show(
     kept,
     () =>
-      `a rollout may replace ${member.name} until ${stamp(kept.consent?.until ?? 0)}; the consent is valid for one rollout`,
+      `a rollout may update ${member.name} until ${stamp(kept.consent?.until ?? 0)}; the consent is valid for one rollout`,
   )
   return
 }

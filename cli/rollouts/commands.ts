@@ -27,7 +27,7 @@ const REASON: Flag = {
 
 const SIGN_ORDER: Flag = {
   flags: '--sign <file>',
-  help: 'save the signed order to this file instead of sending it; you can submit the file on the web page',
+  help: 'save the signed request to this file instead of sending it; you can submit the file on the web page',
 }
 
 const order = (verb: 'pause' | 'resume' | 'promote' | 'abort', summary: string, more: string): Spec => ({
@@ -60,7 +60,7 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--coordination <group|local>',
-            help: 'with "local", each host upgrades as soon as it has the plan, without asking the voters for a permit (default: group)',
+            help: 'with "local", each host upgrades as soon as it has the plan, however many others are down (default: group)',
             parse: coordination,
           },
           {

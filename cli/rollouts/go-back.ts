@@ -89,7 +89,7 @@ async function assertAllowed(
   if (repeat !== undefined && sign === undefined && !signsAlone(signer))
     throw new FleetError(
       'refused',
-      `generation ${repeat.generation} repeats ${imageName(from)} (it did not change the image), so going back to ${imageName(to)} takes a new plan, and policy ${policy.version} requires ${policy.threshold} operators' signatures on it; run "fleetctl rollout undo ${flagsFor(repeat)} --sign FILE", and have others run: fleetctl rollout approve FILE`,
+      `generation ${repeat.generation} only redeployed ${imageName(from)}, so going back to ${imageName(to)} needs a new plan, and policy ${policy.version} requires ${policy.threshold} operators' signatures on it; run "fleetctl rollout undo ${flagsFor(repeat)} --sign FILE", and have others run: fleetctl rollout approve FILE`,
     )
   return roster.length
 }

@@ -63,7 +63,8 @@ export async function saveOrder(
   const { verb, group, generation } = signed.body
   context.show(
     { file, verb, group, generation },
-    () => `${file} holds the order to ${verb} generation ${generation} of group ${group}; submit it on the web page`,
+    () =>
+      `${file} contains the signed request to ${verb} generation ${generation} of group ${group}; submit it on the web page`,
   )
   return
 }

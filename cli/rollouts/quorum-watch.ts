@@ -12,7 +12,8 @@ const INTERVAL_MS = 5_000
 export async function requireQuorum(context: Context, group: string): Promise<void> {
   const [suspected] = await lostQuorums(context, group)
   if (suspected === undefined || suspected.local) return
-  if (!context.json) printWarnings(context, [`too few voters of group ${group} answer; trying once more`])
+  if (!context.json)
+    printWarnings(context, [`too few voters of group ${group} answered to form a quorum; trying once more`])
   const [lost] = await lostQuorums(context, group)
   if (lost !== undefined) throw new FleetError('no-quorum', `no rollout was started: ${quorumError(lost).message}`)
 }
@@ -52,7 +53,7 @@ export function watchQuorum(
     if (lost === undefined || state === before || signal.aborted) return
     for (const name of rebooting) print(plain(`${name} is rebooting`))
     if (state === 'lost')
-      print(plain(`the rollout goes on by itself wherever a quorum can be reached, but ${quorumError(lost).message}`))
+      print(plain(`the rollout continues only on hosts that can reach a quorum: ${quorumError(lost).message}`))
   }
 
   async function tick(): Promise<void> {

@@ -151,7 +151,7 @@ export async function draftPlan(
   if (preDeploy && plan.coordination === 'local')
     throw new FleetError(
       'refused',
-      `${plan.version} has a preDeploy command, which must run once for the whole group; local coordination cannot ensure that`,
+      `${plan.version} has a preDeploy command, which must run once for the whole group; it cannot be rolled out with local coordination, where each host updates independently`,
     )
   return {
     plan: { ...plan, ...(purpose && { purpose }), ...(onFailure && { onFailure }), ...(preDeploy && { preDeploy }) },

@@ -33,7 +33,7 @@ export async function undo(context: Context, { app, to, ...flags }: Options): Pr
       `cannot undo generation ${generation}: it rolled out ${image.version} again, and there is no previous image to roll back to; ${hasEnded(status) ? 'roll out a different image' : `end it with: fleetctl rollout abort ${flagsFor(status)}`}`,
     )
   context.hint(
-    `Generation ${generation} only rolled out ${image.version} again, so a new plan will go back to ${imageName(earlier)}.`,
+    `Generation ${generation} redeployed the same image (${image.version}), so a new rollout will go back to ${imageName(earlier)}.`,
   )
   return goBack(
     context,
@@ -52,7 +52,10 @@ async function completed(context: Context, ref: RolloutRef, generation: number):
         'not-found',
         `${owner} has no generation ${generation} in its history; see: fleetctl rollout history ${flagsFor(ref)}`,
       )
-    : new FleetError('refused', `cannot go back to generation ${generation} of ${owner}: it is ${past.phase}, not done`)
+    : new FleetError(
+        'refused',
+        `cannot go back to generation ${generation} of ${owner}: that rollout has not completed successfully (phase: ${past.phase})`,
+      )
 }
 
 /** If the rollout repeated the layer's existing image, returns the layer and the last different completed image. */

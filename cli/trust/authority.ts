@@ -74,7 +74,7 @@ export function endorsementOf(
   if (!isDeployer && !policy.publishers.includes(key.publicKey))
     throw new FleetError(
       'refused',
-      `cannot sign ${manifest.name}:${manifest.version}: the key ${key.publicKey.slice(0, 12)} is neither a publisher nor a deployer of this release; see "fleetctl policy show", and name another key with --key`,
+      `cannot sign ${manifest.name}:${manifest.version}: the key ${key.publicKey.slice(0, 12)} is neither a publisher nor a deployer with permission for this release; see "fleetctl policy show", and name another key with --key`,
     )
   return sign(ENDORSEMENT, fleet, Date.now() as Millis, { image }, [key])
 }

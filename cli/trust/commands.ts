@@ -190,7 +190,7 @@ export const AUDIT: Group = {
       summary: 'Check that audit logs have not been altered (default: all members)',
       flags: [{ flags: '--file <file>', help: 'check an exported log instead; needs no daemon' }],
       example: `fleetctl audit verify
-    exits with 1 and names the node and entry if a log was changed, lacks entries or contradicts its signed heads`,
+    exits with 1 and names the node and entry if a log was changed, lacks entries or contradicts its signed checkpoints`,
       load: async () => auditVerify,
     },
     {

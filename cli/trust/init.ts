@@ -36,7 +36,7 @@ export async function init(context: Context): Promise<undefined> {
   const { fleet, info } = await claim(client, before.id, operator)
   context.show({ fleet, node: info.id, operator: operator.publicKey, key: keyFile, keyCreated: made }, () =>
     [
-      `fleet ${fleet} has its first member: ${info.name} (${info.id})`,
+      `created fleet ${fleet} with its first member: ${info.name} (${info.id})`,
       made ? `operator key written to ${keyFile}; keep a copy, it cannot be recovered` : `operator key: ${keyFile}`,
     ].join('\n'),
   )

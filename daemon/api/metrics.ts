@@ -132,13 +132,11 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     'phase',
     () => groups.stats.rounds,
   )
-  counter(
-    'fleet_ledger_notices_total',
-    'Notices of new ledger values that this node gossiped.',
-    () => groups.stats.notices,
-  )
-  gauge('fleet_ledger_notice_max_bytes', 'Size of the largest of those notices, in bytes.', set =>
-    set.set(groups.stats.largestNoticeBytes),
+  counter('fleet_ledger_notices_total', 'Ledger update notices gossiped by this node.', () => groups.stats.notices)
+  gauge(
+    'fleet_ledger_notice_max_bytes',
+    'Size of the largest ledger update notice gossiped by this node, in bytes.',
+    set => set.set(groups.stats.largestNoticeBytes),
   )
   const perGroup = (name: string, help: string, value: (rollout: RolloutStatusView) => number): void =>
     gauge(

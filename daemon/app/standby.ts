@@ -78,7 +78,8 @@ async function startDrivers(config: Config, view: DataDirView, log: Logger): Pro
 }
 
 async function programHostOf(config: Config, view: DataDirView, log: Logger): Promise<ProgramHost> {
-  const refuse = (): Promise<void> => Promise.reject(new Error('the data directory is not open'))
+  const refuse = (): Promise<void> =>
+    Promise.reject(new Error('cannot save fleet membership changes: the data directory is not writable'))
   const trust = createTrust({
     key: view.key,
     store: { saveMembership: refuse, saveRevocations: refuse },

@@ -27,7 +27,7 @@ function* networkConflicts(config: Config): Generator<string> {
   if (config.advertise.some(text => parseEndpoint(text)?.port === 0))
     yield 'advertise needs HOST:PORT with an explicit port when the listen setting uses port 0 (a random port)'
   if (config.interface.length > 0 && config.advertise.length > 0)
-    yield 'interface and advertise both choose the addresses to advertise; set only one'
+    yield 'the settings interface and advertise both choose the addresses to advertise; set only one'
   if (config.interface.length > 0 && !config.listen.every(isWildcard))
     yield 'interface has no effect when listen is set to a specific address; remove one of the two settings, or listen on 0.0.0.0:PORT'
 }

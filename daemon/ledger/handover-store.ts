@@ -99,7 +99,7 @@ export class HandoverStore {
       if (!mayExtend(authority, chain, next))
         throw new FleetError(
           'refused',
-          'this node is not the initial voter for new groups, or that role has reached its maximum number of handovers',
+          'this node is not the initial voter for new groups, or that role has been handed over too many times',
         )
       // Forbid downgrades: an older daemon would ignore the handover and create ledgers that now belong to `heir`.
       await this.#disk.forbidDowngrade()

@@ -97,10 +97,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     const refusal =
       refusalOf(plan, inputOf(state, groups.known(ownGroup()), false)) ??
       (init.holdsPermit(layer)
-        ? refuse(
-            'turn',
-            `layer ${layer} holds a permit for an update in progress; this plan will start after the permit is released`,
-          )
+        ? refuse('turn', `this host is still updating layer ${layer}; this rollout will start after that update ends`)
         : undefined)
     const answer: ProposerOutcome =
       refusal === undefined

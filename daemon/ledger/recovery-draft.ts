@@ -156,7 +156,7 @@ function assertKnown({ newest, hasLostState }: VoterSurvey, { plans, unreached }
   if (unreached?.length === 0)
     throw cannotRecover(
       group,
-      'this host has never reached another member, so it knows neither the ledger nor the members; check its network with "fleetctl doctor", or run the command on another member',
+      'this host has never reached another member, so it has no copy of the ledger or the member list; check its network with "fleetctl doctor", or run the command on another member',
     )
   if (plans.of(group).length > 0)
     throw cannotRecover(

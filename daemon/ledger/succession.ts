@@ -230,7 +230,7 @@ export class Succession {
     if (from >= chain.length) return
     const length = await this.#ask(peer, SYNC_SERVICE, [from, chain.slice(from).map(({ bytes }) => bytes)])
     if (fields.counter.parse(length) < chain.length)
-      throw new FleetError('refused', `${peer} did not accept all handovers of the role of initial voter`)
+      throw new FleetError('refused', `${peer} did not accept the full handover history for the role of initial voter`)
   }
 
   async #ask(

@@ -54,7 +54,7 @@ export async function handOffVote(
     if (step === 'withdraw') await withdrawals.request(newest, attempts++, signal)
   }
   const risk = attempts === 0 ? '' : ', and this host may still become a voter through a pending voter change'
-  throw new FleetError('no-quorum', `too few voters of group ${group} answer to form a quorum${risk}`)
+  throw new FleetError('no-quorum', `too few voters of group ${group} responded to reach a quorum${risk}`)
 }
 
 /** Proposes a voter set without this node. Returns the newest known value, which on failure still lists this node. */

@@ -60,14 +60,14 @@ export function createVoterStore(
         )
         return { bytes, lostUpTo: 0 }
       }
-      problem = bytes === undefined ? 'missing' : 'older than the last saved state'
+      problem = bytes === undefined ? 'missing' : 'out of date'
     } catch (error) {
       if (toFleetError(error).code !== 'corrupt') throw error
       problem = 'damaged'
     }
     log.error(
       { group },
-      `state/ledger/${group} is ${problem}; this node will not vote until the file is restored from the other voters`,
+      `state/ledger/${group} is ${problem}; this node will not vote until it has caught up with the other voters`,
     )
     return { bytes: undefined, lostUpTo: voted ?? Number.POSITIVE_INFINITY }
   }

@@ -205,7 +205,8 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   }
 
   function use(): Running {
-    if (running === undefined) throw new FleetError('unavailable', 'the network is not running')
+    if (running === undefined)
+      throw new FleetError('unavailable', 'cannot contact peers: fleetd is starting or stopping')
     return running
   }
 

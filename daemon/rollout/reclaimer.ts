@@ -41,7 +41,7 @@ export function createReclaimer(
     // Mark the member as left only after the ledger has recorded the loss, because doing so frees up the budget.
     if (member?.status === 'failed') directory.members()?.dismiss(node, false)
     const freed = tokens.length === 0 ? '' : `, and freed permit ${tokens.join(', ')}`
-    const text = `reclaimed ${member?.name ?? node}, which was unreachable for longer than the reclaimAfter period of group ${group}${freed}`
+    const text = `reclaimed ${member?.name ?? node}${freed}: the host was unreachable for longer than the reclaimAfter period of group ${group}, so rollouts continue without it`
     log.warn({ group, node, tokens, event: 'reclaimed' }, text)
     audit.note({ kind: 'force-leave', subject: node, by: 'policy', text })
   }

@@ -183,7 +183,8 @@ export const APP_ROUTES = {
     result: z.object({ apps: list(appSchema), unknown: list(label) }),
   },
   'GET /v1/shared-users': {
-    summary: "List apps that can reach another's secrets or volumes, on up to 16 of the hosts that run the same images",
+    summary:
+      'List apps whose shared Unix user exposes secrets or volumes. Checks up to 16 hosts per group and image set',
     result: z.object({ shared: list(hostSharedUserSchema) }),
   },
   'GET /v1/manifests/:digest': {

@@ -106,7 +106,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
       if (entry.seq - from > begun) report(from + 1, `${span(from + 1, entry.seq - 1)} missing or damaged`)
       const links = broken.at(-1)!
       if (entry.seq - from === 1 && broken.length === 1 && ![links.stated, links.actual].includes(entry.previous))
-        report(entry.seq, `the entry does not follow from entry ${from}: the hash chain is broken`)
+        report(entry.seq, `the entry does not link to the hash of entry ${from}: the hash chain is broken`)
       return
     }
     if (expected === undefined) return
@@ -114,7 +114,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
     else if (entry.seq < expected)
       report(entry.seq, `the entry comes after entry ${expected - 1}: out of order or duplicated`)
     else if (entry.previous !== tip)
-      report(entry.seq, `the entry does not follow from entry ${entry.seq - 1}: one of the two was replaced`)
+      report(entry.seq, `the entry does not link to the hash of entry ${entry.seq - 1}: one of the two was replaced`)
   }
 
   return {

@@ -167,7 +167,7 @@ function assertThreshold(statement: Statement<Policy>, policy: Policy): void {
   if (policy.threshold > policy.operators.length)
     throw new FleetError(
       'unauthorized',
-      `policy ${policy.version}: the signature threshold ${policy.threshold} is more than its ${policy.operators.length} operators can meet`,
+      `policy ${policy.version}: the signature threshold ${policy.threshold} is more than the number of operators (${policy.operators.length})`,
     )
   const lacking = signaturesMissing(policy, statement)
   if (lacking > 0) {

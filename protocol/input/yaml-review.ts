@@ -53,7 +53,7 @@ export function review(contents: unknown, text: string): Review {
     if (isMap(node)) reviewKeys(node, found)
     if (isScalar(node)) reviewScalar(node, text, found)
     if (node.tag?.startsWith('!') === true)
-      found.warnings.push([offsetOf(node), `${node.tag} is a YAML tag, and is dropped; ${QUOTE_IT}`])
+      found.warnings.push([offsetOf(node), `${node.tag} is a YAML tag, not part of the value; ${QUOTE_IT}`])
     const own = { values: 1, characters: isScalar(node) ? (node.source?.length ?? 0) : 0 }
     anchor.size = isCollection(node) ? sum([own, ...node.items.map(walk)]) : own
     return anchor.size
@@ -76,7 +76,7 @@ export function review(contents: unknown, text: string): Review {
     found.problems.push([0, 'the file is too large with its aliases expanded; use fewer aliases'])
   for (const { node, isUsed } of declared)
     if (isScalar(node) && isUsed === undefined)
-      found.warnings.push([offsetOf(node), `&${node.anchor} is a YAML anchor, and is dropped; ${QUOTE_IT}`])
+      found.warnings.push([offsetOf(node), `&${node.anchor} is a YAML anchor, not part of the value; ${QUOTE_IT}`])
   return found
 }
 

@@ -161,21 +161,21 @@ export const planSchema = z
   .refine(plan => plan.canary <= plan.roster.length, 'the plan has more canaries than nodes')
   .refine(
     plan => (plan.strategy === 'canary') === plan.canary > 0,
-    'strategy canary requires canaries, and other strategies may not have them',
+    '"canary" must be at least 1 when "strategy" is "canary", and 0 otherwise',
   )
   .refine(
     plan => (plan.strategy === 'waves') === plan.waves.length > 0,
-    'strategy waves requires waves, and other strategies may not have them',
+    '"waves" must list at least one wave when "strategy" is "waves", and be empty otherwise',
   )
   .refine(
     plan =>
       plan.waves.every((end, at) => end > (plan.waves[at - 1] ?? 0)) &&
       (plan.waves.at(-1) ?? plan.roster.length) === plan.roster.length,
-    'each wave must be larger than the previous one, and the last must cover the whole roster',
+    'the host counts in "waves" are cumulative: they must increase, and end at the number of hosts in the plan',
   )
   .refine(
     plan => plan.strategy !== 'at-once' || plan.maxUnavailable === plan.roster.length,
-    'strategy at-once requires maxUnavailable to equal the roster size',
+    '"maxUnavailable" must equal the number of hosts in the plan when "strategy" is "at-once"',
   )
   .refine(
     plan => plan.coordination === 'group' || plan.strategy === 'at-once',
@@ -206,7 +206,7 @@ export const orderSchema = z
   })
   .refine(
     ({ generation, verb }) => generation > 0 || isNodeVerb(verb),
-    'the order requires a rollout, but the group has had no rollout yet',
+    'this command acts on a rollout, but the group has had no rollout yet',
   )
 export type Order = z.infer<typeof orderSchema>
 export const ORDER: StatementKind<Order> = { domain: 'fleetd/order/1', schema: orderSchema, maxBytes: LIMITS.order }

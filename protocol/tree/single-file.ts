@@ -10,9 +10,9 @@ import { settledFiles } from './settled.ts'
 import { openTree, warnOfMode } from './tree.ts'
 import { Warnings } from './warnings.ts'
 
-const NOT_EXECUTABLE = 'an image of kind file is not executable on a host; build a program with --kind tree'
+const NOT_EXECUTABLE = 'an image of kind "file" is not executable on a host; for a program, use --kind tree'
 const NOT_PRIVATE =
-  'an image of kind file is readable by every user of a host; to keep the file private, build the image from a directory that contains it'
+  'an image of kind "file" is readable by every user of a host; to keep the file private, build the image from a directory that contains it'
 
 /** Whether a file is a program: by its mode, or by its content, since a download loses the mode. */
 export function isExecutable(file: FileEntry): boolean {

@@ -18,7 +18,10 @@ export function refuseIfSuperseded(
   const oldest = readmitted.length === MAX_READMITTED ? readmitted[0] : undefined
   const last = readmitted.find(entry => entry.node === node) ?? oldest
   return last !== undefined && signedAt !== undefined && signedAt <= last.signedAt
-    ? refuse('stale', 'the order was signed before the last readmission; check the clock, and sign it again')
+    ? refuse(
+        'stale',
+        'the command was signed before the latest "fleetctl node readmit"; check your clock, and run the command again',
+      )
     : undefined
 }
 

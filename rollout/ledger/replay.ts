@@ -14,9 +14,9 @@ const signedAtOf = (action: LedgerAction): Millis | undefined =>
 export function refuseIfUsed({ orders = [] }: Progress, action: LedgerAction): Refusal | undefined {
   const signedAt = signedAtOf(action)
   if (signedAt === undefined) return undefined
-  if (orders.includes(signedAt)) return refuse('unchanged', 'this order has been carried out already')
+  if (orders.includes(signedAt)) return refuse('unchanged', 'this command has been carried out already')
   return orders.length === MAX_ORDERS && signedAt < orders[0]!
-    ? refuse('stale', `the order was signed before the last ${MAX_ORDERS} orders of its generation; sign it again`)
+    ? refuse('stale', `the command is older than the last ${MAX_ORDERS} commands for this rollout; sign it again`)
     : undefined
 }
 

@@ -85,7 +85,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
       if (m.stage.at === 'installing' && m.stage.image === move.image) return
       m.stage = { at: 'installing', image: move.image, again: null }
       m.effects.push({ type: 'stage', image: move.image, plan: planToInstall(m, move.image) })
-      setStatus(m, 'fetching', "slot is empty; fetching the group's current image")
+      setStatus(m, 'fetching', "no image is installed; fetching the group's current image")
       return
     case 'replace': {
       const { wanted } = move

@@ -114,7 +114,7 @@ function duringRollout({ now, value, host, current, failing }: DesiredInput, pla
     if (!hasFailed(value, plan.body) && !awaitsPreDeploy(value, plan.body))
       return { type: 'move', kind: 'replace', image, plan }
   }
-  const follows = isSelected ? '; this node is not in its roster, and will update after the rollout finishes' : ''
+  const follows = isSelected ? '; this node is not listed in its plan, and will update after the rollout finishes' : ''
   return stay('rollout', `generation ${value.generation} is ${value.phase}${follows}`)
 }
 
@@ -145,7 +145,10 @@ function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Tar
     if (!hold.lifted.some(select => selects(host, select)))
       return later === undefined ? heldBy(hold) : excludedBy(later)
     if (current !== null && hold.irreversible.includes(current))
-      return stay('held', `the host runs the irreversible image of an aborted generation; ${REMEDY}`)
+      return stay(
+        'held',
+        `the host keeps the image of an aborted rollout, because that image is marked irreversible; ${REMEDY}`,
+      )
   }
   if (newest === undefined) return excludedBy(scopes.at(-1))
   const plan = plans(newest.plan)
@@ -167,7 +170,7 @@ function excludedBy(scope: Terms | undefined): Desired {
   if (scope === undefined)
     return stay('held', `the ledger no longer records which hosts should run the target image; ${REMEDY}`)
   return scope.select === null
-    ? stay('held', `plan ${scope.generation} applies only to the hosts of its roster; ${REMEDY}`)
+    ? stay('held', `plan ${scope.generation} applies only to the hosts that it lists; ${REMEDY}`)
     : stay('unselected', `plan ${scope.generation} does not select this node`)
 }
 

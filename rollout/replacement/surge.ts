@@ -13,7 +13,7 @@ import { succeed, verify } from './verify-health.ts'
 export function handOver(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
   m.stage = { at: 'handing-over', intent, since: now, drains: false, again: null }
   m.effects.push({ type: 'reread', asked: now })
-  setStatus(m, 'verifying', 'the new host is healthy and confirmed; handing over to it')
+  setStatus(m, 'verifying', 'peers have confirmed that the new host is healthy; handing over to it')
 }
 
 export function readBeforeDrain(m: ReplacementState, now: Millis, asked: Millis, value: LedgerValue | null): void {

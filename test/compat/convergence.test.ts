@@ -37,7 +37,7 @@ test('an upgraded host keeps its image and takes part in later rollouts while th
 
   await old.json(...rolloutOf('v2', '--select', 'place=0'))
   const upgraded = await upgrade()
-  await explains(/plan 2 applies only to the hosts of its roster/)
+  await explains(/plan 2 applies only to the hosts that it lists/)
   await old.json(...rolloutOf('v3', '--select', 'place=0', '--analysis', '1h', '--detach'))
   await old.json('rollout', 'abort')
   await explains(/generation 3 was aborted/)

@@ -78,7 +78,7 @@ test('repairs a corrupt chunk from a peer, or from the bundle if no peer has it'
   const alone = await site.ctl('image', 'verify', '--repair', 'disk:v1')
   expect(alone).toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(/1 are damaged \(.+\) and 0 are missing; repaired 0,/),
+    stderr: expect.stringMatching(/1 of \d+ chunks are damaged \(.+\) and 0 are missing; repaired 0,/),
   })
   expect((await site.json<Imported>('image', 'import', bundle('v1'))).newChunks).toBe(1)
   await whole(site)

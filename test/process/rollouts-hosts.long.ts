@@ -133,7 +133,7 @@ test('updates a host in a protected group only after an operator consents for th
   for (const name of NAMES)
     await eventually(`${name} to wait`, async () => /waiting for an operator's consent/.test(await explain(name)))
   expect(await explain('n1')).toContain('(fleetctl node consent n1)')
-  expect((await node('consent', 'n1', '--ttl', '1h')).stdout).toMatch(/a rollout may replace n1 until/)
+  expect((await node('consent', 'n1', '--ttl', '1h')).stdout).toMatch(/a rollout may update n1 until/)
   await eventually('it to be replaced', async () => (await status()).ok === 1, { seconds: 60 })
   expect((await member('n1')).layers[0]!.version).toBe('shop:v1')
   expect(await status()).toMatchObject({ phase: 'rolling', ok: 1, pending: 2, permits: [] })

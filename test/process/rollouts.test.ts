@@ -80,7 +80,7 @@ test('a member that failed before the rollout began counts against the budget un
     return members.some(({ name, status }) => name === 'n3' && status === 'failed')
   })
   const { stdout } = await shop.start('v3', '--dry-run')
-  expect(stdout).toMatch(/warning: 1 of the group is down \(n3\) .*: no host can be updated until/)
+  expect(stdout).toMatch(/warning: 1 host is down \(n3\) .*: no host can be updated until/)
   expect(stdout).toMatch(/skip {2}n3: it is failed/)
   await shop.started('v3')
   await eventually('the others to wait for it', async () => {

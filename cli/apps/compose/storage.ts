@@ -88,7 +88,7 @@ async function bindSource(project: Project, mount: Mount): Promise<string | unde
   const path = resolve(field.node.directory, source)
   const inside = relative(resolve(project.directory), path)
   if (source.startsWith('/') && inside.startsWith('..')) {
-    field.review(`${source} must exist on each host, and the host must have root in its releaseUsers`)
+    field.review(`${source} must exist on each host, and releaseUsers in the host's fleetd.yaml must include root`)
     return source
   }
   if (!(await holdsData(path, mount)))

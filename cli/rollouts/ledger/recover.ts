@@ -69,7 +69,7 @@ export async function ledgerRecover(
   )
   if (ledger.permits.length > 0)
     context.hint(
-      `Each running host returns its permit automatically. Write off the hosts that are gone; to see which still hold a permit, run: fleetctl ledger show ${params.group}`,
+      `Hosts that hold a permit count as down; running hosts release theirs automatically. Write off the hosts that are gone; to see which still hold a permit, run: fleetctl ledger show ${params.group}`,
     )
   return
 }
@@ -81,7 +81,7 @@ function assertAsAsked({ recovery, silent }: RecoveryDraft, group: string): void
   const fault = hidden === undefined ? `is for group ${recovery.group}` : `writes off ${hidden}, which answers`
   throw new FleetError(
     'refused',
-    `cannot recover the ledger of group ${group}: the daemon's draft ${fault}; nothing was signed, use another host`,
+    `cannot recover the ledger of group ${group}: the recovery that the daemon proposed ${fault}; nothing was signed; select a different member with --api`,
   )
 }
 

@@ -14,6 +14,6 @@ export async function assertNewestIsOf(
   if (layer !== app)
     throw new FleetError(
       'conflict',
-      `the newest rollout of group ${group} is of ${layer}, and this daemon is too old to select the rollout of ${app}; see: fleetctl rollout history --group ${group}`,
+      `the newest rollout of group ${group} is for ${layer}, and this daemon is too old to select the rollout of ${app}; see: fleetctl rollout history --group ${group}`,
     )
 }

@@ -171,7 +171,7 @@ function assertLocalAllowed(
       .map(({ name }) => name)
       .join(
         ', ',
-      )}${steady.length > 3 ? ', ...' : ''} of group ${group} share a budget with others, which --coordination local does not enforce; use it only for intermittent hosts or a host that is alone in its group`,
+      )}${steady.length > 3 ? ', ...' : ''} of group ${group} must stay within the group's disruption budget, which --coordination local does not enforce; use it only for intermittent hosts or a host that is alone in its group`,
   )
 }
 

@@ -30,7 +30,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
   if (plan.reversible && others.length > 0) {
     const back = draft.roster.find(({ digest }) => digest === plan.previous)?.version ?? shortNameOf(plan.previous!)
     found.push(
-      `an undo brings every host to ${back}, although ${others.length === 1 ? `${others[0]!.name} runs` : `${others.length} of them run`} a different image now`,
+      `a rollback would move every host to ${back}, although ${others.length === 1 ? `${others[0]!.name} runs` : `${others.length} of them run`} a different image now`,
     )
   }
   if (plan.maxFailed > size)
@@ -61,10 +61,10 @@ export function alreadyDown({ maxUnavailable }: Plan, down: RolloutDraft['down']
   const names = down.slice(0, 3).map(({ name }) => name)
   const who = `${names.join(', ')}${down.length > names.length ? ', ...' : ''}`
   const left = maxUnavailable - down.length
-  return `${down.length} of the group ${down.length === 1 ? 'is' : 'are'} down (${who}) and ${down.length === 1 ? 'counts' : 'count'} against the budget of ${maxUnavailable}: ${
+  return `${down.length} ${down.length === 1 ? 'host is' : 'hosts are'} down (${who}) and ${down.length === 1 ? 'counts' : 'count'} against the disruption budget of ${maxUnavailable}: ${
     left > 0
       ? `only ${left} can be updated at a time`
-      : 'no host can be updated until enough of them are back, or no longer count'
+      : 'no host can be updated until enough of them are back, or no longer count as unavailable'
   }`
 }
 

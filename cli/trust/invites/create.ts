@@ -111,7 +111,7 @@ async function record(context: Context, invite: Statement<Invite>): Promise<void
     const { code, message } = toFleetError(error)
     if (code !== 'not-found')
       printWarnings(context, [
-        `the invite may not be listed by "fleetctl invites list", so keep the token to be able to revoke it: ${message}`,
+        `failed to record the invite: ${message}; it may be missing from "fleetctl invites list", so keep the token in case you need to revoke it`,
       ])
   }
 }

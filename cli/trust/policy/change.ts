@@ -78,7 +78,9 @@ export function changes(before: Policy, after: Policy): string[] {
       : [`registries accept pushes on ${after.pushes === 'publishers' ? 'publishers only' : 'all members'}`]),
     ...((before.signedOrders ?? false) === (after.signedOrders ?? false)
       ? []
-      : [`voters ${after.signedOrders === true ? 'refuse' : 'accept'} the unsigned orders of fleetd 0.1`]),
+      : [
+          `voters ${after.signedOrders === true ? 'refuse' : 'accept'} unsigned rollout commands (such as abort and undo) from fleetd 0.1`,
+        ]),
     ...[...new Set([...Object.keys(before.groups), ...Object.keys(after.groups)])].flatMap(name => {
       const [was, is] = [before.groups[name], after.groups[name]]
       if (is === undefined) return [`group ${name} no longer has its own budget`]
@@ -127,7 +129,7 @@ export function policyWarnings(before: Policy, after: Policy, own: PublicKey | u
   const groups = Object.keys({ ...before.groups, ...after.groups })
   if (groups.some(name => reclaimAfterOf(before, name) === undefined && reclaimAfterOf(after, name) !== undefined))
     found.push(
-      'with reclaimAfter, a partition that lasts longer than that time can leave more hosts down than the budget allows',
+      'a network partition that lasts longer than "reclaimAfter" can leave more hosts down than the budget allows',
     )
   const deployers = (after.deployers ?? []).map(({ key }) => key)
   if (before.deployers?.some(({ key }) => !deployers.includes(key)) === true)

@@ -18,11 +18,16 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
     fields(
       [
         ['fleet', fleet],
-        ['policy', `version ${policy.version}, signed by ${policy.threshold} of ${policy.operators.length} operators`],
+        [
+          'policy',
+          `version ${policy.version}; a change needs ${policy.threshold} of ${policy.operators.length} operators`,
+        ],
         ...policy.operators.map(key => ['operator', key] as const),
         ...policy.publishers.map(key => ['publisher', key] as const),
         ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
-        ...(policy.signedOrders === true ? [['orders', 'voters accept only signed orders'] as const] : []),
+        ...(policy.signedOrders === true
+          ? [['orders', 'voters accept only signed orders (rollout commands such as abort and undo)'] as const]
+          : []),
         ...Object.entries(policy.groups).map(([name, group]) => {
           const budget =
             group.maxUnavailable === undefined ? 'budget set by each plan' : `at most ${group.maxUnavailable} down`

@@ -28,7 +28,7 @@ export function deployerOf(request: IncomingMessage, deployers: Deployers | unde
   if (key === undefined)
     throw new FleetError(
       'unauthenticated',
-      'the key proof is not valid for this TLS connection; connect to the daemon directly, not through a proxy that terminates TLS',
+      'the signature of the deployer key is not valid for this TLS connection; connect to the daemon directly, not through a proxy that terminates TLS',
     )
   if ((deployers?.grantsOf(key).length ?? 0) > 0) return key
   throw new FleetError(

@@ -134,7 +134,10 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     if (to < blobAt.span.to) fetchSegment(blobAt, to, signal).catch(() => undefined)
     const fetched = await local(digest)
     if (fetched === undefined)
-      throw new FleetError('unavailable', `chunk ${digest.slice(0, 12)} was removed right after it was fetched`)
+      throw new FleetError(
+        'unavailable',
+        `chunk ${digest.slice(0, 12)} was fetched, but was removed from the image store before it could be read; try again`,
+      )
     return fetched
   }
   const local = async (chunk: Digest): Promise<Uint8Array | undefined> => {

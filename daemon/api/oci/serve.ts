@@ -37,7 +37,7 @@ export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry |
     assertMayPush: () => assertMayPush(trust.demand(), trust.self),
   })
   const address = await registry.listen(config.oci)
-  log.info({ address }, `a registry for container images is at ${address}`)
+  log.info({ address }, `the container registry is listening on ${address}`)
   return registry
 }
 

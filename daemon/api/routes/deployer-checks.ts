@@ -54,7 +54,7 @@ export async function assertDeployerMayRun(
     if (version !== actual)
       throw new FleetError(
         'refused',
-        `the plan calls its image ${version}, but the image is ${actual}; create the plan again`,
+        `the plan is for ${version}, but its image digest refers to ${actual}; create the plan again`,
       )
   } catch (error) {
     planRefused(audit.note, statement, plan, error)

@@ -162,7 +162,7 @@ export function replicaHandlers(deps: Deps) {
         if (body.image !== digest)
           throw new FleetError(
             'bad-input',
-            `the signed order is for image ${body.image.slice(0, 12)}, not ${reference}`,
+            `cannot set the number of copies: the signed request is for image ${body.image.slice(0, 12)}, not ${reference}`,
           )
         // Store and gossip the order before acting on it.
         await cluster.spread('copies', statement)

@@ -49,7 +49,7 @@ export async function serveWeb(init: WebInit): Promise<Web | undefined> {
     bound = await listen(server, address ?? DEFAULT_WEB, { flag: '--web' })
   } catch (error) {
     if (address !== undefined) throw error
-    log.info(`the web page is not served: ${toFleetError(error).message}`)
+    log.info(`continuing without the web page: ${toFleetError(error).message}`)
     return undefined
   }
   server.on('error', error => log.error({ err: error }, `web server on ${bound} failed`))

@@ -108,7 +108,7 @@ export function createAuditor(init: AuditorInit): Auditor {
       if (after !== null && !isAfter(after, next))
         throw new FleetError(
           'corrupt',
-          "cannot read the rest of the node's audit log: the node returned a page that does not advance the read position",
+          "cannot read the rest of the node's audit log: the node returned an invalid position for the next page",
         )
       next = after
     }

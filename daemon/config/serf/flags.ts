@@ -76,7 +76,7 @@ function unknownFlag(name: string): string {
   // If a flag and its value were quoted as one argument, omit the value from the message, since it may be secret.
   const [flag = '', value] = name.split(/\s/)
   const unknown = `unknown flag ${quoted(`-${flag}`)}`
-  if (value !== undefined) return `${unknown} with a space and more text in the same argument; write -flag=value`
+  if (value !== undefined) return `${unknown}: the argument contains a space; write -flag=value`
   if (
     flag === 'config' ||
     ALL_OPTIONS.some(({ key }) => [flagOf(key), `--no${flagOf(key).slice(1)}`].includes(`--${flag}`))

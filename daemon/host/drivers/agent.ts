@@ -117,7 +117,7 @@ function assertLaunched(directory: string, { FLEET_LAUNCHER }: NodeJS.ProcessEnv
       : `the launcher was started for a different directory, ${FLEET_LAUNCHER}`
   throw new FleetError(
     'bad-input',
-    `a layer with driver agent needs fleetd to be started by fleetd-launcher, but ${found}; start it with: fleetd-launcher ${directory} fleetd FLAGS`,
+    `a layer with "driver: agent" needs fleetd to be started by fleetd-launcher, but ${found}; start it with: fleetd-launcher ${directory} fleetd FLAGS`,
   )
 }
 

@@ -219,7 +219,7 @@ export const busy = (reason: string): FleetError => new FleetError('unavailable'
 export const notRemovable = (layer: string): FleetError =>
   new FleetError(
     'refused',
-    `cannot empty layer ${layer}: only layers whose program fleetd supervises can be undeployed`,
+    `cannot undeploy layer ${layer}: only layers whose program fleetd supervises can be undeployed`,
   )
 
 /** Classifies a failed flip for the replacement state machine. */

@@ -148,7 +148,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (pin === undefined || run === undefined) return undefined
     const program = { runtime: pin.workload.runtime, run, isProven: pin.proven, processes: this.program.processes }
     return foreignAnswer(program, check).catch(
-      error => void this.init.log.warn({ err: error }, `cannot find out which process answers check ${check.name}`),
+      error =>
+        void this.init.log.warn({ err: error }, `cannot identify the process on the port of check ${check.name}`),
     )
   }
 
@@ -230,7 +231,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     this.context
       .inTurn(async () => {
         if (this.context.slots.current().digest !== digest || this.pins.get(digest) !== pin) return
-        this.init.log.warn('the program never became healthy with its old run settings; applying the configured ones')
+        this.init.log.warn('the program is failing with its old run settings; restarting it with the new ones')
         await this.switchTo(digest, { workload: this.desired(digest), proven: false })
       })
       .catch(logError)

@@ -161,7 +161,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
         return note(promise, 'promise', `promise ${name} is broken: ${effect.reason}`, { state: 'broken' })
       case 'mended': {
         const since = new Date(effect.keptSince).toISOString()
-        const text = `promise ${name} is kept again; it has been healthy since ${since}`
+        const text = `promise ${name} has recovered; it has been healthy since ${since}`
         log.info({ promise: name }, text)
         return note(promise, 'promise', text, { state: 'over' })
       }
@@ -183,7 +183,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
       await init.replace(promise.config.layer!, reason)
     } catch (error) {
       const why = toFleetError(error).message
-      log.error({ promise: promise.name }, `${reason}; failed to taint its slot for reinstallation, will retry: ${why}`)
+      log.error({ promise: promise.name }, `${reason}; failed to mark its layer for reinstallation, will retry: ${why}`)
       input(promise, { type: 'not-replaced' })
     }
   }
@@ -233,7 +233,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
       if (promise.checks !== undefined)
         throw new FleetError(
           'refused',
-          `promise ${name} has its own check; only a host promise with a ttl accepts reports`,
+          `cannot report a status for promise ${name}: it has its own check, which fleetd runs; only a host promise with a ttl accepts reports`,
         )
       input(promise, { type: 'reported', problem })
     },

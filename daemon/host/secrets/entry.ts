@@ -57,7 +57,7 @@ export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null
   if (payload === null) return { statement, payload }
   const value = payload.subarray(SECRET_SALT_BYTES)
   if (payload.byteLength < SECRET_SALT_BYTES || value.includes(0) || !isUtf8(value))
-    throw new FleetError('corrupt', `the payload of secret ${name} is not a salt followed by UTF-8 text without NUL`)
+    throw new FleetError('corrupt', `secret ${name} is malformed: expected a salt, then UTF-8 text without NUL bytes`)
   // Copy the payload, so that the larger message buffer can be garbage-collected.
   return { statement, payload: new Uint8Array(payload) }
 }

@@ -52,7 +52,7 @@ export class Resolver {
     if (body.name === name && isForUs) return textOf(entry.payload)
     throw new FleetError(
       'refused',
-      `the release's secret ${name} refers to secret ${body.name} of group ${body.group}, so the name or group does not match; deploy the app again for group ${group()}`,
+      `the release needs secret ${name} of group ${group()}, but refers to secret ${body.name} of group ${body.group}; deploy the app again for group ${group()}`,
     )
   }
 

@@ -94,7 +94,7 @@ export function createActivation(
           type: 'flip-failed',
           image,
           why: 'late',
-          reason: 'the last permit check is too old; the permit has to be read again',
+          reason: 'the update is delayed until this host has confirmed that it still holds its permit',
         }
       // Delay a first install while the host is out of service. The ledger would not stop it: a first install needs no
       // permit, and a whole-host permit does not count against this app's budget.

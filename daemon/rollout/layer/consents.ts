@@ -70,7 +70,7 @@ export async function createConsents(init: {
     },
     report: () => (given === undefined || given.until <= now() ? null : given),
     async give(until, reason, by) {
-      if (until <= now()) throw new FleetError('refused', 'this consent has already expired')
+      if (until <= now()) throw new FleetError('refused', 'the consent has already expired; check the clocks')
       if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'a consent can be valid for 31 days at most')
       await save({ until, plan: null, reason, by })
       const text = `a rollout may replace this host until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`

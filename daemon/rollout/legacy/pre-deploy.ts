@@ -12,5 +12,8 @@ export function assertKeepsPreDeploy(plan: Plan, manifest: Manifest | undefined,
     ({ image }) => image === plan.image,
   )
   if (plan.preDeploy === true || plan.purpose !== undefined || plan.image === plan.previous || hasRun) return
-  throw new FleetError('refused', `${plan.version} has a preDeploy command that this plan leaves out; upgrade fleetctl`)
+  throw new FleetError(
+    'refused',
+    `${plan.version} has a preDeploy command that this rollout would skip; upgrade fleetctl`,
+  )
 }

@@ -179,10 +179,7 @@ class HostDowntime implements Downtime {
     await this.init.record.save('serving')
     if (signal.aborted) return
     this.setQuiet(false)
-    this.init.log.info(
-      { event: 'shutdown-undrain' },
-      'finished undoing the drain that prepared this host for a shutdown',
-    )
+    this.init.log.info({ event: 'shutdown-undrain' }, 'undrained this host, which had been drained for a shutdown')
   }
 
   private async undrain(name: string, driver: BootingDriver, signal: AbortSignal): Promise<void> {

@@ -37,7 +37,7 @@ export async function giveUpPermit(init: GiveUpInit): Promise<void> {
       )
   }
   log.warn(
-    'this host is leaving with a permit that could not be released; if the host does not return, write it off to free the permit',
+    'this host is leaving with a permit that could not be released; if the host does not return, free the permit with "fleetctl node write-off"',
   )
 }
 

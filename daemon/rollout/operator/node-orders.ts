@@ -86,7 +86,7 @@ export async function createNodeOrders(init: {
     if (order.clock < forgottenUntil)
       throw new FleetError(
         'refused',
-        'this node has lost its list of executed orders since the order was signed, so it cannot rule out a replay; sign it again',
+        'this node has lost its list of executed orders, so it cannot tell whether this order has already run; sign it again',
       )
     if (now() - order.clock > ORDER_TTL_MS)
       throw new FleetError(

@@ -62,7 +62,7 @@ export async function readOrThrow(
   if (value !== null) return value
   throw new FleetError(
     'no-quorum',
-    `too few voters of the ledger of group ${group} answer; see "fleetctl ledger show ${group}" and bring their hosts back`,
+    `cannot read the ledger of group ${group}: too few voters responded; see "fleetctl ledger show ${group}" and bring their hosts back`,
   )
 }
 
@@ -131,7 +131,7 @@ export function createRolloutReports(
     const isOffline = node.directory.members()?.links().length === 0
     const timeoutMs = isOffline ? OFFLINE_READ_TIMEOUT_MS : OPTIONAL_READ_TIMEOUT_MS
     const value = await ledger.read(group, timeLimit(timeoutMs, signal))
-    const note = "no voter of the group can be reached; this is the status in this host's local ledger"
+    const note = "no voter of the group can be reached; showing only this host's local rollout status"
     return value === null ? { ledgers: own, note } : { ledgers: [{ value, plans }] }
   }
 

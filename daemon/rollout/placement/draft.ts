@@ -112,7 +112,7 @@ function assertEnoughMatch(view: PlacementView, placement: Placement, hosts: rea
   if (unknown.length > 0) fail(`placement.hosts: group ${group} has no host named ${unknown.join(', ')}`)
   const matching = countMatching(hosts)
   const tags = placement.tags.map(([key, pattern]) => `${key}=${pattern}`).join(', ')
-  if (matching === 0) fail(`the placement${tags && ` (${tags})`} matches no host of group ${group} that runs releases`)
+  if (matching === 0) fail(`the placement${tags && ` (${tags})`} matches no host of group ${group} that can run apps`)
   const replicas = placement.replicas ?? 1
   if (matching < replicas)
     fail(

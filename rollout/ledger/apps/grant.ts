@@ -52,7 +52,7 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
   if (cap !== undefined && new Set([node, ...ledger.permits.map(permit => permit.node)]).size > cap)
     return refuse(
       'budget',
-      `disruption budget exhausted: the policy allows ${cap} of the group's hosts to hold permits`,
+      `disruption budget exhausted: the policy allows ${cap} of the group's hosts to be out of service at once`,
     )
   const isNamed = name !== undefined && ledger.permits.length < MAX_NAMED_PERMITS
   return { token: ledger.nextToken, node, ...(isNamed && { name }), zone, since: now, ...grant }

@@ -84,7 +84,8 @@ function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusa
 export function finish(before: AppState, plan: Plan | undefined, action: ActionOf<'finish'>): AppState | Refusal {
   const { job: name, due, node, id, outcome, code, now } = action
   const run = runOf(before, name, due)
-  if (run?.id !== id || run.node !== node) return refuse('stale', `the ledger has no such run of ${name}`)
+  if (run?.id !== id || run.node !== node)
+    return refuse('stale', `the ledger has no record that this host started this run of job ${name}`)
   if (run.end !== null && (run.end.outcome !== 'lost' || outcome === 'lost'))
     return refuse('unchanged', 'the ledger has already recorded this result')
   const job = before.jobs!.find(each => each.name === name)!

@@ -106,6 +106,6 @@ export function overPolicy(
   if (allowed === undefined || plan.maxUnavailable <= allowed) return undefined
   return {
     refused: 'over-budget',
-    reason: `plan ${generation} would take ${plan.maxUnavailable} hosts of group ${group} down at once, but policy ${policy.version} allows ${allowed} of its ${size} members`,
+    reason: `plan ${generation} would take ${plan.maxUnavailable} hosts of group ${group} down at once, but policy ${policy.version} allows ${allowed} of the group's ${size} members to be down`,
   }
 }

@@ -69,7 +69,10 @@ test.each([
   ['run: { checks: [{ tcp: nowhere }] }', ':12: environments.staging.run.checks.0.tcp: expected HOST:PORT'],
   ['run: { services: { web: { weight: 1 } } }', ':12: environments.staging.run.services.web.port: it is required'],
   ['source: null', ':12: environments.staging.source: it is required'],
-  ['run: { command: null }', ':12: environments.staging.run.command: it is required for a program'],
+  [
+    'run: { command: null }',
+    ':12: environments.staging.run.command: this setting is required unless the source is a container image',
+  ],
   ['run: { env: { LEVL: null } }', 'the file has no run.env.LEVL to remove; did you mean LEVEL?'],
   ['placement:', ':12: environments.staging.placement: it is empty; give it a value, write null to remove'],
   ['environments: { inner: {} }', ':12: environments.staging.environments: environments cannot be nested'],

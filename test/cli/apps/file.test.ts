@@ -121,7 +121,10 @@ test('reports all errors at once, each with its line number', async () => {
 })
 
 test.each([
-  ['name: shop\nsource: .\n', 'deploy.yaml:1: run.command: it is required for a program'],
+  [
+    'name: shop\nsource: .\n',
+    'deploy.yaml:1: run.command: this setting is required unless the source is a container image',
+  ],
   [`${CLEAN}  ports: ["80:80"]\n`, 'deploy.yaml:8: run.ports: this setting is only for containers'],
   [`${CLEAN}  secrets: [PORT]\n`, 'deploy.yaml:8: run.secrets.0: PORT is in both run.secrets and run.env'],
   [

@@ -20,7 +20,7 @@ test('the missing-replica message says whether failover is automatic', () => {
 
 test.each([null, 60_000])('attributes an unassigned replica to too few matching hosts (failover %s)', failover => {
   expect(missingReplicas({ ...worker(failover, true), assigned: 1 })).toBe(
-    'worker in web has 1 of 2 replicas; too few hosts in service match its placement',
+    'worker in web has 1 of 2 replicas; too few available hosts match its placement',
   )
   expect(missingReplicas({ ...worker(failover, true, false), assigned: 2 })).not.toContain('too few')
 })

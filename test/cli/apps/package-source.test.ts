@@ -90,7 +90,7 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
   test('keeps a jar packed and warns if the command refers to neither the jar nor its contents', async () => {
     const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', { command: 'serve' })
     expect(listingOf(slot)).toEqual(['644 app.jar'])
-    expect(warnings).toEqual([expect.stringMatching(/run\.command does not name; .* \.zip name/)])
+    expect(warnings).toEqual([expect.stringMatching(/run\.command does not refer to it; .* \.zip name/)])
   })
 })
 

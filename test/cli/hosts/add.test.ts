@@ -189,7 +189,7 @@ test('refuses to add a host while any member runs fleetd 0.1', async () => {
   const old = await world.host('old', { 'GET /v1/members': () => ({ members: [member('legacy', { features: [] })] }) })
   await found(old)
   const { code, stderr } = await add(['old', 'beta'])
-  expect(stderr).toContain('fleetd 0.1 does not enforce one-time invites, and runs on legacy')
+  expect(stderr).toContain('fleetd 0.1 does not enforce one-time invites, and is still running on legacy')
   expect([code, installs(beta)]).toEqual([5, 0])
 })
 

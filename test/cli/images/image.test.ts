@@ -234,7 +234,7 @@ test('verify exits with 1 when a chunk is damaged', async () => {
   const bad = await ctl.run(['image', 'verify', 'shop:v1'])
   expect(bad.code).toBe(1)
   expect((await ctl.run(['image', 'verify', '--repair', 'shop:v1'])).stdout).toContain('repaired 1 from peers')
-  expect(bad.stderr).toMatch(/of 3 chunks 1 are damaged \([0-9a-f]{12}\) and 0 are missing/)
+  expect(bad.stderr).toMatch(/1 of 3 chunks are damaged \([0-9a-f]{12}\) and 0 are missing/)
 })
 
 test('peers lists the peers that served an image and marks banned peers', async () => {

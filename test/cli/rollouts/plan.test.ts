@@ -273,7 +273,7 @@ test('warns about risky plan settings', () => {
   expect(said({ force: true })).toMatch(/--force/)
   const down = [{ node: NODES[0]!, name: 'old' }]
   expect(warnings(compose(9, { maxUnavailable: 2 }), draft(9, { down }))).toEqual([
-    expect.stringMatching(/^1 of the group is down \(old\) .* budget of 2: only 1 can be updated/),
+    expect.stringMatching(/^1 host is down \(old\) .* budget of 2: only 1 can be updated/),
   ])
   expect(warnings(compose(9, {}), draft(9, { down }))).toEqual([
     expect.stringMatching(/budget of 1: no host can be updated until/),
@@ -290,12 +290,12 @@ test('maxFailed defaults to half the group size, rounded up and capped at 3', ()
   expect([1, 2, 3, 4, 5, 9].map(size => compose(size, {}).maxFailed)).toEqual([1, 1, 2, 2, 3, 3])
 })
 
-test('warns when a rollback would move a host to an image that it does not run now', () => {
+test('warns when the rollback target differs from the image that a host runs before the rollout', () => {
   const drafted = draft(3)
   const digests = [drafted.previous, image('c'), null]
   const roster = drafted.roster.map((one, at) => ({ ...one, digest: digests[at]!, version: `shop:${at}` }))
   expect(warnings(compose(3, {}), { ...drafted, roster })).toEqual([
-    'an undo brings every host to shop:0, although n1 runs a different image now',
+    'a rollback would move every host to shop:0, although n1 runs a different image now',
   ])
 })
 

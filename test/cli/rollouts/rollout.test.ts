@@ -253,7 +253,7 @@ test.each(['pause', 'undo'])('rollout %s --sign writes the order to a file that 
   await ctl.json(...start('--detach'))
   const file = join(ctl.dir, `${verb}.signed`)
   const order = ['rollout', verb, '--sign', file]
-  expect((await ctl.run(order)).stdout).toContain(`holds the order to ${verb} generation 1 of group web`)
+  expect((await ctl.run(order)).stdout).toContain(`contains the signed request to ${verb} generation 1 of group web`)
   expect(fake.orders).toEqual([])
   const statement = Buffer.from((await readFile(file, 'utf8')).trim(), 'base64url')
   await fake.handlers['POST /v1/orders']({ body: { statement } }, AbortSignal.timeout(1_000))

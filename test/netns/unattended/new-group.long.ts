@@ -70,7 +70,7 @@ describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has le
     await leave(founder)
     await operator(V0_2.fleetctl, box, heir).json('revoke', founder.name, '--reason', 'retired')
 
-    // The founder is revoked, so new hosts can trust its handover only through its successor (`heir`).
+    // The founder is revoked, so new hosts need `heir` to vouch for the handover of the initial voter's role.
     const fresh = await Promise.all(hosts.slice(2, 4).map(host => addHost(box, heir, on(host))))
     await votersBecome(heir, 3)
     await leave(heir)

@@ -13,7 +13,7 @@ test.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))(
     const following = here.ctl(...release('v2', { rollout: { minHealthy: '5s' } }))
     await expect.poll(ledger, POLL).toMatchObject({ generation: 2 })
     for (const { host } of others) host.cable('eth0', 'down')
-    await following.prints('the rollout goes on by itself')
+    await following.prints('the rollout continues only on hosts that can reach a quorum')
     const commands = [
       release('v3'),
       ['restart', 'shop'],

@@ -43,7 +43,7 @@ test("a bundle installs a device's first release, and a repeat export starts no 
   await kill(hosts[1])
   const args = [...deployOf(box, 'nav', 'v1'), '--export', bundle]
   expect(await accepted(...args)).toContain(
-    'has reached 1 of 2 hosts, and goes on by itself as these offline devices return: n1',
+    'has reached 1 of 2 hosts, and will continue automatically when these offline devices reconnect: n1',
   )
   expect(await accepted('status')).toMatch(
     /nav +web +v1 +1\/2 +1\/2 .*\n\nnav on n1: .* with nothing, 1 release behind\n$/s,
@@ -93,7 +93,7 @@ test('deploying again renews a local plan that has expired, and JSON output name
   const { box, shore, hosts, accepted } = await fleet('intermittent')
   await kill(hosts[0])
   const release = (expires: string) => deployOf(box, 'nav', 'v1', { rollout: { coordination: 'local', expires } })
-  expect(await accepted(...release('5s'), '--format', 'json')).toContain('offline devices return: n0')
+  expect(await accepted(...release('5s'), '--format', 'json')).toContain('offline devices reconnect: n0')
   await accepted(...release('1h'))
   await runs(await hosts[0].restart(), 'v1')
   expect(await historyOf(shore)).toHaveLength(2)
@@ -146,7 +146,7 @@ test('a rollback that waits for an offline device does not block the next deploy
   await kill(hosts[2])
   await accepted(...deployOf(box, 'nav', 'v2', { rollout }))
   await kill(hosts[1])
-  expect(await accepted('rollback', 'nav')).toContain('these offline devices return: n1')
+  expect(await accepted('rollback', 'nav')).toContain('these offline devices reconnect: n1')
   await runs(hosts[0], 'v1')
   expect(await accepted(...deployOf(box, 'nav', 'v3', { rollout }))).toContain(
     'supersedes the unfinished rollout of nav:v2',

@@ -99,7 +99,9 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))(
     test('prefers a directory to an image of the same name', async () => {
       await writeFiles(box.dir, { 'podman-app:v1/a': '' })
       const result = await deploy({ name: 'a', source: 'podman-app:v1' })
-      expect(result.stdout + result.stderr).toContain('run.command: it is required for a program')
+      expect(result.stdout + result.stderr).toContain(
+        'run.command: this setting is required unless the source is a container image',
+      )
     })
 
     test('builds an image for each platform', async () => {

@@ -139,7 +139,7 @@ test('a pinned replica stops when no host matches its placement, and status give
   expectExit(await pinned.deploy({ placement: { replicas: 1, tags: { disk: 'ssd' }, failover: 'never' } }), 0)
 
   expectExit(await hosts[3]!.ctl('tags', '--delete', 'disk'), 0)
-  await expect.poll(() => ctl('status', 'pinned'), SOON).toContain('0 of 1 replica; too few hosts in service match')
+  await expect.poll(() => ctl('status', 'pinned'), SOON).toContain('0 of 1 replica; too few available hosts match')
   expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
   expect(await pinned.settlesOn(1)).toEqual([3])
   await ctl('undeploy', 'pinned')

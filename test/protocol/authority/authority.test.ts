@@ -67,7 +67,9 @@ describe('a policy chain', () => {
     expect(thrown(() => authorityFrom([first([a])]))).toEqual(unauthorized(/1 of the 2 signatures/))
     expect(thrown(() => authorityFrom([first([a, stranger])]))).toEqual(unauthorized(/1 of the 2 signatures/))
     const never = sign(POLICY, '', NOW, policy([a], { threshold: 2 }), [a])
-    expect(thrown(() => authorityFrom([never.bytes]))).toEqual(unauthorized(/threshold 2 is more than its 1 operators/))
+    expect(thrown(() => authorityFrom([never.bytes]))).toEqual(
+      unauthorized(/threshold 2 is more than the number of operators \(1\)/),
+    )
   })
 
   it('requires a new policy to meet both the previous and its own signature threshold', () => {

@@ -98,7 +98,7 @@ describe('conditions that block convergence', () => {
 
   test('a fleetd 0.1 plan does not apply to hosts outside its roster', () => {
     const ledger = group().roll('v1', { select: undefined }).roll('v2', { select: undefined })
-    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/plan 2 applies only to the hosts of its roster/))
+    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/plan 2 applies only to the hosts that it lists/))
     expect(moveOf(ledger.order('undo').finish(), 'v2')).toMatchObject(stays(/plan 1 applies only to/))
   })
 

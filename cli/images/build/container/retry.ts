@@ -43,7 +43,7 @@ export function nextDelayMs(error: TransientError, failures: number, random: num
     new FleetError('unavailable', `${error.message}, ${why}; ${remedy}`, { cause: error })
   if (retryAfterMs > MAX_RETRY_AFTER_MS)
     return giveUp(`and the server asks for a wait of ${span(retryAfterMs)} before a retry`)
-  if (failures > maxRetries) return giveUp(`in the last of ${failures} attempts`)
+  if (failures > maxRetries) return giveUp(`giving up after ${failures} attempts`)
   return Math.max(retryAfterMs, FIRST_DELAY_MS * 2 ** (failures - 1) * (1 + random / 4))
 }
 

@@ -14,8 +14,8 @@ import { openSource } from '../source.ts'
 import { measureOnce } from './earlier-image.ts'
 
 const LOSSY =
-  'the daemon is too old to keep private modes and the mtimes of Python sources: in this image every file is ' +
-  'readable by all users, and bytecode is stale; upgrade fleetd on this host and build again'
+  'the daemon is too old to keep private file permissions and the modification times of Python files: in this image every file is ' +
+  'readable by all users, and .pyc files are stale; upgrade fleetd on this host and build again'
 
 /**
  * Asks a daemon without upload support to build from `path` itself. Throws `refused` unless the daemon is local and
@@ -29,7 +29,7 @@ export async function buildOnOldDaemon(context: Context, path: string, manifest:
   if (!client.address.startsWith('unix:'))
     throw refused('to accept uploads', 'copy the files to its host and run "fleetctl image build" over its unix socket')
   if (kind === 'oci' || (kind === 'tree' && !(await stat(path)).isDirectory()))
-    throw refused(`to make a tree of the file ${quote(path)}`, 'unpack or copy it into a directory and build that')
+    throw refused(`to unpack the file ${quote(path)}`, 'unpack or copy it into a directory and build that')
   if (kind === 'tree' && (await readDirectory(path, context.signal, PACKING_0_1)).size > manifest.size)
     throw refused(`to leave a fleet's private key out of ${quote(path)}`, 'move the key out of that directory')
   const meter = createMeter(context, 'building')
@@ -41,7 +41,7 @@ export async function buildOnOldDaemon(context: Context, path: string, manifest:
   if (kind === 'tree' && built.digest === (await digestWithoutMetadata(context, path, manifest)))
     return { ...built, warnings: [LOSSY] }
   throw refused(
-    `to accept uploads, and it found other content at ${quote(path)}, so nothing was signed`,
+    `to accept uploads, and it found other content at ${quote(path)} than fleetctl did, so nothing was signed`,
     'run the build where fleetctl and the daemon see the same files',
   )
 }

@@ -48,7 +48,7 @@ export function containerEnvironment({ env, run }: Pick<ProgramInstance, 'env' |
     } else
       throw new FleetError(
         'refused',
-        `secret ${name} has several lines or is very long, so it cannot be passed to a container safely under its current name; ` +
+        `secret ${name} has several lines or is very long, so it must be passed in the environment of the docker or podman command, where only some names are safe; ` +
           `give it a name such as APP_TLS_KEY (ending in ${SECRET_ENDINGS.join(', ')}), or encode it with base64 -w0`,
       )
   }

@@ -16,7 +16,8 @@ export async function readAppFile(path: string, directories: readonly string[], 
     if (isInAny(path, directories) && !(await mayLeadTo(await readlink(opened), directories)))
       throw new Error("the path is a link out of the app's directories; specify the link's target instead")
     const info = await file.stat()
-    if (!info.isFile() || info.size > maxBytes) throw new Error(`the path is not a file of at most ${maxMiB} MiB`)
+    if (!info.isFile() || info.size > maxBytes)
+      throw new Error(`the path is not a file, or is larger than ${maxMiB} MiB`)
     return await buffer(createReadStream(opened, { end: maxBytes }))
   } finally {
     await file.close()

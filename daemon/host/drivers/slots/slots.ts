@@ -77,7 +77,10 @@ export function createSlots(directory: string, keep: () => number, files: Spared
         if (slot === now.current) return now
         if (slot === null) return { ...now, current: null, previous: null }
         if (now.slots[slot] === undefined)
-          throw new FleetError('corrupt', `slot ${slot} of ${table.root} is running but is recorded as empty`)
+          throw new FleetError(
+            'corrupt',
+            `slot ${slot} of ${table.root} is in use, but fleetd has no record of its image`,
+          )
         return { ...withSlot(now, slot, { since: Date.now() }), current: slot, previous: now.current }
       }),
 

@@ -133,7 +133,9 @@ describe.concurrent('registry pulls', () => {
 
   test('gives up after three attempts on a registry that has never responded', async context => {
     const { pull } = await registryWith(context, { 'manifests/1': Array(9).fill(reset) })
-    await context.expect(pull()).rejects.toThrow(/cannot reach .*last of 3 attempts; check the registry's address/)
+    await context
+      .expect(pull())
+      .rejects.toThrow(/cannot reach .*giving up after 3 attempts; check the registry's address/)
   })
 
   test('aborts when interrupted during a retry delay', async context => {

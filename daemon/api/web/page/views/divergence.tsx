@@ -47,7 +47,8 @@ function inOneSentence(layers: readonly Layer[]): string {
   const diverged = countDiverged(layers)
   if (layers.length === 0) return 'No member has a layer to replace.'
   const hasUnselected = layers.some(({ unselected = 0 }) => unselected > 0)
-  if (diverged === 0) return `Every member runs its target image${hasUnselected ? ', or is not selected for it' : ''}.`
+  if (diverged === 0)
+    return `Every member runs its target image${hasUnselected ? ', or was not selected for the rollout' : ''}.`
   return `${plural(diverged, 'member')} ${diverged === 1 ? 'runs' : 'run'} an image other than the target.`
 }
 
