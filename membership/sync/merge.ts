@@ -147,8 +147,8 @@ export function createMerger(init: MergerInit): Merger {
       case 'suspicion': {
         const { body } = item.statement
         if (refutes(record, item.statement)) return
-        // Ignore an incarnation that this run never signed. If it exists, its record will arrive too; if not, a forged
-        // suspicion must not drive the epoch up.
+        // Ignore a suspicion about an incarnation that this process never signed: it may be forged to inflate the epoch.
+        // If the incarnation is real, its signed record will arrive too.
         if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
         // Penalize local health only once per incarnation: further suspicions add no information.
         if (localNode.nextAt() > now + profile.probeInterval && overlay.mayObserve(item.observer, self))

@@ -199,7 +199,7 @@ export type ReplacementInput =
   | { readonly type: 'health'; readonly health: Health; readonly reason: string }
   /** The program exited. Sent after the `health` input that the exit causes. */
   | { readonly type: 'exited'; readonly exit: Exit }
-  /** The host cannot reach its group. The daemon repeats this input for as long as `isInDoubt()` returns true. */
+  /** The host cannot reach its group. The daemon repeats this input for as long as the status has `isInDoubt`. */
   | { readonly type: 'cut-off' }
   | { readonly type: 'contact-checked'; readonly isCutOff: boolean }
   /** Whether enough peers see this node alive and passing. */

@@ -107,10 +107,13 @@ test.each([
   ['output', withHost({ name: z.string().optional() }), '.hosts[].name is no longer always there'],
   ['input', withHost({ state: z.enum(['up']).nullable() }), '.hosts[].state lost the value "down"'],
   ['input', withHost({ zone: z.string() }), '.hosts[].zone is now required'],
-] as const)('the %s schema comparison reports only breaking changes (%#)', (direction, next, expected) => {
-  const changes = breakingChanges(z.toJSONSchema(OLD) as Schema, z.toJSONSchema(next) as Schema, direction, '')
-  expect(changes.at(-1)).toBe(expected)
-})
+] as const)(
+  'the comparison of %s schemas between releases reports only breaking changes (%#)',
+  (direction, next, expected) => {
+    const changes = breakingChanges(z.toJSONSchema(OLD) as Schema, z.toJSONSchema(next) as Schema, direction, '')
+    expect(changes.at(-1)).toBe(expected)
+  },
+)
 
 test('building an old release in a shallow clone fails and suggests git fetch --unshallow', async () => {
   const clone = join(box.dir, 'shallow')

@@ -24,7 +24,7 @@ test('syncs over a new link immediately, unless it must wait for a gossip storm 
   expect(sentTo(PEER, it.pass(1_500))).toEqual(['digest'])
 })
 
-test('syncs over a new link before the link can be dropped as unneeded, even in an endless gossip storm', () => {
+test('syncs with a new peer before the connection is closed as unneeded, even under constant gossip load', () => {
   const it = bench()
   storm(it)
   const effects = it.give({ type: 'linkUp', peer: PEER })

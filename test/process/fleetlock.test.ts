@@ -68,7 +68,7 @@ const start = (version: string, ...flags: string[]) =>
     ...['--min-healthy', '100ms', '--deadline', '20s', '--timeout', '60s', ...flags],
   )
 
-test('grants one reboot lock at a time by default, and holds it until steady-state', async () => {
+test('grants one reboot lock at a time by default, and holds it until the client calls steady-state', async () => {
   expect(await ask(0, 'steady-state')).toEqual({ status: 200 })
   expect(await ask(0, 'pre-reboot')).toEqual({ status: 200 })
   expect(await ask(0, 'pre-reboot')).toEqual({ status: 200 })

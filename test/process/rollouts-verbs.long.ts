@@ -84,7 +84,7 @@ test('pauses a stalled rollout at its progress deadline, and resumes when the fa
   expect(rollouts).toMatchObject([{ group: 'web', phase: 'done', image: { version: 'shop:v3' } }])
 }, 120_000)
 
-test('a host that missed a barrier image installs it before the next image', async () => {
+test('a host that missed an image built with --barrier installs it before the next image', async () => {
   await build('v4', '--barrier')
   await build('v5')
   await lose(3)

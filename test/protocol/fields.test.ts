@@ -26,7 +26,7 @@ test.each([
   ['time', -1],
   ['time', 1.5],
   ['time', 2 ** 53],
-] as const)("skips an object's refinement when its %s field is invalid (%s)", (name, value) => {
+] as const)("skips an object's cross-field check when its %s field is invalid (%s)", (name, value) => {
   const refinement = vi.fn(() => true)
   expect(check(z.object({ value: fields[name] }).refine(refinement), { value }).success).toBe(false)
   expect(refinement).not.toHaveBeenCalled()

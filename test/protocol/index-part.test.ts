@@ -4,7 +4,7 @@ import { encodeIndex, indexBytes, indexPart, LIMITS, type Manifest, sha256 } fro
 
 const refs = Array.from({ length: 50 }, (_, at) => ({ digest: sha256(Buffer.from(String(at))), length: at + 1 }))
 
-test('indexPart returns the same bytes as a slice of the full index', () => {
+test('encoding part of a chunk index gives the same bytes as slicing the full index', () => {
   const whole = Buffer.from(encodeIndex(refs))
   fc.assert(
     fc.property(fc.nat(2_000), fc.nat(2_000), (from, length) => {

@@ -39,7 +39,7 @@ test.each([
   })
 })
 
-test('a machine boots a manageable system after a reset or daemon crash at any step', () => {
+test('a machine always boots a system that fleetd can manage, after a reset or daemon crash at any step', () => {
   const schedules = [...atEveryStep()]
   expect(schedules.length).toBeGreaterThan(400)
   for (const schedule of schedules) {
@@ -50,7 +50,7 @@ test('a machine boots a manageable system after a reset or daemon crash at any s
   }
 })
 
-test('all machines boot a manageable system despite many random resets', () => {
+test('all machines boot a system that fleetd can manage, despite many random resets', () => {
   for (let seed = 1; seed <= Number(process.env.MACHINE_SCHEDULES ?? 100); seed++) {
     const random = seededRandom(seed)
     const faults = Array.from(

@@ -54,7 +54,7 @@ export interface WitnessInit {
   readonly audit: Pick<Audit, 'note' | 'tail'>
   readonly epoch: number
   readonly knows: (node: NodeId) => boolean
-  /** True if the node is in the member list. `knows` can stay true forever after it is unlisted. */
+  /** Whether the node is in the member list now. Unlike `knows`, this is false once the node is removed. */
   readonly isListed: (node: NodeId) => boolean
   /** Whether all members support delta-encoded health reports, which can carry the log head. */
   readonly takesDeltas: () => boolean

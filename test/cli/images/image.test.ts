@@ -52,7 +52,7 @@ test("build --format json prints the image's name, version, size and chunk count
   expect(built).toMatchObject({ name: 'shop', version: 'v1', size: 4096, chunks: 3, newChunks: 2 })
 })
 
-test('a file becomes an image of kind file', async () => {
+test('a single file becomes an image of kind "file"', async () => {
   const file = join(ctl.dir, 'disk.img')
   await writeFile(file, 'x')
   const { digest } = await ctl.json<{ digest: Digest }>('image', 'build', file, '--name', 'disk', '--version', '1')

@@ -250,7 +250,7 @@ test('leave asks the daemon to leave the fleet', async () => {
   expect(fake.left).toBe(true)
 })
 
-test('leave does not refer the last member to another one', async () => {
+test('leave on the last member does not advise running a command on another member', async () => {
   fake.handlers['POST /v1/leave'] = async () => ({ keptVotes: [{ group: 'web', reason: 'alone' }], lastMember: true })
   const { stdout } = await ctl.run(['leave'])
   expect(stdout).toContain('This node was the last member')

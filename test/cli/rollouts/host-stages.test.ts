@@ -45,6 +45,6 @@ test.each([
   ['draining', 'draining under permit 1', 'm1: draining under permit 1'],
   ['starting', 'starting the new image', 'm1: starting the new image'],
   ['checking', '500 from /healthz', 'm1: checking: 500 from /healthz'],
-])('names the stage once when it explains why a host is still %s', async (stage, reason, line) => {
+])("does not repeat the stage's name in the explanation of why a host is still %s", async (stage, reason, line) => {
   expect(await linesDuring(stage, reason)).toContain(line)
 })

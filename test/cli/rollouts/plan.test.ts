@@ -61,7 +61,7 @@ const past = (fill: string, more: Partial<RolloutDraft['lineage'][number]> = {})
   ...{ image: image(fill), version: `shop:${fill}`, barrier: false, reversible: true, ...more },
 })
 
-test('marks images that must not be skipped in the plan, and warns if that is unknown for an image', () => {
+test('the plan lists the images that hosts must not skip, and warns if an image cannot be checked for that', () => {
   const drafted = draft(3, { lineage: [past('c', { barrier: true }), past('d', { reversible: null }), past('b')] })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(plan.lineage.map(({ version, barrier }) => `${version} ${barrier}`)).toEqual([
@@ -114,7 +114,7 @@ test('warns about hosts that lack a required layer image, and rejects the plan i
   )
 })
 
-test('surge requires an instance driver on every host and may replace all hosts at once', () => {
+test('a surge plan needs hosts that can launch their replacements, and allows replacing all hosts at once', () => {
   const of = (surges: boolean[]) => ({
     ...draft(3),
     roster: draft(3).roster.map((one, at) => ({ ...one, surges: surges[at]! })),

@@ -33,7 +33,7 @@ test('coalesces requests made during a round into the next round', async () => {
   expect(rounds.isBusy).toBe(false)
 })
 
-test('queues requests until started, and batches them for gatherMs', async () => {
+test('queues sync requests until it is started, and waits briefly to batch them', async () => {
   const { rounds, finish } = setUp({ gatherMs: 50 })
   rounds.request(a)
   expect(await finish()).toEqual([])
@@ -58,7 +58,7 @@ test('retries a failed exchange with extra peers up to a limit, which resets on 
   expect(await finish()).toHaveLength(10)
 })
 
-test('marks an exchange as a reply only if every request for that peer was a reply', async () => {
+test('tells a peer that a sync is a reply only if this node had no reason of its own to sync', async () => {
   const { rounds, finish } = setUp()
   rounds.request(a)
   for (const peer of [a, b, c]) rounds.request(peer, { isReply: true })

@@ -219,7 +219,7 @@ test('a voter forwards its own permit release only if the ledger supports batchi
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('a voter gives up on a stalled forwarded request early enough to release its permit directly', async () => {
+test('a voter stops waiting for a stalled peer in time to propose its permit release itself', async () => {
   const release = { type: 'release', node: ids[2]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   cached = ledgerWith({}, 'per-app')
   peers[0]!.outcome = () => new Promise(() => undefined)

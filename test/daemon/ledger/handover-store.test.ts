@@ -24,7 +24,7 @@ async function handOver(from: Peer, to: Peer): Promise<void> {
 const begin = ({ groups, id }: Peer, group: string) =>
   groups.of(group).voter.answer({ type: 'install', group, first: genesis(group, [id]) })
 
-test("the founder's handover gives a not yet created ledger the same value as a voter change would", async () => {
+test('after the founding node hands over its role, a new ledger starts as if its voter had been replaced', async () => {
   const { founder, heir, third } = await threePeers()
   await handOver(founder, heir)
   const closed = apply(genesis('db', [founder.id]), { type: 'reconfigure', voters: [heir.id] }, () => undefined)
@@ -63,7 +63,7 @@ test('the founder creates no ledger if its handover file is unwritable or corrup
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
 })
 
-test("a founder handover that fails to list an existing ledger does not change that ledger's voters", async () => {
+test("an existing ledger keeps its voters even if the founding node's handover does not list it", async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.propose('web', { type: 'reconfigure', voters: [third.id] }, soon())
   await founder.handovers.handTo(heir.id, async () => [])

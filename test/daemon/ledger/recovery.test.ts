@@ -116,7 +116,7 @@ test('a host that has never reached a member neither suggests nor drafts a recov
   expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
 })
 
-test('a device suggests a recovery only if a steady member answers it', async () => {
+test('an intermittent device suggests a recovery only if it can reach an always-on member', async () => {
   const device = await host(1, diskWith(last, first), { failed: ids.slice(2, 4), hostClass: 'intermittent' })
   expect(await device.report()).toMatchObject({ offline: true, recover: null })
   await host(4)
@@ -130,7 +130,7 @@ test('a recovery on a host isolated since startup treats all stored peers as los
   expect(recovery.fenced).toContain(ids[4])
 })
 
-test("lists a removed operator's recovery as orphaned until a current operator re-signs it", async () => {
+test('flags a recovery signed by a removed operator until a current operator signs it again', async () => {
   const a = await host(1, diskWith(last, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed(recovery))

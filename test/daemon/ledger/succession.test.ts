@@ -56,7 +56,7 @@ async function fleetOfTwo() {
   return { founder, second, join, joinAsThief, revoke, retire, passMinute }
 }
 
-test('new hosts accept a handover signed by a since-revoked founder if the only other member sends it', async () => {
+test('new hosts accept a handover from a founder that was later revoked, if the only other member confirms it', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const fresh = [await join(2), await join(3)]
@@ -95,7 +95,7 @@ test("a member with a stolen, revoked key cannot forge the founder's first hando
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
-test('a new host defers a handover while a witness replies invalidly, and accepts it when resent later', async () => {
+test("a new host postpones a handover while a member's confirmation is invalid, and accepts it later", async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]

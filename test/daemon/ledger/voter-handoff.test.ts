@@ -109,7 +109,7 @@ test('a member that becomes a voter while leaving hands off its vote', async () 
   expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
 })
 
-test('a leaving member reports that it may still become a voter if it cannot withdraw its consent', async () => {
+test('a leaving member warns that it may still become a voter if it cannot withdraw its agreement to vote', async () => {
   const { world, leave } = await delayedChange()
   world.isCutOff = true
   expect((await leave(B)).kept).toEqual([{ group: 'web', reason: expect.stringContaining('may still become a voter') }])
@@ -122,14 +122,14 @@ test('a member rejects an offer to become a voter if it cannot persist the offer
     await expect(request(B, 'voter-offer', encode(['web', 2]))).rejects.toThrow('disk full')
 })
 
-test('a voter offer for a nonexistent epoch neither blocks leaving nor overrides a real offer', async () => {
+test('a request to become a voter in a nonexistent epoch neither blocks leaving nor replaces a real request', async () => {
   const { world, leave, request } = await delayedChange()
   await request(B, 'voter-offer', encode(['web', 999]))
   expect((await leave(B)).kept).toEqual([])
   expect(world.value.epoch).toBe(2)
 })
 
-test('rate-limits voter withdrawals to one epoch change per five seconds', async () => {
+test('members that withdraw their agreement to vote cause at most one epoch change per five seconds', async () => {
   const { world, request } = await delayedChange()
   for (let ms = 0; ms < 12_000; ms += 100) {
     await request(A, 'voter-withdraw', encode(['web', world.value.epoch]))

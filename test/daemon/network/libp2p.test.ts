@@ -115,7 +115,7 @@ describe('connection loss during link setup', () => {
 })
 
 describe('links that the overlay no longer needs', () => {
-  test('keeps a released link up until its in-flight request completes', async () => {
+  test('keeps an unneeded connection open until its in-flight request completes', async () => {
     const [a, b] = [await member(), await member()]
     const [asked, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<Uint8Array>()]
     b.network.serve('slow', () => {

@@ -114,7 +114,7 @@ describe('reachability checks', () => {
     expect(asked.length).toBeLessThan(30)
   })
 
-  test('asks every new peer to dial back, because a single peer outside the NAT changes the result', async () => {
+  test('asks every new peer to dial back, because any of them may be the first outside the NAT', async () => {
     const answers = new Map(Array.from({ length: 9 }, (_, at) => [peer(), () => at < 8] as const))
     const { told, asked, reachability } = world(answers)
     for (const id of answers.keys()) reachability.scheduleCheck(id)
@@ -126,7 +126,7 @@ describe('reachability checks', () => {
     ['silent', [false]],
     ['gone', [false, true]],
   ])(
-    'a dial-back from inside the NAT does not restore reachability early if the outside peer is %s',
+    'a node stays unreachable despite a dial-back from inside its NAT, while the outside peer is %s',
     async (how, later) => {
       const [inside, outside] = [peer(), peer()]
       const answers = new Map([inside, outside].map(id => [id, () => id === inside]))

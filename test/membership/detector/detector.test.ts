@@ -162,7 +162,7 @@ describe('indirect probes', () => {
     expect(of('unheard')).toEqual([])
   })
 
-  test('suspects the subject with no local health penalty when all relays nack', () => {
+  test('suspects a node, without lowering its own health, when every indirect probe returns a nack', () => {
     for (const relay of RELAYS) detector.relayed(serial, relay, false)
     pass(600)
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
@@ -304,13 +304,13 @@ test('sends heartbeats at multiples of the interval, also after a pause', () => 
   expect(detector.nextAt() - world.now).toBe(profile.probeInterval - 40)
 })
 
-test('sends an observer a heartbeat in a round without other traffic to it', () => {
+test('sends a heartbeat to a node that monitors it, in a round without other traffic to that node', () => {
   world.observers = [nodeNumber(5)]
   pass(profile.probeInterval)
   expect(of('beat')).toEqual([['beat', nodeNumber(5)]])
 })
 
-test('skips one heartbeat to an observer that was just sent other traffic', () => {
+test('skips one heartbeat to a monitoring node that was just sent other traffic', () => {
   Object.assign(world, { subjects: [], observers: [nodeNumber(5)] })
   pass(detector.nextAt() - world.now - 1)
   world.saidAt = world.now
@@ -416,7 +416,7 @@ describe('TCP probes', () => {
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'refused']])
   })
 
-  test('reports a silent subject whose host accepted TCP as unreachable only after two failed TCP probes', () => {
+  test('a silent node whose host recently accepted TCP counts as unreachable only after two failed TCP probes', () => {
     usually('open')
     // No relays, so the local health score stays unchanged.
     world.relays = []
@@ -447,7 +447,7 @@ describe('TCP probes', () => {
   })
 
   test.each<TcpProbeResult>(['none', 'refused'])(
-    'ignores a failed TCP probe if the result was already "%s" while the subject was alive',
+    'ignores a failed TCP probe if probes already gave "%s" while the node was alive',
     usual => {
       usually(usual)
       silent()
@@ -494,7 +494,7 @@ test('backs off when it repeatedly suspects the same subject', () => {
   expect(of('unheard').length).toBeGreaterThan(1)
 })
 
-test('reports a long-silent link as dead when its host accepts TCP connections', () => {
+test('reports a connection as dead if it stays silent while the peer accepts new TCP connections', () => {
   world.heardAt = T0
   pass(20_000)
   detector.tcpProbed(millis(world.now), SUBJECT, 'open')

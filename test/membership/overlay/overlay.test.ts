@@ -135,7 +135,7 @@ test('a node outside the overlay rings connects to three peers, and keeps the ot
   expect(after.slice(0, 2)).toEqual(before.slice(1))
 })
 
-test('bumps the version when neighbours or nearby failed nodes change, and rarely otherwise', () => {
+test('reports an overlay change when neighbours or nearby failed nodes change, and rarely otherwise', () => {
   const all = nodes(60)
   const overlay = createOverlay(all[0]!, createNodeIndex())
   const derived = (): string => [...overlay.neighbours(), '|', ...overlay.lostNearby()].sort().join()

@@ -8,7 +8,7 @@ const peers = Array.from(
   (_, at) => [nodeNumber(at + 1), ['/ip4/10.0.0.1/tcp/7946' as Address]] as const,
 )
 
-test('adds stored peers to the rings incrementally, skipping a peer revoked meanwhile', () => {
+test('adds saved peers to the overlay in small batches, skipping a peer that is revoked meanwhile', () => {
   const nodeIndex = createNodeIndex()
   const one = bench({ peers, nodeIndex })
   const unplaced = () => peers.map(([node]) => node).filter(node => nodeIndex.lookup(node) === undefined)

@@ -24,7 +24,7 @@ test.each([
   ['intermittent', 'v2', 500],
   ['intermittent', 'v1', 2_000],
   ['cloud', 'v2', 2_000],
-])('only a device reports a change of image without delay (%s, from v1 to %s)', (kind, digest, dueAt) => {
+])('only an intermittent device reports an image change immediately (%s, from v1 to %s)', (kind, digest, dueAt) => {
   const profile = { vitalsInterval: 2_000, announceInterval: 60_000 }
   const node = createLocalNode({ record: { class: kind }, now: 0, profile, sign: () => undefined } as never)
   node.setVitals(0 as never, { layers: [{ digest: 'v1', state: 'fetching' }] } as never)

@@ -4,28 +4,31 @@ import { bench, nodeNumber, record, vitals } from '../support.ts'
 test.each([
   [16, 16],
   [20, 0],
-])('limits re-gossip per sync frame, not per piece (%i records received, %i gossiped)', (count, gossiped) => {
-  const peer = nodeNumber(1)
-  const records = Array.from({ length: count }, (_, at) => record(nodeNumber(at + 1)))
-  const statementOf = (bytes: Uint8Array) => records.find(each => each.bytes === bytes)!
-  const node = bench({ open: (_kind, bytes) => ({ kind: 'record', statement: statementOf(bytes) }) })
-  node.give({ type: 'linkUp', peer })
-  const effects = records.flatMap(({ bytes }, at) =>
-    node.give({
-      type: 'frame',
-      peer,
-      frame: { type: 'items', items: [['record', bytes]], last: false, ...(at < count - 1 && { continues: true }) },
-    }),
-  )
-  expect(effects.filter(({ type }) => type === 'publish')).toHaveLength(gossiped)
-})
+])(
+  'limits how many synced records are gossiped, even if the frame is split (%i received, %i gossiped)',
+  (count, gossiped) => {
+    const peer = nodeNumber(1)
+    const records = Array.from({ length: count }, (_, at) => record(nodeNumber(at + 1)))
+    const statementOf = (bytes: Uint8Array) => records.find(each => each.bytes === bytes)!
+    const node = bench({ open: (_kind, bytes) => ({ kind: 'record', statement: statementOf(bytes) }) })
+    node.give({ type: 'linkUp', peer })
+    const effects = records.flatMap(({ bytes }, at) =>
+      node.give({
+        type: 'frame',
+        peer,
+        frame: { type: 'items', items: [['record', bytes]], last: false, ...(at < count - 1 && { continues: true }) },
+      }),
+    )
+    expect(effects.filter(({ type }) => type === 'publish')).toHaveLength(gossiped)
+  },
+)
 
 test.each([
   [{ seq: 2 }, true],
   [{ seq: 3 }, false],
   [{ epoch: 2, seq: 2 }, false],
 ])(
-  'flags a synced health report as possibly ahead of its gossip only if it is next in sequence: %o',
+  'expects a synced health report to arrive by gossip too only if it is the next in sequence: %o',
   (change, isNext) => {
     const peer = nodeNumber(1)
     const statement = vitals(peer, change)

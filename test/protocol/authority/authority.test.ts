@@ -140,7 +140,7 @@ describe('a certificate', () => {
     expect(admitted.invite.body.group).toBe('web')
   })
 
-  it('still verifies a certificate after its invite expires, but marks it as not fresh', () => {
+  it('still verifies a certificate after its invite expires, but flags the expiry', () => {
     const home = fleet()
     const member = node(home)
     expect(checkCertificate(home.authority, member.certificate, at(HOUR)).fresh).toBe(true)

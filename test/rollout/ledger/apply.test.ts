@@ -143,13 +143,16 @@ describe('drain permits', () => {
   test.each([
     [1, 'phase'],
     [2, 'allowed'],
-  ])('lets a skipped host catch up only below the failure limit (one failure, maxFailed %i)', (maxFailed, outcome) => {
-    const limited = plan({ roster, maxUnavailable: 3, maxFailed, previous: image('v1') })
-    const begun = applied(ledgerWith({ app: image('v1') }), start(limited))
-    const done = applied(begun, drain(b), drain(c), grant(a), release(a, 3), release(b, 1), release(c, 2))
-    const failed = applied(done, grant(b), release(b, 4, 'rolledback'))
-    expect([view(failed).phase, refused(failed, grant(c))]).toEqual(['done', outcome])
-  })
+  ])(
+    'a skipped host may catch up only while failures are below the limit (one failure, maxFailed %i)',
+    (maxFailed, outcome) => {
+      const limited = plan({ roster, maxUnavailable: 3, maxFailed, previous: image('v1') })
+      const begun = applied(ledgerWith({ app: image('v1') }), start(limited))
+      const done = applied(begun, drain(b), drain(c), grant(a), release(a, 3), release(b, 1), release(c, 2))
+      const failed = applied(done, grant(b), release(b, 4, 'rolledback'))
+      expect([view(failed).phase, refused(failed, grant(c))]).toEqual(['done', outcome])
+    },
+  )
 })
 
 describe('starting a rollout', () => {

@@ -259,20 +259,23 @@ test.each([
   expect(noticeDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
 })
 
-test('delays a write until its batch has one request for every three held permits', () => {
+test('delays a write to collect requests, until there is one for every three permits in use', () => {
   const waitOf = (requests: number, permits: number) =>
     lingerMs(Array(requests).fill({ action: grant(0) }), requests, withPermits(permits))
   expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])
 })
 
-test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])('unrelated permits (%o) add no delay', other => {
-  const all = withPermits(21)
-  const permits = all.permits.map((permit, at) => (at === 0 ? permit : { ...permit, ...other }))
-  const [during, after] = [permits, permits.slice(1)].map(held => ({ ...all, permits: held }) as LedgerValue)
-  expect(lingerMs([{ action: grant(0) }], 1, after)).toBe(0)
-  expect(lingerMs([{ action: release(0, 0) }], 1, during)).toBe(0)
-  expect(noticeDelayMs(during!, after!)).toBe(0)
-})
+test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])(
+  'permits that are unrelated to the rollout (%o) do not delay a write',
+  other => {
+    const all = withPermits(21)
+    const permits = all.permits.map((permit, at) => (at === 0 ? permit : { ...permit, ...other }))
+    const [during, after] = [permits, permits.slice(1)].map(held => ({ ...all, permits: held }) as LedgerValue)
+    expect(lingerMs([{ action: grant(0) }], 1, after)).toBe(0)
+    expect(lingerMs([{ action: release(0, 0) }], 1, during)).toBe(0)
+    expect(noticeDelayMs(during!, after!)).toBe(0)
+  },
+)
 
 test('writes immediately for an operator command, a retried action or a backlog', () => {
   const busy = withPermits(12)

@@ -17,7 +17,7 @@ test('closing an epoch preserves the state and invalidates its pending voter cha
   }
 })
 
-test('refuses to close an epoch once half of the epoch numbers available between recoveries are used', () => {
+test('refuses to close an epoch once half of the available epoch numbers are used', () => {
   const epoch = 3.5 * ERA
   expect(apply({ ...value, epoch }, { ...action, of: epoch }, undefined)).toMatchObject({ refused: 'phase' })
 })
@@ -26,7 +26,7 @@ test('only a voter may propose close-epoch', () => {
   expect(forbidden('web', action, {} as never)).toBe('only a voter may propose close-epoch')
 })
 
-test('encodes close-epoch so that fleetd 0.1 and 0.2 voters see an accept with no action', () => {
+test('fleetd 0.1 and 0.2 voters decode a request to close an epoch as a write without an action', () => {
   const head = { type: 'accept', group: 'web', epoch: value.epoch, ballot: { round: 1, node: '' }, plan: null } as const
   const bytes = encodeRequest({ ...head, value: closed, change: { from: value, action } })
   expect(decode(bytes, LIMITS.rpcMessage)).toHaveProperty('change', null)

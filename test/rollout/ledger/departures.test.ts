@@ -35,13 +35,13 @@ test('the next host substitutes for a departed canary, and the rollout rolls bac
   expect(view(ledger.step(b, 'rolledback', a).value).phase).toBe('rolled-back')
 })
 
-test('when the whole roster is gone, a new member tries the image before the rollout completes', () => {
+test('when all hosts of a plan are gone, a new member must try the image before the rollout completes', () => {
   const ledger = group().roll('v1').start('v2')
   expect(seatFor(ledger, outsider, [a, b, c])).toBe(a)
   expect(view(ledger.step(outsider, 'ok', a).act(skip(b, c)).value).phase).toBe('done')
 })
 
-test('the budget check for an unhealthy member counts held permits but ignores unavailable members', () => {
+test('an unhealthy member gets a permit despite other unavailable members, unless permits use up the budget', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 })
   const unavailable = [{ node: b, zone: 'z' }]
   expect(ledger.attempt(grant(a, { unavailable }))).toMatchObject({ refused: 'budget' })
@@ -49,7 +49,7 @@ test('the budget check for an unhealthy member counts held permits but ignores u
   expect(ledger.attempt(grant(b, { failing: true }))).toMatchObject({ refused: 'budget' })
 })
 
-test('grants a host outside the roster a permit to converge only after the rollout, within the budget', () => {
+test('a host that the plan does not list gets a permit to catch up only after the rollout, within the budget', () => {
   const ledger = group().roll('v1').start('v2')
   expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
   expect(ledger.order('pause').attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'phase' })
@@ -61,7 +61,7 @@ test('grants a host outside the roster a permit to converge only after the rollo
   expect(ledger.attempt(grant(a, { converge: 'app' }))).toMatchObject({ refused: 'budget' })
 })
 
-test('encodes a converge request in a field that fleetd 0.1 ignores', () => {
+test('encodes a request to catch up in a field that fleetd 0.1 ignores', () => {
   const { value } = group().roll('v1')
   const action = { ...grant(outsider, { converge: 'app' }), unavailable: [], now: NOW }
   const ballot = { round: 1, node: a }
@@ -78,7 +78,7 @@ test('does not choose a written-off host as a substitute canary', () => {
   expect(seatFor(ledger, c, [a])).toBe(a)
 })
 
-test('a substitute stops claiming the roster position of a host that has returned', () => {
+test('a substitute host gives up its place in the rollout when the original host returns', () => {
   const ledger = group()
     .roll('v1')
     .start('v2', { canary: 1 })

@@ -16,7 +16,7 @@ const release = (node: typeof old, token: number): LedgerAction => ({
 })
 const begun = applied(ledgerWith({ app: image('v1') }), { type: 'start', plan: p, now: NOW })
 
-test('a successor cannot use a roster position while the old host holds its permit', () => {
+test("a replacement host cannot take the old host's place in a rollout while the old host holds its permit", () => {
   const held = applied(begun, grant(old))
   const { generation } = held
   expect(attempt(held, grant(fresh, old))).toMatchObject({ refused: 'turn' })
@@ -25,7 +25,7 @@ test('a successor cannot use a roster position while the old host holds its perm
   expect(attempt(held, grant(fresh))).toMatchObject({ refused: 'not-in-roster' })
 })
 
-test('a successor rolls back under the roster position of the host that it replaced', () => {
+test('a replacement host rolls back in place of the host that it replaced', () => {
   const over = applied(begun, grant(old), release(old, 1), { type: 'undo', reason: '', now: NOW }, grant(fresh, old))
   expect(over.permits).toMatchObject([{ node: fresh, seat: old, kind: 'revert' }])
   const back = applied(over, release(fresh, 2))
@@ -33,7 +33,7 @@ test('a successor rolls back under the roster position of the host that it repla
   expect(view(back).phase).toBe('rolled-back')
 })
 
-test("records a successor's failure or write-off against its inherited roster position", () => {
+test("counts a replacement host's failure or write-off against the host that it replaced", () => {
   const replaced = applied(begun, grant(old), release(old, 1))
   const { generation } = replaced
   const ill = applied(replaced, { type: 'unwell', node: fresh, seat: old, generation, reason: 'http 500', now: NOW })

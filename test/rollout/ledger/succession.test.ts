@@ -139,7 +139,7 @@ function run(seed: number, accepts: typeof mayExtend): string | undefined {
 
 const violations = (accepts: typeof mayExtend): string[] => SEEDS.flatMap(seed => run(seed, accepts) ?? [])
 
-test('at most one node creates each ledger, and all hosts accept a handover chain held by two members', () => {
+test('only one node creates each ledger, and all hosts accept handovers that two members confirm', () => {
   expect(violations(mayExtend)).toEqual([])
 })
 

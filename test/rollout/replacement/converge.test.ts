@@ -101,7 +101,7 @@ describe('a host that leaves', () => {
     },
   )
 
-  test('releases the permit only after the release intent is persisted', () => {
+  test('releases the permit only after recording that decision on disk', () => {
     const host = straggler()
     host.run(MINUTE, 'persist-intent')
     host.input({ type: 'leaving' })

@@ -120,7 +120,7 @@ test('an updated host waits one health deadline after a partition before reporti
   expect(observe().map(({ type }) => type)).toContain('unwell')
 })
 
-test('a host that cannot roll back keeps its permit until a deadline passes without an outage', () => {
+test('a host that cannot roll back keeps its permit until it has been online for a whole health deadline', () => {
   const { step, flip, release } = firstHost()
   flip(false)
   expect(step(FAILING, CUT_OFF, DEADLINE_MS).map(({ type }) => type)).not.toContain('persist-intent')

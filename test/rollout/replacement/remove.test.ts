@@ -35,7 +35,7 @@ test.each([
   expect(machine.view()).toMatchObject({ stage: 'idle', current: null })
 })
 
-test('a failed release does not stop an earlier release that an abort left running', () => {
+test('a failed release does not stop an earlier release that still runs after an aborted rollout', () => {
   const aborted = group().start('v1').step(a).step(b, 'rolledback').order('abort')
   expect(stepper().observe(aborted.start('v2', { onFailure: 'stop' }).step(b, 'rolledback'))).toEqual([])
 })
@@ -52,7 +52,7 @@ test('without a quorum, keeps the app, retries the ledger read and ignores a lat
   expect(step(read(moved()), 60_000)).toEqual([])
 })
 
-test('keeps the app if a quorum read shows that the removal is stale', () => {
+test('keeps the app if the voters show that its removal is no longer wanted', () => {
   const { machine, step, observe } = stepper()
   observe(moved())
   expect(step(read(movedBack()))).toEqual([])

@@ -135,7 +135,7 @@ test('tainted nodes reinstall their image within the budget when no rollout is a
   expect(world.violations).toEqual([])
 })
 
-test('a deferred taint waits for the next plan, which reinstalls the same image', () => {
+test('a taint that is deferred to the next rollout causes a reinstall then, even of the same image', () => {
   const world = settled(12)
   world.mark(world.hosts[2]!, { reason: 'hotfix: by hand', due: false, ordered: true })
   expect(world.run(() => world.hosts[2]!.mark === null, 120)).toBe(false)

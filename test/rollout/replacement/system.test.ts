@@ -68,7 +68,7 @@ test('ignores a boot report for a different permit', () => {
   expect(machine.view().stage).toBe('resuming')
 })
 
-test('rolls back once, as inconclusive, if the old and new systems are both unhealthy', () => {
+test('rolls back once, without blaming the image, if the old and new systems are both unhealthy', () => {
   const { step } = hostWith('v1', {}, intentOf({ failure: 'not healthy' }))
   const effects = step(FAILING, 0, NO_QUORUM, PERSISTED, { type: 'undrained' }, DEADLINE_MS, PERSISTED)
   expect(effects.filter(({ type }) => type === 'flip')).toEqual([])
@@ -121,7 +121,7 @@ test('undoing the first system rollout also reverts a host outside the roster', 
   expect(desiredImage({ ...input, current: INSTALLED_SYSTEM })).toMatchObject({ type: 'stay' })
 })
 
-test('an inconclusive failure on a device denies the image neither locally nor in the group', () => {
+test("a failure that may not be the image's fault does not deny the image on a device or in its group", () => {
   const ledger = group('per-app').roll('v1')
   const plan = ledger.draft('v2', { coordination: 'local', strategy: 'at-once', maxUnavailable: 3 })
   ledger.act({ type: 'start', plan })

@@ -31,7 +31,7 @@ const goesTo = (version: string, rest = {}) => ({
 const stays = (reason: RegExp) => ({ type: 'nothing', reason: expect.stringMatching(reason) })
 const waits = (reason: RegExp) => ({ wanted: { open: false, waitingFor: expect.stringMatching(reason) } })
 
-describe('a host outside the roster', () => {
+describe('a host that the plan does not list', () => {
   test('converges to the target, also after the plan has expired', () => {
     const ledger = group().roll('v1').roll('v2')
     expect(moveOf(ledger, 'v1')).toMatchObject(goesTo('v2', { kind: 'replace' }))
@@ -141,7 +141,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(ledger.roll('v2', { force: true }), 'v1')).toMatchObject(goesTo('v2'))
   })
 
-  test('a host keeps its image if its substitute failed the rollout', () => {
+  test('a returning host keeps its image if the host that took its place in the rollout failed', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(OUTSIDER, 'rolledback', NODES[0]).finish()
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or its substitute/))
   })
@@ -171,7 +171,7 @@ test.each([
   },
 )
 
-test('a failing roster member does not wait for the canary', () => {
+test('an unhealthy host in the plan updates without waiting for the canary', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 })
   expect(moveOf(ledger, 'v1', { node: NODES[2] })).toMatchObject(waits(/the canary/))
   expect(moveOf(ledger, 'v1', { node: NODES[2], failing: true })).toMatchObject(goesTo('v2', { converges: false }))

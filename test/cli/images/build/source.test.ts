@@ -154,7 +154,7 @@ test('packs a single binary as an executable in a tree, even if it lacks the exe
   await expect(openAsTree(join(dir, 'notes.txt'))).rejects.toThrow(/neither an archive .* nor an executable/)
 })
 
-test('builds a file source as kind file by default and warns that its mode is lost', async () => {
+test('builds a single file as an image of kind "file" by default, and warns that its mode is lost', async () => {
   const dir = workspace('cp /bin/true tool; chmod 700 tool; tar cf tool.tar tool')
   expect(await openSource(join(dir, 'tool.tar'), {}, signal)).toMatchObject({ kind: 'file', warnings: [] })
   expect((await openSource(join(dir, 'tool'), {}, signal)).warnings).toEqual([

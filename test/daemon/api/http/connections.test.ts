@@ -32,7 +32,7 @@ test('at the connection limit, evicts idle connections first, then GET requests,
   expect(change.socket.closed).toBe(false)
 })
 
-test('with sparesBusy, drops a new connection instead of evicting an active request', async () => {
+test('a server that protects busy connections drops a new connection instead of an active request', async () => {
   const open = await serve(true)
   const busy = [await open('GET'), await open('GET'), await open('GET')]
   await (await open()).closed

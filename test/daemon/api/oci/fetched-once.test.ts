@@ -76,7 +76,7 @@ test('a pull takes over the chunk requests of a cancelled fetch', async () => {
   await Promise.all([expect(fetching).rejects.toThrow('cancelled'), pull('shop')])
 })
 
-test('a fetch that no peer can serve does not block a second fetch, and completes with the shared chunks', async () => {
+test('a fetch with no source does not block a second fetch of the same chunks, and completes with it', async () => {
   const image = await published('shop', [layer])
   const [digest] = image.manifest.blobs![0]!
   const orphan = await addOciImage(node.store, 'orphan', 'v1', [{ digest, refs: image.index }])

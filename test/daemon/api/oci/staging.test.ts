@@ -62,7 +62,7 @@ test('concurrent uploads do not corrupt each other through reused buffers', asyn
   for (const blob of blobs) await expectServed(blob)
 })
 
-test('rolls back a partly stored upload part that is shorter than its Content-Range', async () => {
+test('discards the bytes of an upload request whose body is shorter than its Content-Range', async () => {
   const blob = randomBytes(600_000)
   const location = await begin()
   await ask(node, 'PATCH', location, { body: blob.subarray(0, 300_000) })

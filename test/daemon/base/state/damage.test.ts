@@ -67,7 +67,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     }
   })
 
-  it('keeps the node key and the acceptsReleases default when marker files are damaged', async () => {
+  it('keeps the node key, and whether the host runs apps by default, when marker files are damaged', async () => {
     const key = readFileSync(at('node.key'))
     for (const file of ['format', 'accepts-releases']) damage(at(file))
     expect(await visit(dir => dir.acceptsReleases)).toBe(true)

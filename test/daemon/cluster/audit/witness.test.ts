@@ -37,7 +37,7 @@ async function start(stored: [string, Uint8Array][] = [], takesDeltas = true) {
 
 const manyLogs = Array.from({ length: 99 }, (_, at): [string, Uint8Array] => [`node-${at}`, encode([[], []])])
 
-test("after a rollout entry, sends the audit log's head with the next health report", async () => {
+test("after logging a rollout step, sends the audit log's latest hash with the next health report", async () => {
   const { witness, seen, grow } = await start(manyLogs)
   grow('activated')
   await vi.advanceTimersByTimeAsync(600_000)
@@ -47,7 +47,7 @@ test("after a rollout entry, sends the audit log's head with the next health rep
   expect(seen.published).toBe(1)
 })
 
-test("publishes the audit log's head on its own if no health report follows a rollout entry", async () => {
+test("gossips the audit log's latest hash separately if no health report follows a rollout step", async () => {
   const { seen, grow } = await start(manyLogs)
   grow('rollout-phase')
   await vi.advanceTimersByTimeAsync(1_100_000)
@@ -57,7 +57,7 @@ test("publishes the audit log's head on its own if no health report follows a ro
 test.each([
   ['a non-rollout entry', 'secret', true],
   ['any entry while a member runs 0.2', 'activated', false],
-])("publishes the audit log's head within seconds of %s", async (_what, kind, takesDeltas) => {
+])("gossips the audit log's latest hash within seconds of %s", async (_what, kind, takesDeltas) => {
   const { seen, grow } = await start(manyLogs, takesDeltas)
   grow('staged')
   grow(kind)
@@ -65,13 +65,13 @@ test.each([
   expect(seen.published).toBe(2)
 })
 
-test('detects a rewritten audit log by comparing it with a stored head', async () => {
+test("detects a peer's rewritten audit log by comparing it with a checkpoint stored earlier", async () => {
   const { witness, seen } = await start([[peer.id, encode([[headOf(5, 'real')], []])]])
   witness.gossip(headOf(5, 'rewritten'))
   expect(seen.conflicts).toBe(1)
 })
 
-test.each([5, 9])('ignores a forged stored head at seq %i and accepts the real head', async seq => {
+test.each([5, 9])('ignores a forged audit checkpoint for entry %i, and accepts the real one', async seq => {
   const { witness, seen } = await start([[peer.id, encode([[headOf(seq, 'forged', forger)], []])]])
   expect(witness.gossip(headOf(5, 'real'))).toBe('accept')
   expect(seen.conflicts).toBe(0)

@@ -59,7 +59,7 @@ test('refuses to start unless fleetd runs under fleetd-launcher', async () => {
   )
 })
 
-test('keeps a new fleetd on trial until it is committed, and adds a margin to the trial timeout', async () => {
+test('keeps a fleetd upgrade revertible until it is confirmed, with a margin on the timeout', async () => {
   const first = await started()
   expect(first.health().health).toBe('unknown')
   const second = await replaced(first, 'v1')
@@ -74,7 +74,7 @@ test('keeps a new fleetd on trial until it is committed, and adds a margin to th
   expect(third.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
 })
 
-test('does not start a trial when rolling back an uncommitted fleetd', async () => {
+test('rolling back an unconfirmed fleetd upgrade restores the previous version without a trial period', async () => {
   const first = await replaced(await started(), 'v1')
   await first.settle()
   const back = await replaced(await replaced(first, 'v2'), 'v1')
@@ -83,7 +83,7 @@ test('does not start a trial when rolling back an uncommitted fleetd', async () 
   expect(back.current()).toMatchObject({ digest: image('v1') })
 })
 
-test('clears the trial file when the daemon leaves the fleet, but not on a normal stop', async () => {
+test("ends an upgrade's trial period when the daemon leaves the fleet, but not on a normal stop", async () => {
   const driver = await replaced(await started(), 'v1')
   await driver.stop({ leaveRunning: true })
   expect(readFileSync(launch('trial'), 'utf8')).toBe('15 -\n')

@@ -39,7 +39,7 @@ const fetchAs = (from: Host, { statement }: SecretEntry, certificate = from.cert
   request(from, a, 'secret-fetch', { certificate, versions: [statement.id] })
 
 describe('secret access control', () => {
-  test('hosts store a secret if invited to its group or allowlisted, and other daemons only relay it', async () => {
+  test("only hosts that were invited to a secret's group or are on its allowlist store it; others relay it", async () => {
     const [named, claimer, outsider] = [
       await site.add('named', undefined),
       await site.add('claimer', undefined),

@@ -49,19 +49,19 @@ async function keptBy(replicator: Replicator): Promise<readonly Digest[]> {
   return replicator.kept()
 }
 
-test('the builder retains only the images that the replica holder lacks', async () => {
+test('the host that built images keeps only those that the replica host still lacks', async () => {
   start('server', ALL.toReversed(), [version(150)])
   const laptop = start('laptop', ALL)
   expect(await keptBy(laptop)).toEqual([version(150).image])
   expect(laptop.status(version(151).image)?.holders).toEqual([{ node: server.id, whole: true }])
 })
 
-test('does not count an image as replicated if the assigned holder has not heard of the image', async () => {
+test('does not count an image as replicated if the host chosen to store it has not heard of it', async () => {
   start('server', ALL.slice(1))
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test('counts no replicas on a holder that is missing more images than its health report can list', async () => {
+test('counts no replicas on a host that lacks more images than its health report can list', async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })

@@ -11,7 +11,7 @@ const downloadOf = (lacking: [Digest, number[]][], asked: number[] = []) => ({
   partCame: vi.fn(),
 })
 
-test('reports a chunk as requested while a running download has requested any of its indexes', () => {
+test('a chunk counts as requested while any running download has requested it at any position', () => {
   const downloads = new ConcurrentDownloads()
   downloads.add(downloadOf([[B, [0]]]))
   const leave = downloads.add(downloadOf([[A, [1, 7]]], [7]))

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { payloadOf, wireSize } from '../../../../daemon/images/transfer/overhead.ts'
 
-test('payloadOf returns a payload size that fits in a wire size, wasting at most 22 bytes of TLS overhead', () => {
+test('computes a payload size that fits a byte allowance with its overhead, wasting at most 22 bytes', () => {
   fc.assert(
     fc.property(fc.integer({ min: 200, max: 128 * 1024 }), wire => {
       const bytes = payloadOf(wire)

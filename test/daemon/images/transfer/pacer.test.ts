@@ -46,7 +46,7 @@ test('does not treat a link as slow while all downloads are idle', async () => {
   expect(pacer.free).toBe(true)
 })
 
-test('immediately gives other senders the credit that a compressed chunk left unused', async () => {
+test('gives the bandwidth that a compressed chunk left unused to other senders immediately', async () => {
   const pacer = createPacer(() => millis(now))
   const closing = new AbortController()
   const sender = (peer: number) => {
@@ -81,7 +81,7 @@ test('immediately gives other senders the credit that a compressed chunk left un
   closing.abort()
 })
 
-test('grants credit for a request that races with the previous grant', async () => {
+test('grants flow-control credit for a request that crosses the previous grant in flight', async () => {
   for (let moment = 0; moment < 40; moment++) {
     const asked = { bytes: 0, chunks: 0 }
     const credits: (number | null)[] = []

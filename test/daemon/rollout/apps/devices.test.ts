@@ -82,7 +82,7 @@ describe('a device that updates under a local plan', () => {
     expect(host.steps.map(({ stage }) => stage)).toEqual(stages)
   })
 
-  test('is compared with its own target while it is offline', async () => {
+  test('an offline device is compared with the target of its own plan', async () => {
     const rollouts = {
       groups: { read: async () => null, known: () => group().roll('v1').value },
       localLedgers: () => new Map([['app', { value: group().roll('v1').roll('v2').value, plans: knownPlans }]]),

@@ -16,7 +16,7 @@ const LAUNCHER = '/nonexistent/fleetd/layers/agent'
 const agent = layerSchema.parse({ driver: 'agent', patience: '5s' })
 const app = layerSchema.parse({ driver: 'process', command: ['true'] })
 
-test('advertises the agent layer when run by the launcher, and marks the layer in use once it has slots', () => {
+test('a daemon started by the launcher offers self-upgrades, and reports its layer once that has an image', () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'fleetd-agent-'))
   onTestFinished(() => rmSync(dataDir, { recursive: true }))
   const find = () => builtInAgent({ ...HOST, dataDir }, `${dataDir}/layers/agent/`, [])

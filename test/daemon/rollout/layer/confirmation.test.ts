@@ -28,12 +28,12 @@ test("requires two peers to confirm a node's health, not counting unreachable pe
   expect(await asks([], false)).toBe(true)
 })
 
-test('a host with no peers and no quorum passes health confirmation only in standalone mode', async () => {
+test('a host with no peers and no quorum counts as confirmed healthy only under a local plan', async () => {
   expect(await asks([], false, false)).toBe(false)
   expect(await asks([], true, false)).toBe(true)
 })
 
-test('health confirmation in standalone mode ignores unreachable peers but fails on a denial', async () => {
+test('under a local plan, health confirmation ignores unreachable peers but fails if a peer objects', async () => {
   expect(await asks(['away', 'away'], true)).toBe(true)
   expect(await asks([true, 'away'], true)).toBe(true)
   expect(await asks([false, 'away'], true)).toBe(false)

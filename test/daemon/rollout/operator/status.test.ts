@@ -3,7 +3,7 @@ import { statusOf } from '../../../../daemon/rollout/operator/status.ts'
 import { NODES } from '../../../rollout/ledger/fixtures.ts'
 import { grant, group } from '../../../rollout/ledger/group.ts'
 
-test("gives a reboot deadline only to the rollout's own permits for a whole-host layer", () => {
+test('shows a reboot deadline only for hosts whose system this rollout is replacing', () => {
   const ledger = group().start('v1').act(grant(NODES[0]!))
   const permit = ledger.app().permits[0]!
   const rebootBy = (held: typeof permit, isWholeHost: boolean) =>

@@ -131,7 +131,7 @@ test('never drains under a permit that is being released, even after a restart',
   expect(disk()!.act).toBe('release')
 })
 
-test('releases an unneeded drain permit, but adopts one that a recovery reissues while drained', () => {
+test('releases an unneeded drain permit, but a drained host keeps the permit that a ledger recovery gives it', () => {
   const forgotten = host()
   expect(forgotten.give(ledger(permit(7)))).toEqual(['release'])
   const out = host({ act: 'stay', token: 7, since: NOW, reason: '', by: '', failure: '' })
@@ -143,7 +143,7 @@ test('releases an unneeded drain permit, but adopts one that a recovery reissues
   expect(out.disk()!.token).toBe(900)
 })
 
-test('drains only with a persisted intent and runs one step at a time, for any input order', () => {
+test('drains only after recording that on disk, and runs one step at a time, for any input order', () => {
   const inputs = fc.constantFrom<DrainInput>(
     ORDER,
     { type: 'undrain' },

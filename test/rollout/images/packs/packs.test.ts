@@ -45,7 +45,7 @@ test('reports the same disk usage before and after reopening', async () => {
   }
 })
 
-test('a wrong checksum from a peer loses no chunk, is not forwarded and hides no corruption', async () => {
+test("a peer's wrong checksum does not lose the chunk, reach other peers or hide later corruption", async () => {
   const { disk, packs } = await openOn(lossyDisk())
   const [moved, other, rotten] = CHUNKS.slice(0, 3).map(({ digest, bytes }) => verifyChunk(digest, bytes, 7)!) as [
     VerifiedChunk,

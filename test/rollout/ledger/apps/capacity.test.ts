@@ -23,7 +23,7 @@ test('neither other apps nor restarts push a release out of the history', () => 
   expect(versions(ledger, 'app')).toEqual(['v1', ...Array(15).fill('v2')])
 })
 
-test('evicts old undeployed apps, and marks them as removed until they are redeployed', () => {
+test('drops old undeployed apps from the ledger, but remembers their removal until they are redeployed', () => {
   const ledger = group()
   for (let at = 0; at <= LIMITS.apps; at++) for (const tag of ['1', 'undeployed']) deploy(ledger, `app-${at}`, tag)
   expect(appsOf(ledger.value)).toHaveLength(9)

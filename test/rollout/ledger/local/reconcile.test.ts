@@ -131,7 +131,7 @@ test('a device starts a resumed plan even after it has started a newer plan for 
   expect(world.began()).toEqual([2, 1])
 })
 
-test('a coordinated plan ends local mode for its app only, also after an offline restart', () => {
+test('a plan that needs permits ends local coordination for its own app only, even after an offline restart', () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, 'v1', name)
   connected(world)
@@ -172,7 +172,7 @@ test('a device keeps following a plan imported offline when other apps get new p
   expect(world.followed()).toEqual(['app'])
 })
 
-test("a layer uses another app's local ledger only while offline and outside the group's budget", () => {
+test('an app without a local plan uses a local ledger only while the host is offline and shares no budget', () => {
   const world = deviceAndGroup()
   world.start(true, 'v1', 'base')
   world.start(false, 'v1')

@@ -81,7 +81,7 @@ test.each([
   expect(isMistaken({ ...user, isProven: false }, user.run.checks[0]!, finding)).toBe(expected)
 })
 
-test("lets another app answer a release's check only if that release has been healthy before", () => {
+test('accepts a health check answered by another app only if the checked release was healthy before', () => {
   const user = program(checkOf(8080))
   const finding = { holder: holder('node', { app: 'api' }), own: 'nothing' } as const
   expect([true, false].map(isProven => isMistaken({ ...user, isProven }, user.run.checks[0]!, finding))).toEqual([

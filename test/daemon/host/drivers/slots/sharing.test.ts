@@ -34,7 +34,7 @@ async function install(name: string, sharing?: Sharing, meanwhile?: (donor: Dono
   await slots.use(image(name))
 }
 
-test('reuses files only from the evicted slot when the program can write to its slot', async () => {
+test('if the program can modify its files, reuses files only from the slot that is being overwritten', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, async ({ directory }) => expect(existsSync(join(directory, 'file'))).toBe(true))
   expect(calls).toEqual(['write', 'write', 'move'])
@@ -86,7 +86,7 @@ test("unshare replaces the current slot's hard links with copies", async () => {
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
 
-test('assumes that a slot may hold owner-only files unless it was just unpacked and had none', async () => {
+test('treats a slot as holding private files, unless unpacking it just showed that it has none', async () => {
   const fill = (name: string, mode: number): Promise<void> =>
     slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
   await fill('v1', 0o644)

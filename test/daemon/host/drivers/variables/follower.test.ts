@@ -68,7 +68,7 @@ test('moves to a second interface when the link stays down, but not while it fla
   expect(await program.during(35, [VPN])).toBe('restart')
 })
 
-test('requires a permit to restart on a new address only while the old address still works', async () => {
+test('restarting on a new address needs a permit, unless the old address has stopped working', async () => {
   const program = await started([OLD])
   expect(await program.during(100, [NEW, OLD])).toBe('permit')
   expect(await program.during(10, [NEW])).toBe('restart')
