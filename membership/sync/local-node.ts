@@ -56,6 +56,9 @@ export interface LocalNode {
 const runsNewImage = (last: SelfVitals, next: SelfVitals): boolean =>
   next.layers.some(({ digest }) => digest !== null && !last.layers.some(layer => layer.digest === digest))
 
+const withdrawsService = ({ services: last = [] }: SelfVitals, { services: next = [] }: SelfVitals): boolean =>
+  last.some(({ name, weight }) => weight > 0 && !next.some(service => service.name === name && service.weight > 0))
+
 export function createLocalNode(
   init: {
     readonly self: NodeId
@@ -95,6 +98,8 @@ export function createLocalNode(
       if (vitalsSeq > 0 && isDeepStrictEqual(next, vitals)) return
       // A device may go offline right after an update, and members would show its old image until it returns.
       if (localNode.record.class === 'intermittent' && runsNewImage(vitals, next)) vitalsDue = now
+      // The service's drain delay has already started, so any wait here would shorten the time for clients to move away.
+      if (withdrawsService(vitals, next)) vitalsDue = now
       vitals = next
       vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))
     },

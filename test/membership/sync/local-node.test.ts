@@ -32,3 +32,15 @@ test.each([
   node.setVitals(500 as never, { layers: [{ digest, state: 'running' }] } as never)
   expect(node.nextAt()).toBe(dueAt)
 })
+
+test.each([
+  { change: 'is withdrawn', service: { weight: 0, health: 'passing' }, dueAt: 500 },
+  { change: 'only changes its health', service: { weight: 1, health: 'failing' }, dueAt: 2_000 },
+])('the next health report is due at $dueAt ms if a service $change', ({ service, dueAt }) => {
+  const profile = { vitalsInterval: 2_000 }
+  const node = createLocalNode({ record: { class: 'cloud' }, now: 0, profile, sign: () => undefined } as never)
+  node.setVitals(0 as never, { ...well, services: [{ name: 'web', weight: 1, health: 'passing' }] })
+  node.signDue(0 as never)
+  node.setVitals(500 as never, { ...well, services: [{ name: 'web', ...service }] } as never)
+  expect(node.nextAt()).toBe(dueAt)
+})
