@@ -133,7 +133,7 @@ export function quorumLoss(lost: GroupVoters): string {
 }
 
 /** Returns the remedy for a lost quorum. The advice is in full sentences, the last of which introduces the command. */
-export function quorumRemedy({ recover, mayBePartitioned, offline }: GroupVoters): Remedy {
+export function quorumRemedy({ voters, recover, mayBePartitioned, offline }: GroupVoters): Remedy {
   if (offline === true)
     return {
       advice: 'This device catches up when it reconnects. To see what it is running:',
@@ -151,8 +151,12 @@ export function quorumRemedy({ recover, mayBePartitioned, offline }: GroupVoters
         'Check that the other hosts are running and reachable from this host. Then view the member list on another host:',
       command: 'fleetctl members',
     }
+  const restart =
+    voters.length === 1
+      ? 'Start that voter again with its data directory. Only if it is'
+      : 'Start those voters again with their data directories. Only if they are'
   const advice = recover.includes(' --lost ')
-    ? 'Start those voters again with their data directories. Only if they are permanently gone, recover the ledger:'
+    ? `${restart} permanently gone, recover the ledger:`
     : 'Those voters are running, so a recovery will not take any host out of service. Recover the ledger:'
   return { advice, command: recover }
 }

@@ -18,11 +18,18 @@ export async function requireQuorum(context: Context, group: string): Promise<vo
   if (lost !== undefined) throw new FleetError('no-quorum', `no rollout was started: ${quorumError(lost).message}`)
 }
 
-/** Names the missing voters if the rollout is rebooting all of them and none is overdue. Otherwise empty. */
-function rebootingVoters({ voters }: GroupVoters, permits: RolloutStatusView['permits']): string[] {
+type QuorumState = 'quorum' | 'rebooting' | 'slow' | 'lost'
+
+const missingVoters = ({ voters }: GroupVoters): GroupVoters['voters'] =>
+  voters.filter(({ problem }) => problem !== null)
+
+/** Classifies a missing quorum. It is `rebooting` if the rollout is rebooting all missing voters and none is overdue. */
+function stateOf(lost: GroupVoters | undefined, permits: RolloutStatusView['permits']): QuorumState {
+  if (lost === undefined) return 'quorum'
   const rebooting = permits.filter(({ rebootBy = 0 }) => Date.now() < rebootBy).map(({ node }) => node)
-  const missing = voters.filter(({ problem }) => problem !== null)
-  return missing.every(({ node }) => rebooting.includes(node)) ? missing.map(({ name }) => name) : []
+  const missing = missingVoters(lost)
+  if (missing.length > 0 && missing.every(({ node }) => rebooting.includes(node))) return 'rebooting'
+  return lost.mayBeSlow === true ? 'slow' : 'lost'
 }
 
 export interface QuorumWatch {
@@ -31,8 +38,8 @@ export interface QuorumWatch {
 }
 
 /**
- * Prints a line whenever the group loses its quorum, until the signal aborts. Skips querying the voters while the
- * rollout makes progress, because ledger writes prove that there is a quorum.
+ * Prints a line whenever the group loses or regains its quorum, until the signal aborts. Skips querying the voters
+ * while the rollout makes progress, because ledger writes prove that there is a quorum.
  */
 export function watchQuorum(
   context: Context,
@@ -40,26 +47,36 @@ export function watchQuorum(
   print: (line: string) => void,
   signal: AbortSignal,
 ): QuorumWatch {
-  let state: 'quorum' | 'rebooting' | 'lost' = 'quorum'
+  let state: QuorumState = 'quorum'
   let permits: RolloutStatusView['permits'] = []
   let progress = ''
   let seen: string | undefined
 
-  async function check(): Promise<void> {
-    const lost = (await lostQuorums(context, group)).find(({ local }) => !local)
-    const rebooting = lost === undefined ? [] : rebootingVoters(lost, permits)
-    const before = state
-    state = lost === undefined ? 'quorum' : rebooting.length > 0 ? 'rebooting' : 'lost'
-    if (lost === undefined || state === before || signal.aborted) return
-    for (const name of rebooting) print(plain(`${name} is rebooting`))
-    if (state === 'lost')
+  function report(lost: GroupVoters | undefined): void {
+    const next = stateOf(lost, permits)
+    // A failed voter that has just returned looks slow. Keep the alarm until the quorum is back.
+    if (next === state || (state === 'lost' && next === 'slow') || signal.aborted) return
+    if (lost === undefined) {
+      if (state === 'lost') print(plain(`group ${group} has a quorum again`))
+    } else if (next === 'lost')
       print(plain(`the rollout continues only on hosts that can reach a quorum: ${quorumError(lost).message}`))
+    else
+      for (const { name } of missingVoters(lost))
+        print(plain(next === 'slow' ? `voter ${name} is slow to answer` : `${name} is rebooting`))
+    state = next
   }
+
+  /** Ignores a failed request, which says nothing about the quorum. */
+  const check = (): Promise<void> =>
+    context.client.call('GET /v1/voters', { query: { group, lost: 'true' } }).then(
+      ({ groups }) => report(groups.find(({ local }) => !local)),
+      () => undefined,
+    )
 
   async function tick(): Promise<void> {
     const hasMoved = seen !== undefined && seen !== progress
     seen = progress
-    if (hasMoved) state = 'quorum'
+    if (hasMoved) report(undefined)
     else await check()
     if (!signal.aborted) timer = setTimeout(tick, INTERVAL_MS)
   }
@@ -73,7 +90,7 @@ export function watchQuorum(
       if (status.stale !== true || permits.every(({ rebootBy }) => rebootBy === undefined)) return status
       // Progress from before the voters went missing no longer proves a quorum.
       seen = progress
-      if (state === 'quorum') await check()
+      if (state === 'quorum' || state === 'slow') await check()
       return state === 'rebooting' ? { ...status, reason: '' } : status
     },
   }

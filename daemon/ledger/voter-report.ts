@@ -1,5 +1,5 @@
 import pLimit from 'p-limit'
-import { type GroupVoters, genesisVotersOf, type NodeId } from '../../protocol/index.ts'
+import { type GroupVoters, genesisVotersOf, isReachable, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { LedgerTable } from './group-ledgers.ts'
@@ -83,6 +83,8 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
     const isOffline = !hasMajority && isAlone && areOutOfReach(survey)
     const isCutOff = isOffline || (!hasMajority && (await unreachedPeers(context)) !== undefined)
     const isElsewhere = !hasMajority && !isCutOff && mayBePartitioned(group, decidingVoters(survey), directory.all())
+    const mayBeSlow =
+      !hasMajority && lost.length > 0 && lostVoters(survey).every(node => isReachable(directory.find(node)))
     return [
       {
         group,
@@ -92,6 +94,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
         local: group === labels().group && isLocal(),
         ...(isCutOff ? { cutOff: true } : {}),
         ...(isOffline ? { offline: true } : {}),
+        ...(mayBeSlow ? { mayBeSlow } : {}),
         ...(isElsewhere ? { mayBePartitioned: true } : {}),
         ...(recoveries.orphaned().some(({ body }) => body.group === group) ? { orphanedRecovery: true } : {}),
       },

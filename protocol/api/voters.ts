@@ -18,6 +18,8 @@ const groupVotersSchema = z.object({
   offline: z.boolean().optional(),
   /** Set if a majority may still be running across a network partition, so that `recover` would fork the ledger. */
   mayBePartitioned: z.boolean().optional(),
+  /** Set if the quorum is missing, but no silent voter has failed yet, so they may only be overloaded. */
+  mayBeSlow: z.boolean().optional(),
   /** No current operator has signed the ledger's last recovery, so hosts that join cannot follow the ledger. */
   orphanedRecovery: z.boolean().optional(),
 })

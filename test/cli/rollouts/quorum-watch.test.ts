@@ -8,13 +8,21 @@ afterEach(() => void vi.useRealTimers())
 const ALARM = 'cannot be updated from here'
 
 /** Follows a rollout in which m1 holds a permit and the voters in `missing` are down. Returns the printed lines. */
-function followWithout(missing: string[], rebootBy: number | undefined): string[] {
+function followWithout(
+  missing: string[],
+  rebootBy: number | undefined,
+  state = { mayBeSlow: false, isLost: true },
+): string[] {
   const voters = missing.map(name => ({ node: name, name, problem: 'does not answer' }))
   const permits = [{ token: 1, node: 'm1', name: 'm1', rebootBy }]
   const status = { group: 'machines', generation: 1, phase: 'rolling', image: null, permits, reason: '' }
   const finished = new Promise<void>(resolve => onTestFinished(() => resolve()))
   const client = {
-    call: async () => ({ groups: [{ group: 'machines', voters, recover: '', local: false, mayBePartitioned: true }] }),
+    call: async () => ({
+      groups: state.isLost
+        ? [{ group: 'machines', voters, recover: '', local: false, mayBePartitioned: true, ...state }]
+        : [],
+    }),
     async *updates() {
       yield status
       yield { ...status, stale: true, reason: 'too few voters' }
@@ -45,4 +53,16 @@ test.each([
   expect(lines.join()).toContain(ALARM)
   expect(lines.join()).toContain('too few voters')
   expect(lines.join()).not.toContain('rebooting')
+})
+
+test('reports a lost quorum only once a slow voter has failed, and says when the quorum is back', async () => {
+  const state = { mayBeSlow: true, isLost: true }
+  const lines = followWithout(['m1'], undefined, state)
+  await vi.advanceTimersByTimeAsync(30_000)
+  expect(lines.slice(2)).toEqual(['voter m1 is slow to answer'])
+  state.mayBeSlow = false
+  await vi.advanceTimersByTimeAsync(5_000)
+  state.isLost = false
+  await vi.advanceTimersByTimeAsync(30_000)
+  expect(lines.slice(3)).toEqual([expect.stringContaining(ALARM), 'group machines has a quorum again'])
 })

@@ -37,20 +37,20 @@ const signed = (body: Recovery, key = peers.fleet.operator) =>
   openRecovery(authority, sign(RECOVERY, authority.fleet, now(), body, [key]).bytes)
 
 /**
- * Starts a host whose member list has every running member as alive and the nodes in `failed` as failed. `knew` is the
+ * Starts a host whose member list has every running member as alive and the nodes in `failed` as `listedAs`. `knew` is the
  * peer list stored on its disk.
  */
 async function host(
   at: number,
   disk?: Map<string, Uint8Array>,
-  { failed = [] as NodeId[], knew = [] as NodeId[], hostClass = 'cloud' } = {},
+  { failed = [] as NodeId[], knew = [] as NodeId[], hostClass = 'cloud', listedAs = 'failed' } = {},
 ) {
   const peer = await peers.start(at, disk)
   const member = (id: NodeId, status: string) => ({
     ...{ id, status, name: `n${ids.indexOf(id)}`, group: 'web', zone: 'z', class: 'cloud', addresses: [] },
     layers: [{ layer: 'app', digest: image('v1') }],
   })
-  const all = () => [...peers.up.map(({ self }) => member(self, 'alive')), ...failed.map(id => member(id, 'failed'))]
+  const all = () => [...peers.up.map(({ self }) => member(self, 'alive')), ...failed.map(id => member(id, listedAs))]
   const node = {
     ...{
       network: peer.network,
@@ -121,6 +121,14 @@ test('an intermittent device suggests a recovery only if it can reach an always-
   expect(await device.report()).toMatchObject({ offline: true, recover: null })
   await host(4)
   expect((await device.report())?.recover).toContain('ledger recover')
+})
+
+test.each([
+  { status: 'suspect', mayBeSlow: true },
+  { status: 'failed', mayBeSlow: undefined },
+])('silent voters may only be slow until they have failed (status $status)', async ({ status, mayBeSlow }) => {
+  const survivor = await host(1, diskWith(last, first), { failed: ids.slice(2, 4), listedAs: status })
+  expect((await survivor.report())!.mayBeSlow).toBe(mayBeSlow)
 })
 
 test('a recovery on a host isolated since startup treats all stored peers as lost', async () => {
