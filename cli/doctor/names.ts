@@ -13,7 +13,7 @@ function resolverSummary({ info, checkup }: Facts): string {
   if (checkup.names === undefined) return `DNS resolution was not checked on ${info.name}`
   return checkup.names.resolver
     ? `names under .fleet resolve on ${info.name}`
-    : `fleetd-resolver is off on ${info.name}; to resolve names under .fleet, run "/usr/share/fleetd/set-resolver on"`
+    : `fleetd-resolver is off on ${info.name}; to resolve names under .fleet, run the Debian package's "/usr/share/fleetd/set-resolver on"`
 }
 
 export const NAMES: Check = {

@@ -52,7 +52,7 @@ export async function imageBuild(context: Context, path: string, options: Option
   const title = `${built.name}:${built.version}`
   context.hint(
     `${title}: ${size(built.size)} in ${built.chunks} chunks, ${built.newChunks} of them new\n` +
-      `Next: fleetctl rollout start --layer LAYER --image ${ambiguity.length > 0 ? built.digest.slice(0, 12) : title}`,
+      `Next: fleetctl rollout start --group GROUP --layer LAYER --image ${ambiguity.length > 0 ? built.digest.slice(0, 12) : title}`,
   )
   return
 }

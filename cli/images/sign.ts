@@ -11,7 +11,9 @@ export async function imageSign(context: Context, reference: string): Promise<un
   await endorse(digest)
   const { name, version } = manifest
   context.show({ digest, name, version }, () => digest)
-  context.hint(`Signed ${name}:${version}\nNext: fleetctl rollout start --layer LAYER --image ${reference}`)
+  context.hint(
+    `Signed ${name}:${version}\nNext: fleetctl rollout start --group GROUP --layer LAYER --image ${reference}`,
+  )
   return
 }
 

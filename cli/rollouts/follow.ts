@@ -253,7 +253,9 @@ export function reportOr(context: Context, report: Report | undefined): Report {
       const reason = reasonsOf(isExplained ? { ...status, reason: '' } : status)
       const why = reason === '' ? '' : `: ${reason}`
       terminal.stderr.write(
-        plain(`fleetctl: rollout: generation ${generation} of group ${group} is ${phase}${why}`) + '\n',
+        plain(
+          `fleetctl: rollout: generation ${generation} of group ${group} ${phase === 'rolled-back' ? 'was rolled back' : `is ${phase}`}${why}`,
+        ) + '\n',
       )
       if (code === PAUSED) hint(pausedHint(status))
     },

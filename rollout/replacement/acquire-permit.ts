@@ -172,7 +172,7 @@ export function stage(m: ReplacementState, wanted: ReplacementTarget): void {
   setStatus(
     m,
     'fetching',
-    wanted.image === INSTALLED_SYSTEM ? `preparing ${wanted.version}` : `fetching ${wanted.version} from peers`,
+    wanted.image === INSTALLED_SYSTEM ? `preparing ${wanted.version}` : `fetching ${wanted.version} and unpacking it`,
   )
 }
 

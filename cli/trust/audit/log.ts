@@ -89,9 +89,9 @@ export async function why(context: Context, node: string): Promise<undefined> {
           .map(({ layer, steps }) =>
             [
               context.paint('bold', plain(layer === null ? why.name : `${why.name}, layer ${layer}`)),
-              ...steps.map(({ seq, at, text, by: who }, index) =>
+              ...steps.map(({ seq, at, kind, text, by: who }, index) =>
                 plain(
-                  `  ${index === 0 ? '' : 'because '}${text}${who === '' ? '' : ` (by ${shortKeys(who)})`} - entry ${seq}, ${stamp(at)}`,
+                  `  ${index === 0 ? '' : 'because '}${kind === 'taint' ? 'tainted: ' : ''}${text}${who === '' ? '' : ` (by ${shortKeys(who)})`} - entry ${seq}, ${stamp(at)}`,
                 ),
               ),
             ].join('\n'),

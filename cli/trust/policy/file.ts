@@ -62,7 +62,7 @@ export function formatPolicyFile(policy: Policy): string {
     deployers.length === 0
       ? '# deployers: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]\n'
       : `# To remove them all, write "deployers: []".\n${stringify({ deployers: deployers.map(({ key, apps, groups, secrets }) => ({ key, apps, groups, secrets })) })}`,
-    '# Which registries (--oci) accept pushes: those of all members, or of publishers only.',
+    '# Which hosts accept pushes to their built-in registry (fleetd --oci): all members, or only publishers.',
     stringify({ pushes: pushes ?? 'members' }),
     '# With signedOrders: true, voters refuse unsigned orders, such as abort and undo. Set it once no host runs fleetd 0.1.',
     signedOrders === true ? stringify({ signedOrders }) : '# signedOrders: true\n',

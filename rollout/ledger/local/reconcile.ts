@@ -79,7 +79,7 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
   if (phase !== undefined && phase !== 'rolling' && phase !== 'soaking' && phase !== 'done')
     return refuse('phase', `generation ${generation} is ${phase}`)
   return isDismissed(plan, input)
-    ? refuse('stale', `generation ${generation} was withdrawn or superseded in the group's ledger`)
+    ? refuse('stale', `generation ${generation} was cancelled, or replaced by a newer rollout in its group`)
     : undefined
 }
 

@@ -162,7 +162,7 @@ test.each([
   [
     { phase: 'rolled-back', reason: 'the canary failed' },
     3,
-    'generation 1 of group web is rolled-back: the canary failed',
+    'generation 1 of group web was rolled back: the canary failed',
   ],
   [{ phase: 'paused', reason: 'lunch' }, 4, 'generation 1 of group web is paused: lunch'],
   [{ generation: 2 }, 6, 'superseded by generation 2 of group web'],

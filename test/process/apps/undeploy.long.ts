@@ -19,13 +19,15 @@ afterAll(() => box?.close())
 const ctl = (...args: string[]) => hosts[0].ctl(...args)
 const deploy = (app: string, version: string, options: ReleaseOptions) => ctl(...deployOf(box, app, version, options))
 
-test('a backup that is restored after a purge survives a restart of fleetd and a failed deploy', async () => {
+test('a backup that is restored after a purge survives a restart of fleetd, a reinstall and a failed deploy', async () => {
   expectExit(await deploy('db', 'v1', { placement: { hosts: ['n1'] } }), 0)
   expectExit(await ctl('undeploy', 'db', '--purge'), 0)
   const backups = hosts.map(({ dir }) => join(writeFiles(join(dir, 'data/db'), { backup: 'rows' }), 'backup'))
 
   hosts[1] = await hosts[1]!.restart()
   await untilAlive(hosts[0], 3)
+  expectExit(await ctl('node', 'replace', 'n1', '--reason', 'routine'), 0)
+  expect(backups.filter(existsSync)).toEqual(backups)
   expectExit(await deploy('db', 'v2', { check: 'false', rollout: IMPATIENT }), 3)
   await expect.poll(async () => (await ctl('status')).stdout, POLL).not.toContain('db')
   expectExit(await deploy('db', 'v3', {}), 0)
