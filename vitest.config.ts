@@ -4,10 +4,13 @@ import { BaseSequencer, type ProjectConfig, type TestSpecification } from 'vites
 import { CI_FILES, filesOf, ISOLATED_FILES, PART_NAMES, SLOW_FILES } from './test/parts.ts'
 import { failureList } from './test/support/failure-list.ts'
 
-/** State machines, codecs and simulations, which can share a module cache. The image store uses the disk. */
+/**
+ * Tests of state machines, codecs and simulations, which can share a module cache. The image store's tests are excluded
+ * because they use the disk.
+ */
 const PURE = ['protocol', 'membership', 'rollout/!(images)', 'sim'].map(folder => `test/${folder}/**/*.test.ts`)
 
-/** The rules that hold in both formats of the ledger. These files run a second time, on that of 0.1 and 0.2. */
+/** Tests of the rules that hold in both ledger formats. They run again with the format of fleetd 0.1 and 0.2. */
 const BOTH_FORMATS = [
   'ledger/{acceptor,apply,departures,newer-values,readmit,recovery,seat,stages,local/reconcile,plans/validate}',
   'replacement/{consent,converge,cut-off,head-start,in-flight,permit,replacement,target,upgrade-path}',
@@ -18,16 +21,20 @@ const FAILURE_LIST = process.env.FLEETD_TEST_FAILURES
 
 const setupFiles = ['test/support/seed-properties.ts']
 
-/** Fake time starts at a fixed moment, since some timers are aligned with the seconds of the clock. */
+/** Fake timers start at a fixed time, because some timers are aligned to whole seconds of the wall clock. */
 const fakeTimers = { now: Date.UTC(2026, 0, 1) }
 
 const SLOW: ProjectConfig = { testTimeout: 90_000, hookTimeout: 120_000 }
 
-/** Groups run one after the other, so that a busy simulation never starves a test that has timeouts. */
+/**
+ * Defines a vitest project. Projects with different `groupOrder` values run one after another, so that a CPU-heavy
+ * simulation never starves a test that has timeouts.
+ */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
   test: {
     name,
-    // All but the pure tests wait for much of their time, so it takes three to keep two cores busy.
+    // Tests outside the pure projects spend much of their time waiting, so it takes three workers to keep two cores
+    // busy.
     maxWorkers: 3,
     sequence: { groupOrder },
     testTimeout: 30_000,
@@ -37,7 +44,7 @@ const project = (name: string, groupOrder: number, options: ProjectConfig): { te
   },
 })
 
-/** Starts the long files in the order of CI_FILES, and then the others by size, as vitest does. */
+/** Starts the .long.ts files first, in the order of CI_FILES. The others follow in vitest's default order, by size. */
 class LongFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId }: TestSpecification): number =>

@@ -20,7 +20,7 @@ if (missing !== undefined) {
 }
 /** The maximum ratio of transferred bytes to image size, when the receiver has no related image. */
 const UNRELATED = 1.02
-/** The transfer limit for updates of real packages: `times` the size of zstd's patch, plus `plusBytes`. */
+/** An update of a real package may transfer at most `times` * (size of zstd's patch) + `plusBytes`. */
 const NEAR_ZSTD = { times: 2, plusBytes: 20_000 }
 const MAX_SYSTEM_UPDATE_BYTES = 2_000_000
 

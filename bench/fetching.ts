@@ -7,9 +7,9 @@ const LONGEST = 900_000
 export type Fetcher = (image: string) => Promise<unknown>
 
 /**
- * Returns a function that makes the daemon fetch an image, as `fleetctl image fetch` does. It uses the API directly and
- * warms it up first, so that starting fleetctl and loading the HTTP server do not count as transfer time. Real hosts
- * would not compete for CPU during those steps.
+ * Returns a function that makes the daemon fetch an image, as `fleetctl image fetch` does. It calls the API directly,
+ * after a warm-up request, so that starting fleetctl and loading the HTTP server do not count as transfer time. Those
+ * steps would compete for CPU here, because all hosts share one machine.
  */
 export async function fetcherOf({ socket }: Daemon): Promise<Fetcher> {
   const client = () =>

@@ -18,7 +18,7 @@ try {
   const missing = unmet('root', 'ip', 'setpriv', NAMESPACES)
   if (missing !== undefined) throw new Error(`cannot run the Nomad benchmark without ${missing}`)
   const nomad = installNomad()
-  // Ignore these signals, so that this process can clean up after they have stopped the rest of the process group.
+  // These signals stop the rest of the process group. Ignore them here, so that this process survives to clean up.
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {})
   for (const setting of settings) await compare(setting, nomad)
 } catch (error) {

@@ -75,7 +75,10 @@ function atMost(limit: number, value: number): Pick<Figure, 'target' | 'held'> {
 
 interface Push {
   readonly seconds: number
-  /** The slowest response to `GET /v2/` during the push. fleetd's probes share that event loop, and its delays. */
+  /**
+   * The slowest response to `GET /v2/` during the push. fleetd's probes run on the same event loop as its registry, so
+   * they can be delayed as long.
+   */
   readonly waitMs: number
 }
 

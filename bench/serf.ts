@@ -88,7 +88,7 @@ async function compareWithBridges(place: Place, count: number): Promise<void> {
     const ratio = mean(bridged[kind]) / mean(plain[kind])
     return [
       ...row(`${what} detected by every member, mean`, 's', run => mean(run[kind]) / 1_000),
-      // The target of 1.5 allows for random probe timing, which a few samples do not average out.
+      // Allow a ratio of up to 1.5, because probe timing is random and there are too few samples to average it out.
       {
         what: `${what}, with / without, fleetd with docker0`,
         value: ratio,

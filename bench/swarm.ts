@@ -17,7 +17,10 @@ interface Setting {
   readonly receivers: number
   readonly mbit: number
   readonly contenders: readonly string[]
-  /** fleetd's median time must exceed neither the median of `rival` nor `times` the theoretical minimum T*. */
+  /**
+   * The target: fleetd's median time is at most the median of `rival`, and at most the theoretical minimum T*
+   * multiplied by `times`.
+   */
   readonly aim: { readonly rival: string; readonly times?: number }
 }
 
@@ -88,7 +91,7 @@ async function compare(setting: Setting): Promise<Figure[]> {
       ...(cpu > 0
         ? [{ what: `${to}: ${name}, CPU time`, value: (cpu * 2 ** 30) / (size * receivers), unit: 's a GiB' }]
         : []),
-      // Near 100%, the bottleneck was this machine, which emulates all hosts and links.
+      // CPU use near 100% means that the bottleneck was this machine, which emulates all hosts and links.
       { what: `${to}: ${name}, CPU use`, value: busyPercent, unit: `% of ${cpus().length}` },
     ]
   })

@@ -7,7 +7,8 @@ const TICKS_PER_SECOND = 100
 
 /**
  * How long a new fleet needs to become idle. Spare connections close after 30 s, and garbage is first collected after
- * 60 s. With up to ten members, each has gossiped its second network coordinate after two minutes.
+ * 60 s. The last startup work is gossiping network coordinates: in a fleet of up to ten members, every member has sent
+ * its first two within two minutes.
  */
 export const SETTLE_SECONDS = 125
 

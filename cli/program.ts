@@ -69,8 +69,8 @@ export type Perform = (
 ) => Promise<void>
 
 /**
- * Builds the command-line parser. Only the group that `argv` names gets its subcommands, because building all of them
- * takes as long as running one.
+ * Builds the command-line parser. Adds subcommands only for the command group named in `argv`, because adding those of
+ * every group would take as long as running a command.
  */
 export function createProgram(version: string, argv: readonly string[], perform: Perform): Command {
   const program = new Command('fleetctl')

@@ -73,7 +73,10 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
   }
 }
 
-/** Commands that act on the daemon's own host. They refuse an implicit remote context, to avoid the wrong host. */
+/**
+ * Commands that act on the daemon's own host. To avoid changing the wrong host, they refuse to use a remote daemon that
+ * was selected only by the current context.
+ */
 const FOR_ONE_HOST = ['shutdown', 'leave', 'join', 'report']
 
 const changesOneHost = (command: string, flags: object): boolean =>

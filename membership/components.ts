@@ -45,7 +45,10 @@ export interface Components {
   readonly directAt: Map<NodeId, Millis>
 }
 
-/** Creates and connects the components, with the members of `like` if given. Calls `onFailed` when a member fails. */
+/**
+ * Creates and connects the components. If `like` is given, its members are copied. Calls `onFailed` when a member
+ * fails.
+ */
 export function createComponents(init: MembershipInit, like: Components | undefined, onFailed: () => void): Components {
   const { self, profile, random } = init
   const nodeIndex = init.nodeIndex ?? createNodeIndex()

@@ -20,8 +20,8 @@ export function createInputHandler(components: Components): (now: Millis, input:
     if (peers !== undefined) output.emit({ type: 'peers', peers })
   }
   /**
-   * Whether a discovered peer needs no dial because it is alive and not a neighbour. mDNS finds every node on a LAN,
-   * and dialling them all would create a full mesh.
+   * Whether a discovered peer is a live member that is not a neighbour, and so should not be dialled. mDNS finds every
+   * node on a LAN, and dialling them all would create a full mesh.
    */
   const isElsewhere = (peer: NodeId): boolean =>
     !cutOff() && !neighbours().has(peer) && tracker.members.get(peer)?.status === 'alive'

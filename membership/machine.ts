@@ -26,15 +26,16 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   const { book, redial, neighbours, version } = components.neighbourhood
   const handle = createInputHandler(components)
 
-  /** Handles a pause of this process. The silence was local, so it must not count against any member. */
+  /** Handles a pause of this process. It could hear nothing meanwhile, so the silence counts against no member. */
   const resume = (now: Millis, paused: number): void => {
     detector.forget(now)
     timers.postpone(now, paused + profile.probeInterval)
     absence.paused(now, paused)
   }
   /**
-   * Returns the earliest wake time of the detector, the indirect probes and the sync scheduler. It is cached across
-   * gossip inputs, which can make it earlier only by changing the overlay or marking a member as failed.
+   * Returns the earliest wake time of the detector, the indirect probes and the sync scheduler. For a gossip input the
+   * cached result is reused, unless the overlay changed or a member failed. Gossip cannot otherwise bring the time
+   * forward.
    */
   const watchedAt = (input: MembershipInput): number => {
     if (input.type !== 'gossip' || watched?.version !== version())
@@ -75,8 +76,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       else if (input.type === 'heard' && !isSuspected(tracker.members.get(input.peer))) {
         // Fast path: all traffic from a peer lands here, and changes no status.
         tracker.heard(now, input.peer)
-        // Postpone the wake timer once a round's last heartbeat arrives, since no check for overdue heartbeats is
-        // needed.
+        // Once all of a round's heartbeats have arrived, none can become overdue, so postpone the wake timer.
         const isPostponed = now < askedToWake && watched?.at === askedToWake && detector.nextAt() > askedToWake
         return isPostponed ? arm(now, input, effects) : effects
       }

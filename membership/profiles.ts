@@ -63,8 +63,9 @@ export interface Profile {
    */
   readonly unwantedGrace: number
   /**
-   * Minimum interval between this node's health reports; the last of a burst is always sent. Shorter shows progress and
-   * health sooner, and each report is gossiped to every member. A device that switches images does not wait for it.
+   * Minimum interval between this node's health reports; the last of a burst is always sent. A shorter interval shows
+   * progress and health sooner, but each report is gossiped to every member. An intermittent node reports a new image
+   * without waiting.
    */
   readonly vitalsInterval: number
   /**

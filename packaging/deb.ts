@@ -11,9 +11,12 @@ import { type Runtime, readRuntime } from './runtime.ts'
 import { sbom } from './sbom.ts'
 import { copyright, type PackageOptions, packageCommand, put, withTree, writePrograms } from './self-contained.ts'
 
-// Builds the Debian package. It needs dpkg-deb and no root, and the same commit and Node give the same bytes.
+// Builds the Debian package. Needs dpkg-deb, but not root. The output is reproducible for a given commit and Node.
 
-/** Builds the package and returns its path. A cross-build without a Node binary depends on the target's system Node. */
+/**
+ * Builds the package and returns its path. A package that is cross-built without a Node binary depends on the Node
+ * installed on the target host.
+ */
 export async function makeDeb({ version, architecture: wanted, out, node }: PackageOptions): Promise<string> {
   const hasNode = node !== undefined || wanted === undefined || wanted === ownArchitecture()
   const runtime = hasNode ? readRuntime(node ?? process.execPath, wanted) : undefined

@@ -60,7 +60,8 @@ function neededLibraries(dynamic: Buffer, wordBytes: number): number[] {
 }
 
 /**
- * Returns the string offsets of the needed symbol versions, from a linked list of libraries that each list versions.
+ * Returns the string table offsets of the needed symbol versions. The section is a linked list of libraries, each with
+ * its own linked list of versions.
  */
 function neededVersions(section: Buffer): number[] {
   const list = (at: number): number[] => {

@@ -32,8 +32,8 @@ export interface Part {
 }
 
 /**
- * The dependencies that only build or test. All others are bundled into the programs. package.json cannot tell them
- * apart: it lists both as dev dependencies, so that installing fleetd installs nothing else.
+ * The dependencies that are used only to build or test. All others are bundled into the programs. package.json lists
+ * both kinds as dev dependencies, so that installing fleetd installs nothing else.
  */
 const TOOLS = [
   '@biomejs/biome',

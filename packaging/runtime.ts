@@ -21,8 +21,8 @@ const MACHINES: Readonly<Record<number, Architecture>> = { 62: 'amd64', 183: 'ar
 const LICENCES = ['../LICENSE', 'LICENSE', '../share/doc/node/LICENSE', '../share/doc/nodejs/LICENSE']
 
 /**
- * Inspects a Node binary without running it, since it may be for another architecture. Throws unless it is supported,
- * needs only the C and C++ runtime, and is for `architecture`, if that is given.
+ * Inspects a Node binary without running it, since it may be for another architecture. Throws if its version is
+ * unsupported, if it needs libraries beyond the C and C++ runtime, or if it does not match the given `architecture`.
  */
 export function readRuntime(file: string, architecture?: Architecture): Runtime {
   const refusal = (cause: string): Error =>

@@ -9,8 +9,8 @@ interface Document {
 }
 
 /**
- * A CycloneDX bill of materials, written by npm. Its serial number, time and name are replaced, so that the same commit
- * gives the same bytes. `nodeVersion` is that of the Node in the package, if it has one.
+ * Generates a CycloneDX bill of materials with npm. The serial number is removed and the time and name are replaced, so
+ * that the output is reproducible. `nodeVersion` is the version of the bundled Node, if any.
  */
 export function sbom(nodeVersion?: string): string {
   const flags = ['--sbom-format', 'cyclonedx', '--sbom-type', 'application', '--package-lock-only', '--include', 'dev']

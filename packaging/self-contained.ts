@@ -9,7 +9,7 @@ import { ARCHITECTURES, type Architecture } from './native.ts'
 import { MANIFEST, OUT, ROOT, run } from './project.ts'
 import type { Runtime } from './runtime.ts'
 
-// Builds the relocatable directory with the programs and Node that both the Debian package and the tarball contain.
+// Builds a relocatable directory that holds the programs and Node. The Debian package and the tarball both contain it.
 
 export interface PackageOptions {
   /** The version that the programs report, as package.json writes it. */
@@ -22,7 +22,7 @@ export interface PackageOptions {
   readonly node?: string | undefined
 }
 
-/** Builds the programs into `directory`, with the native module and, if given, their Node. */
+/** Builds the programs into `directory`, and adds the native module and the Node binary of `runtime`, if given. */
 export async function writePrograms(
   directory: string,
   version: string,
@@ -66,7 +66,7 @@ export async function withTree<T>(fill: (tree: string) => Promise<T>): Promise<T
   }
 }
 
-/** Makes a package as the command line says, and prints its path or the error. */
+/** Builds a package with the command-line options, and prints its path or the error. */
 export async function packageCommand(make: (options: PackageOptions) => Promise<string>): Promise<void> {
   try {
     process.stdout.write(`${await make(parseOptions())}\n`)
@@ -85,7 +85,7 @@ function parseOptions(): PackageOptions {
   const version = values.version?.replace(/^v/, '') ?? MANIFEST.version
   if (!/^\d+\.\d+\.\d+([-+][\da-z.+-]+)?$/i.test(version))
     throw new Error(`invalid version ${JSON.stringify(values.version)}; write it like 1.2.3 or 1.2.3-rc.1`)
-  // npm runs a script in the checkout's root, and INIT_CWD is where the command was typed.
+  // Resolve paths against INIT_CWD, where the command was typed, because npm runs scripts in the checkout's root.
   const typed = (path: string): string => resolve(process.env.INIT_CWD ?? '.', path)
   return { version, architecture: architecture as Architecture | undefined, out: typed(out), node: node && typed(node) }
 }

@@ -6,7 +6,7 @@ import { readRuntime } from './runtime.ts'
 import { sbom } from './sbom.ts'
 import { copyright, type PackageOptions, packageCommand, put, withTree, writePrograms } from './self-contained.ts'
 
-// Builds the self-contained tarball. It needs GNU tar, and the same commit and Node give the same bytes.
+// Builds the self-contained tarball. Needs GNU tar. The output is reproducible for a given commit and Node.
 
 /** Writes the tarball, which holds one directory named `fleetd`, and returns its path. */
 export async function makeTar({

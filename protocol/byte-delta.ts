@@ -51,7 +51,8 @@ export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uin
   const parts: (Uint8Array | number)[] = []
   let done = 0
   /**
-   * Where the last copy ended in `base`. The same alignment is tried first, as a changed field often keeps its length.
+   * Where the last copied range ended in `base`. The search for the next match first assumes that the bytes after it
+   * have not shifted, since a changed field often keeps its length.
    */
   let end = 0
   for (let at = 0; at + BLOCK_BYTES <= target.length; ) {
@@ -72,7 +73,10 @@ export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uin
   return encode(parts)
 }
 
-/** Applies a delta to `base`. Throws `corrupt` if they do not fit, and `too-large` for an oversized delta or result. */
+/**
+ * Applies a delta to `base`. Throws `corrupt` if the delta is malformed or does not match `base`, and `too-large` for
+ * an oversized delta or result.
+ */
 export function applyDelta(base: Uint8Array, delta: Uint8Array, maxBytes: number): Uint8Array {
   const parts = decode(delta, 2 * maxBytes)
   if (!Array.isArray(parts)) throw new FleetError('corrupt', 'malformed delta')

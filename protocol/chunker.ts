@@ -63,8 +63,9 @@ function findCut(view: DataView, start: number, end: number, mask: number): numb
 const WINDOW_BYTES = 4 * CHUNK.max
 
 /**
- * Cuts a stream into chunks, regardless of how the input is split. A chunk is valid only until the next is requested,
- * and an input piece must stay valid that long. One buffer is reused, because allocating costs more than cutting.
+ * Cuts a stream into chunks, whose boundaries do not depend on how the input is split. One buffer is reused, because
+ * allocating costs more than cutting, so a chunk is valid only until the next is requested. The current input piece
+ * must also stay valid until then.
  */
 export async function* chunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const window = Buffer.allocUnsafeSlow(WINDOW_BYTES)

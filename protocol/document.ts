@@ -31,9 +31,9 @@ function decodeAnyKind(bytes: Uint8Array): { kind: string; statement: Uint8Array
 }
 
 /**
- * A document's id is the hash of its signed part. If it covered all bytes, an attacker could fill the store with valid
- * variants of one document, by adding signatures or re-encoding lengths. For invalid input, returns the hash of all the
- * bytes. Never throws.
+ * Returns a document's id, which is the hash of its signed part only. If the id covered all bytes, an attacker could
+ * fill the store with valid variants of one document, by adding signatures or re-encoding lengths. For invalid input,
+ * returns the hash of all the bytes. Never throws.
  */
 export function documentId(bytes: Uint8Array): Digest {
   try {

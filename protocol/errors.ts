@@ -1,4 +1,4 @@
-/** Why something could not be done. Each code has one exit code of fleetctl and one HTTP status of the API. */
+/** The category of a failure. Each code maps to one fleetctl exit code and one HTTP status. */
 export type ErrorCode =
   | 'bad-input' // the request itself is malformed
   | 'unauthenticated' // the API token is missing or wrong

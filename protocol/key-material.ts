@@ -1,4 +1,4 @@
-// Recognises keys and tokens that were given where a file name belongs, so that no message repeats them.
+// Detects a key or token that was given in place of a file name, so that error messages do not leak it.
 
 const PRIVATE_KEY = /"?(fleetKey|seed)"?\s*:|PRIVATE\s+KEY-----|-----BEGIN/
 const BASE64 = /^[A-Za-z0-9+/=\s]{100,}$/

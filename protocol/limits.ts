@@ -7,15 +7,15 @@ export const LIMITS = {
   /** The maximum size of a frame on a bulk channel, which carries about 1 MiB of chunks plus framing. */
   channelFrame: 2 * 1024 * 1024,
   /**
-   * The lowest rate limit for chunk transfers, in bytes per second. The rate limiter's smallest grant must fit within
-   * its 10% tolerance, and the transfer timeouts assume at least this rate.
+   * The lowest allowed rate limit for chunk transfers, in bytes per second. Below it, even the smallest amount that the
+   * rate limiter releases would exceed its 10% tolerance. The transfer timeouts also assume at least this rate.
    */
   lowestRate: 10_000,
   /** The maximum size of a gossiped message. */
   gossip: 256 * 1024,
   record: 8 * 1024,
   /**
-   * The maximum ids of past and present members that a daemon keeps, so that they can rejoin after their invites
+   * How many ids of past and present members a daemon keeps, so that those members can rejoin after their invites
    * expire.
    */
   roll: 100_000,
@@ -31,7 +31,10 @@ export const LIMITS = {
    */
   invites: 4096,
   inviteHistory: 30 * 24 * 60 * 60_000,
-  /** The maximum recorded joins per invite and in total. Further members are listed from their own certificates. */
+  /**
+   * The maximum recorded joins per invite and in total. Beyond that, an invite's hosts are found from the members' own
+   * certificates.
+   */
   usesPerInvite: 64,
   inviteUses: 8192,
   launch: 1024,
@@ -99,8 +102,8 @@ export const LIMITS = {
   tagKey: 64,
   tagValue: 512,
   /**
-   * The maximum total size of a host's tags. More cannot fit in its record; less would reject tags that fleetd 0.1
-   * took.
+   * The maximum total size of a host's tags. Larger tags would not fit in the host's record, and a lower limit would
+   * reject tags that fleetd 0.1 accepted.
    */
   tagBytes: 7.5 * 1024,
   addresses: 16,
@@ -132,13 +135,13 @@ export const LIMITS = {
   /** How far ahead of ours a signer's clock may be before its statement is refused. */
   clockSkew: 5 * 60_000,
   /**
-   * How long a connection may stay open without presenting a certificate. When a whole fleet dials one small host, its
-   * handshakes all finish late together; a shorter timeout would make them restart forever.
+   * How long a connection may stay open without presenting a certificate. When a whole fleet dials one small host, the
+   * concurrent handshakes slow each other down. With a shorter timeout, they would all fail and retry forever.
    */
   admission: 15_000,
   /**
-   * The maximum pending connections in each stage: silent, in handshake, and awaiting admission. Each stage must have
-   * room for all the connections that the previous stage lets through.
+   * The maximum pending connections in each stage: nothing received yet, in handshake, and awaiting admission. Each
+   * stage must have room for all the connections that the previous stage lets through.
    */
   arriving: 384,
 } as const

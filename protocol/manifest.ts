@@ -131,8 +131,8 @@ function hasTooManyEntries(raw: unknown): boolean {
 }
 
 /**
- * Verifies and decodes a manifest. Throws `corrupt` if it or its digest is wrong, or NeedsUpgradeError if it is too
- * new.
+ * Verifies and decodes a manifest. Throws `corrupt` if it is malformed or does not match `expected`, and
+ * NeedsUpgradeError if it needs a newer fleetd.
  */
 export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
   const actual = sha256(bytes)
@@ -201,7 +201,7 @@ export function decodeEntries(bytes: Uint8Array): ChunkRef[] {
   }))
 }
 
-/** Encodes only the byte range [from, to) of an index. The result is shorter at the end of the index. */
+/** Encodes only the byte range [from, to) of an index. The result is shorter if the index ends before `to`. */
 export function indexPart(refs: readonly ChunkRef[], from: number, to: number): Uint8Array {
   const first = Math.floor(from / INDEX_ENTRY_BYTES)
   const some = encodeIndex(refs.slice(first, Math.ceil(to / INDEX_ENTRY_BYTES)))

@@ -19,8 +19,8 @@ export function withoutSuperseded<T extends Named>(members: readonly T[]): reado
 }
 
 /**
- * Finds members by name, id, or a prefix of either. An id matches any member. If several members share a name, running
- * members are preferred, then those that are away, then the rest.
+ * Finds members by name, id, or a prefix of either. An id matches whatever the member's status. If several members
+ * share a name, running members are preferred, then those that are away, then the rest.
  */
 export function membersCalled<T extends Named & { readonly id: string }>(
   members: readonly T[],

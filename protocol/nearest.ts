@@ -1,4 +1,7 @@
-/** Suggests the closest candidate: within two edits and under half its length, ignoring case, `-` and `_`. */
+/**
+ * Suggests the candidate closest to `name`, ignoring case, `-` and `_`. The edit distance must be at most 2, and less
+ * than half the candidate's length.
+ */
 export function nearest(name: string, candidates: readonly string[]): string | undefined {
   const plain = (text: string): string => text.toLowerCase().replace(/[-_]/g, '')
   let best: { candidate: string; edits: number } | undefined

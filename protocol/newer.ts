@@ -36,8 +36,8 @@ const NAME = /^[a-z][a-z0-9-]{0,31}$/
 export const isName = (value: unknown): value is string => typeof value === 'string' && NAME.test(value)
 
 /**
- * An enum that also accepts values from newer fleetd versions. Its type omits them, so never use a value as a lookup
- * key.
+ * An enum that also accepts values from newer fleetd versions. The TypeScript type lists only the known values, so
+ * never use a parsed value as a lookup key.
  */
 export const openEnum = <E extends z.ZodEnum>(known: E) =>
   z.union([known, z.string().regex(NAME)]) as unknown as z.ZodType<z.output<E>, z.output<E>>
@@ -91,7 +91,7 @@ export const valueAt = (value: unknown, path: readonly string[]): unknown =>
     value,
   )
 
-/** The schema of the field at a path, without its wrappers. Undefined if this release has no such field. */
+/** The unwrapped schema of the field at a path. Undefined if this fleetd version has no such field. */
 function schemaAt(schema: z.core.$ZodType, path: readonly string[]): z.core.$ZodType | undefined {
   const { def } = (schema as z.core.$ZodTypes)._zod
   if ('innerType' in def) return schemaAt(def.innerType, path)

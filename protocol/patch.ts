@@ -5,9 +5,10 @@ import { FleetError } from './errors.ts'
 import { LIMITS } from './limits.ts'
 
 /**
- * Delta encoding of a chunk, as in rsync. The receiver cuts its old data into pieces and sends their names. The sender
- * cuts the chunk the same way and replaces each matching piece with its index. A name is eight bytes of a hash, salted
- * per request so that collisions cannot be prepared. The result must still match the chunk's digest.
+ * Delta encoding of a chunk, as in rsync. The receiver cuts its old data into pieces and sends an eight-byte hash of
+ * each, called its name. The sender cuts the chunk the same way and replaces each matching piece with its index. The
+ * hashes are salted per request, so that an attacker cannot precompute collisions. The rebuilt chunk must still match
+ * its digest.
  */
 
 /** Bounds in bytes of a content-defined piece, which averages about 1 KiB. Both ends must cut identically. */

@@ -31,8 +31,8 @@ export const isUndeployment = (version: string | null): boolean =>
   Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
 
 /**
- * Returns an image's version label for a plan. The ledger detects an undeploy by this label, so an ordinary image with
- * an undeploy version gets a suffix.
+ * Returns an image's version label for a plan. The ledger recognizes an undeploy by this label, so a suffix is added if
+ * an ordinary image happens to have one of the UNDEPLOY_VERSIONS.
  */
 export function planVersionOf(image: {
   readonly name: string

@@ -2,8 +2,8 @@ import type { ChunkRef } from './manifest.ts'
 
 /**
  * An abbreviated chunk index: only the first bytes of each digest. A node with an earlier version of the image resolves
- * most chunks locally and fetches the other entries in full. The result must match the index's digest; after a prefix
- * collision it does not, and the full index is fetched.
+ * most chunks locally and fetches the other entries in full. The rebuilt index is checked against its digest. If a
+ * prefix collision makes that check fail, the full index is fetched.
  */
 
 /** Bytes per digest prefix. With ten million known chunks, one lookup in 28 million collides. */

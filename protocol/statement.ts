@@ -135,7 +135,7 @@ const MAX_ENVELOPE = 64
 /**
  * Parses an untrusted envelope and checks its size, shape, domain, fleet and every signature. Whether the signers are
  * authorized is decided in authority/. Throws `too-large`, `corrupt` or `unauthorized`, and a NeedsUpgradeError for a
- * statement that only a later release understands.
+ * statement that only a newer fleetd understands.
  */
 export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint8Array): Statement<T> {
   // Copy the input: the body's byte strings are views, and the caller may reuse its buffer.

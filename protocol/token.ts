@@ -25,7 +25,10 @@ export interface InviteToken {
 
 const PREFIX = 'fleet1.'
 const MAX_TOKEN_BYTES = 256 * 1024
-/** The limit on a decompressed chain. Consecutive policies are similar, so each compresses to a few hundred bytes. */
+/**
+ * The size limit for a decompressed policy chain. It far exceeds the token's limit, because consecutive policies are
+ * similar and each compresses to a few hundred bytes.
+ */
 const MAX_CHAIN_BYTES = 16 * 1024 * 1024
 
 const chainSchema = z.array(bytes(LIMITS.policy)).min(1).max(1024)

@@ -47,9 +47,9 @@ export type WindowState =
 /**
  * Whether any window is open at `now`. An empty list is always open.
  *
- * A window opens at each time that its cron expression names in its zone. A time skipped by daylight saving opens when
- * the gap ends, and a repeated time opens only once, the first time. The duration is elapsed time, so a three-hour
- * window lasts three hours on those nights too.
+ * A window opens whenever its cron expression matches in its time zone. If daylight saving skips that time, the window
+ * opens when the gap ends. If the time repeats, the window opens only the first time. The duration is elapsed time, so
+ * a three-hour window lasts three hours even when the clocks change.
  */
 export function windowsAt(windows: readonly MaintenanceWindow[], now: Millis): WindowState {
   if (windows.length === 0) return { open: true, closes: null }

@@ -30,14 +30,14 @@ export interface Pair {
   peakMb(): Record<string, number>
   /** How often either daemon has listed a member as suspect or failed. */
   suspicions(): number
-  /** The slowest member list response from either daemon. It indicates how long a probe could be delayed. */
+  /** The longest time that either daemon took to list its members. A probe could have been delayed as long. */
   slowestAnswerMs(): number
   stop(): void
 }
 
 /**
- * Starts two daemons: the first receives the upload, and the second runs the app. `isWatched` polls their member lists,
- * which adds to their CPU time.
+ * Starts two daemons: the first receives the upload, and the second runs the app. If `isWatched` is set, their member
+ * lists are polled, which adds to their CPU time.
  */
 export async function startPair(box: Sandbox, { isWatched }: { readonly isWatched: boolean }): Promise<Pair> {
   const daemons = await box.fleet(2, index => ({ group: index === 0 ? 'ops' : GROUP, flags: ['--log-level', 'info'] }))

@@ -17,8 +17,8 @@ const PAYLOAD_BYTES = 2 ** 20
 const ROLLOUT = { maxUnavailable: '25%', minHealthy: '2s', deadline: '10m' }
 const PATIENCE_SECONDS = 3_600
 /**
- * The number of hosts that keep normal CPU priority. These first hosts are the seed and the voters, which do the most
- * work and would have their own CPUs in a real fleet.
+ * How many of the first hosts to start keep normal CPU priority. They include the seed and the voters, which do the
+ * most work and would have their own CPUs in a real fleet.
  */
 const FAVOURED = 5
 
@@ -39,7 +39,7 @@ export const say = (text: string): void => void process.stderr.write(`${new Date
 export class LoopbackFleet {
   readonly hosts: Daemon[] = []
   outsider: Daemon | undefined
-  /** Counts the transitions to each status, as seen by the first daemon. Gossip brings it every suspicion. */
+  /** How often the first daemon saw a member become suspect or failed. Suspicions are gossiped, so it sees them all. */
   readonly seen = { suspect: 0, failed: 0 }
   readonly #box: Sandbox
   readonly #setting: FleetSetting
@@ -75,7 +75,10 @@ export class LoopbackFleet {
       )
   }
 
-  /** Picks a high-priority host for fleetctl to use. It avoids the proposing voter, to measure each role separately. */
+  /**
+   * Picks the host that fleetctl connects to, from those with normal CPU priority. Skips the voter that proposes ledger
+   * changes, so that serving fleetctl and proposing are measured on different hosts.
+   */
   async operatorHost(): Promise<Daemon> {
     const { groups } = await this.#clientOf(this.hosts[0]!).call('GET /v1/voters', { query: { group: 'web' } })
     return this.hosts.find(({ name }) => name !== groups[0]!.voters[0]!.name)!

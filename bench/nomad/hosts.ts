@@ -19,7 +19,10 @@ export function createHost(cgroups: string, name: string): Host {
   return { within: inOwnProcessTable(enter(cgroup)), cpuSeconds: () => cgroupCpuSeconds(cgroup) }
 }
 
-/** Returns a command prefix that enters a new pid namespace and runs `prepare`. Its shell stays to reap orphans. */
+/**
+ * Returns a command prefix that starts a shell in a new pid namespace. The shell runs `prepare` and then the command,
+ * and stays alive as pid 1 to reap orphans.
+ */
 export function inOwnProcessTable(prepare: string): string[] {
   return ['unshare', '--pid', '--kill-child', '--mount-proc', 'sh', '-c', `${prepare} && "$@"; exit $?`, 'sh']
 }

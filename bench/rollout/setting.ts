@@ -33,7 +33,7 @@ process.on('SIGTERM', () => server.close(() => process.exit(0)))
 export const writeVersion = (dir: string, version: string): void =>
   writeFileSync(join(dir, 'server.js'), `const VERSION = ${JSON.stringify(version)}\n${SERVER}`)
 
-/** Returns the minimum rollout time in seconds: the number of batches times each one's downtime plus minHealthy. */
+/** Returns the minimum rollout time in seconds: batches * (downtime per batch + minHealthy). */
 export const boundOf = ({ count, budget, minHealthy }: Setting, disrupt: number): number =>
   Math.ceil(count / budget) * (disrupt + minHealthy / 1_000)
 

@@ -10,7 +10,8 @@ import { LedgerTraffic } from './traffic.ts'
 
 /**
  * Returns each simulated host's ledger read interval in milliseconds. It is 5 s up to 50 hosts, and then grows so that
- * the voters' load stays constant. This approximates the daemon, in which other hosts poll a neighbour, not the voters.
+ * the voters' load stays constant. Real daemons limit that load differently: in a large group, most hosts poll a
+ * neighbour instead of the voters.
  */
 const readEvery = (hosts: number): number => 5_000 * Math.max(1, hosts / 50)
 const VOTERS = 5

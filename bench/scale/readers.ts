@@ -10,7 +10,7 @@ const PAUSE_MS = 250
 const dnsPath = (name: string): string =>
   `/v1/dns?transport=tcp&query=${encode({ type: 'query', questions: [{ type: 'A', name }] }).toString('base64url')}`
 
-/** One list of routes per concurrent reader. The second list is slow: its routes wait for silent mock hosts. */
+/** One list of routes per concurrent reader. The second is slow: its routes query mock hosts that never answer. */
 const READERS: readonly (readonly string[])[] = [
   [
     ...['/v1/members', '/v1/services', '/v1/sd/prometheus', '/v1/promises', '/metrics', '/v1/info', '/v1/rollouts'],

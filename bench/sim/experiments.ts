@@ -23,7 +23,10 @@ const WARM = 3_000
 
 interface Fleet {
   readonly world: World
-  /** Counts live members wrongly marked as failed: `both` if observer and member were healthy, otherwise `faulty`. */
+  /**
+   * How often a live member was wrongly marked as failed. `both` counts the cases in which the observer and the member
+   * were both healthy, and `faulty` counts the rest.
+   */
   readonly wrong: { both: number; faulty: number }
   readonly wronged: Set<Host>
   /** Correct failure detections of the hosts in `gone`: their count, and the times of the first and last. */
@@ -280,8 +283,8 @@ const joined =
   }
 
 /**
- * The experiments by name. `about` explains the figures. `most` limits the fleet size to stay within ten minutes and 8
- * GiB, unless `--only` selects the experiment.
+ * The experiments by name. `about` explains the figures. `most` is the largest fleet size to run, which keeps the
+ * experiment within ten minutes and 8 GiB. Selecting the experiment with `--only` lifts that limit.
  */
 export const EXPERIMENTS: Readonly<Record<string, { run: Experiment; about: string; most?: number }>> = {
   load: {

@@ -55,7 +55,10 @@ export async function releaseOf(context: Context, file: DeployFile, group: strin
   return checked(releaseSchema, { layer: file.layer, run: file.written, secrets, select: file.rollout.select ?? {} })
 }
 
-/** Returns the current release's version of each secret in the deploy file, or undefined if any is missing. */
+/**
+ * Returns the version that the current release uses for each secret in the deploy file. Returns undefined if the
+ * release lacks any of those secrets.
+ */
 async function secretsInUse(
   context: Context,
   { layer, run }: DeployFile,

@@ -1,4 +1,5 @@
-// `--env` for the commands that act on a group. `deploy` reads the whole environment instead.
+// The `--env` flag of commands that need only the environment's group. `deploy` has its own, which applies all of the
+// environment's settings.
 import { FleetError } from '../../protocol/errors.ts'
 import { warnOfIgnored } from '../input/flag-warnings.ts'
 import type { CommandAction, Flag } from '../spec.ts'
@@ -31,7 +32,8 @@ async function groupOf(environment: string, app: string | undefined): Promise<st
       'bad-input',
       `${path}: environment ${environment} does not set a group; set its "group", or use --group`,
     )
-  // Reject the name that the app has in another environment, because an app of that name may run in this group too.
+  // An app's name can differ between environments. Reject a name from another environment, because it could select a
+  // different app in this group.
   if (app !== undefined && app !== chosen.layer && all.some(({ layer }) => layer === app))
     throw new FleetError(
       'bad-input',

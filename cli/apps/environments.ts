@@ -125,8 +125,8 @@ function without(value: unknown, [key, ...rest]: Path): unknown {
 }
 
 /**
- * Replaces a schema error with an earlier finding for the same key. A finding inside a list item also matches that
- * item, because the schema rejects items such as long-form ports as a whole.
+ * Replaces a schema error with an earlier finding for the same key. An error for a list item is also replaced by a
+ * finding for one of the item's keys, because the schema rejects items such as long-form ports as a whole.
  */
 const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Finding =>
   [...problems, ...literals].find(({ path }) =>
@@ -136,8 +136,9 @@ const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Findin
   ) ?? problem
 
 /**
- * Validates every variant and returns the parsed results, or throws `bad-input` with all problems. Unless it is
- * `chosen`, the base variant may omit required keys that the environments supply. It then has no entry in the results.
+ * Validates every variant and returns the parsed results, or throws `bad-input` with all problems. The base variant may
+ * omit required keys that the environments supply, unless it is the `chosen` variant. An incomplete base variant has no
+ * entry in the results.
  */
 export function checkVariants<S extends z.ZodType, V extends Variant>(
   yaml: YamlFile,

@@ -120,7 +120,8 @@ async function startLocalPlan(
     )
   const devices = hosts.filter(({ intermittent }) => intermittent).map(({ node }) => node)
   const isMixed = devices.length > 0 && !areDevices(hosts)
-  // If the release already completed a rollout, lift the failure limit, so that a failing device cannot get it denied.
+  // If the release has already completed a rollout, lift the failure limit. Otherwise a failing device could make the
+  // group deny a release that works.
   const limit = app?.target?.digest === image ? { maxFailed: hosts.length + 1 } : {}
   const options = { ...localPace(pace), ...limit, detach: true, copy: false } as const
   const expires = Date.now() + options.expires!

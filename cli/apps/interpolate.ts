@@ -130,7 +130,8 @@ class Scope {
   private lookUp(reference: settings.Reference, within: readonly string[]): Part[] {
     const { name, fallback } = reference
     if (isOfHost(name) || this.isSecret(name) || name === within.at(-1)) return [reference]
-    // Within `run.env`, an unknown variable may be inherited on the host, so keep it. Elsewhere, apply its default.
+    // Keep an unknown variable used in `run.env`, since the app may inherit it from the host. In other settings, use
+    // the reference's default, if any.
     if (!this.env.has(name)) return [within.length === 0 ? (fallback ?? reference) : reference]
     const parts = this.variable(name, within)
     return parts.length === 0 && fallback !== undefined ? [fallback] : parts
@@ -191,8 +192,8 @@ const literalWarning = (reference: string): string =>
   `${reference} is not replaced by its value; add "interpolate: true" to the file, or "interpolate: false" to keep the text`
 
 /**
- * Finds the first variable in a template that would be unset for a program. This does not apply to containers, whose
- * images may set any variable.
+ * Finds the first variable in a template that would be unset when the app runs. Only for apps that are not containers,
+ * because a container image may set any variable.
  */
 export const unsetForProgram = (template: string, secrets: readonly string[]): string | undefined =>
   (settings.parseTemplate(template) ?? [])

@@ -121,8 +121,8 @@ export async function rollback(
 }
 
 /**
- * Picks the release to roll back to: the current target if an aborted rollout left some hosts on its image, and
- * otherwise the release before the target.
+ * Picks the release to roll back to, normally the one before the current target. If some hosts still run the image of
+ * an aborted rollout, picks the current target instead.
  */
 function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): Image {
   const isMixed =

@@ -9,8 +9,8 @@ const MAX_NAMES = 20
 export type Host = Omit<CheckedHost, 'problem' | 'notes'>
 
 /**
- * Asks the target hosts whether they can run an image. Prints their notes, and throws `refused` naming those that
- * cannot.
+ * Asks the target hosts whether they can run an image, and prints their notes. If any host cannot run it, throws a
+ * `refused` error that names those hosts.
  */
 export async function preflight(
   context: Context,
@@ -39,7 +39,10 @@ export async function preflight(
   return hosts
 }
 
-/** Returns the hosts that the rollout waits for. Falls back to offline devices, as a plan needs at least one host. */
+/**
+ * Returns the hosts that the rollout waits for. If there are none, returns the offline devices, because a plan needs at
+ * least one host.
+ */
 export function takingPart(hosts: readonly Host[]): readonly Host[] {
   const present = hosts.filter(({ leftOut }) => leftOut === undefined)
   return present.length > 0

@@ -31,7 +31,7 @@ function share(app: AppView, count: number, tintIfShort: Tint): TableCell {
 const imageText = ({ app }: AppView, image: Image | null): string =>
   image === null ? '' : releaseName(app, image.version ?? short(image.digest))
 
-/** These precede the version, because a numeric version that comes first reads like a count. */
+/** Labels for unsuccessful rollouts. They go before the version, since "3 rolled back" would read like a count. */
 const ENDINGS: Partial<Record<RolloutPhase, string>> = {
   reversing: 'rolling back from',
   'rolled-back': 'rolled back from',

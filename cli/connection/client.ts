@@ -132,7 +132,7 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
           headers: {
             ...(isTls(where) ? { host: address.slice(HTTPS.length) } : {}),
             ...(authorize === undefined ? {} : { authorization: authorize(socket as TLSSocket) }),
-            // Tell the daemon the client's timeout (RFC 7240), so that it can report the cause of a delay in time.
+            // Send the client's timeout (RFC 7240), so that the daemon can explain a delay before the client gives up.
             ...(timeoutMs === undefined ? {} : { prefer: `wait=${Math.max(1, Math.ceil(timeoutMs / 1_000))}` }),
             ...(body === undefined ? {} : { 'content-type': type, 'content-length': Buffer.byteLength(body) }),
           },

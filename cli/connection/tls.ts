@@ -14,7 +14,7 @@ export interface TlsTarget {
 }
 
 /**
- * Connects and verifies the daemon's certificate before anything is sent, above all the token. Throws `unauthorized` if
+ * Connects and verifies the daemon's certificate before the token or any other data is sent. Throws `unauthorized` if
  * the certificate is untrusted or does not match the fingerprint.
  */
 export async function connectTls(

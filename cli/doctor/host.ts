@@ -74,7 +74,8 @@ const CLOCKS: Check = {
         on: info.name,
         run: 'timedatectl status',
       })
-    // Only fleetd 0.1 omits `trusted`. Its signing clock never goes back, so it needs a restart.
+    // `trusted` is missing, so the daemon is fleetd 0.1. That version's signing clock never moves backwards while it
+    // runs, so only a restart corrects it.
     else
       found.push({
         severity: severity(drift),

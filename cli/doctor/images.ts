@@ -36,8 +36,8 @@ export async function gatherFetches(
 export const HOLDERS: Check = {
   name: 'holders',
   inspect({ rollouts, fetches = [], info }) {
-    // Deduplicate findings by remedy. The same image may be named by version, or by digest on hosts without its
-    // manifest.
+    // Deduplicate findings by remedy, not by image name: most hosts name an image by its version, but hosts without its
+    // manifest use its digest.
     const found = new Map<string, Finding>()
     const inRollouts = rollouts.flatMap(({ cause, reason, missingImage }) =>
       cause === undefined ? missingImagesInText(reason) : (missingImage ?? []),

@@ -5,9 +5,9 @@ import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
-/** The age at which a report of a duplicate node key is ignored. Running duplicates are detected every few seconds. */
+/** Older reports of a duplicate node key are ignored. A duplicate that still runs is detected every few seconds. */
 const DUPLICATE_GONE_MS = 10 * 60_000
-/** The age at which a refused join is ignored. A host that is still refused retries about once a minute. */
+/** Older join refusals are ignored. A host that is still being refused retries about once a minute. */
 const REFUSAL_STALE_MS = 5 * 60_000
 const SEPARATE_COPIES =
   'Stop the daemon that uses the copied key, empty its data directory and rejoin it with a new invite. If both daemons have run for a while, revoke the node and rejoin both hosts.'
@@ -59,8 +59,8 @@ function sharedNames({ members }: Facts): Finding[] {
 }
 
 /**
- * Lists one permit per holding host. Merges rollouts and ledgers, because a rollout only lists its own app's permits
- * and a ledger may be unreadable.
+ * Lists one permit for each host that holds any. Uses both rollouts and ledgers, because a rollout only lists its own
+ * app's permits and a ledger may be unreadable.
  */
 export function permitsOf({ rollouts, ledgers }: Facts): (PermitView & { readonly group: string })[] {
   const all = [...rollouts, ...ledgers.flatMap(({ ledger }) => ledger ?? [])].flatMap(({ group, permits }) =>

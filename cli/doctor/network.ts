@@ -27,7 +27,7 @@ const LISTENING = 'ss -ltn'
 
 const SEE_QUORUM = 'follow the advice on the lost quorum above.'
 
-/** Whether a member is a voter of a group without a quorum. The `quorum` check then has the remedy for its loss. */
+/** Whether a member is a voter in a group that has lost its quorum. If so, the `quorum` check gives the remedy. */
 const isLostVoter = ({ voters = [] }: Facts, id: string): boolean =>
   voters.some(group => group.recover !== null && group.voters.some(({ node }) => node === id))
 

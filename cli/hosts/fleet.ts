@@ -22,8 +22,8 @@ interface Surveyed {
 const NEW_FLEET = 'to create another fleet, pass --new-fleet NAME'
 
 /**
- * Picks the host that sees the most live members, and at least `minAlive`, to represent the fleet. This avoids a host
- * that accepted an invite but never connected, and so sees only itself.
+ * Picks the host through which to reach the fleet: the one that sees the most live members, provided that it sees at
+ * least `minAlive`. This avoids a host that accepted an invite but never connected, and so sees only itself.
  */
 export async function memberAmong(
   hosts: readonly Surveyed[],

@@ -39,7 +39,7 @@ export async function imageReplicate(
     )
   const { digest, name, version, orderedAt } = await client.call('GET /v1/images/:ref/copies', { params: { ref } })
   const body = checked(copiesOrderSchema, { image: digest, name, version, copies })
-  // The latest timestamp wins, so date this order after the previous one, even if its signer's clock was ahead.
+  // The latest timestamp wins, so date this order after the previous one, even if that one is dated in the future.
   const at = Math.max(Date.now(), orderedAt + 1) as Millis
   const order = sign(COPIES_ORDER, authority.fleet, at, body, [signer])
   const params = { ref: digest }

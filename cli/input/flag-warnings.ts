@@ -13,7 +13,10 @@ export interface FlagUse {
   readonly parse: Flag['parse']
 }
 
-/** Warns about rounded, repeated and non-UTF-8 values. Only quotes durations and keys, as values may be secrets. */
+/**
+ * Warns about rounded, repeated and non-UTF-8 flag values. The warnings show only durations and the KEY of KEY=VALUE,
+ * because other values may be secrets.
+ */
 export function flagWarnings(uses: readonly FlagUse[], argv: readonly string[]): string[] {
   const found = new Set<string>()
   const earlier = new Map<string, string>()
@@ -32,7 +35,10 @@ export function flagWarnings(uses: readonly FlagUse[], argv: readonly string[]):
   return [...found].map(plain)
 }
 
-/** Returns an "is ignored" warning for each of `names` set in `flags`. `when` completes it, as in "with --init". */
+/**
+ * Returns the warning "--FLAG is ignored WHEN" for each of `names` that is set in `flags`. `when` is a phrase such as
+ * "with --init".
+ */
 export function ignoredFlags<T extends object>(flags: T, names: readonly (keyof T & string)[], when: string): string[] {
   return names
     .filter(name => flags[name] !== undefined)

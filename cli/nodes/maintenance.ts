@@ -10,7 +10,7 @@ import { findNode } from './find.ts'
 import { sendNodeOrder } from './orders.ts'
 import { findTargetNode } from './target-node.ts'
 
-/** How often to poll the node, and how long to tolerate no answer, since it may restart along the way. */
+/** How often to poll the node, and how long it may stay unreachable. It may restart while it carries out the order. */
 const POLL_MS = 500
 const MAX_UNREACHABLE_MS = 60_000
 

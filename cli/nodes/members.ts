@@ -190,7 +190,10 @@ const readProc = (pid: number, file: string): string => {
 }
 /** Whether `pid` is a local fleetd. The pid of a remote or containerized daemon may belong to another process here. */
 const isFleetd = (pid: number): boolean => readProc(pid, 'cmdline').includes('fleetd')
-/** Whether fleetctl can wait for the daemon to exit. If it is the container's main process, its exit kills fleetctl. */
+/**
+ * Whether fleetctl can wait for the daemon to exit. It cannot if the daemon is the main process of fleetctl's
+ * container, because the daemon's exit would kill fleetctl.
+ */
 function canWaitFor(pid: number): boolean {
   const parent = /\) \S (\d+) /.exec(readProc(pid, 'stat'))?.[1]
   const isOfInit = pid === 1 || parent === '1'

@@ -11,8 +11,8 @@ export interface TargetNode {
 
 /**
  * Finds the node to revoke or write off. Name prefixes are not accepted, for safety. A node that is no longer a listed
- * member is found by its full id, or by its name if it holds a permit. Its group is then the permit's group, or else
- * this daemon's. Throws the same errors as `findNode`.
+ * member is found by its full id, or by its name if it holds a permit. Such a node's group is taken from its permit,
+ * and defaults to this daemon's group. Throws the same errors as `findNode`.
  */
 export async function findTargetNode(context: Context, text: string): Promise<TargetNode> {
   try {

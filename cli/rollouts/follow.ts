@@ -48,7 +48,10 @@ export interface Report extends View {
   detach(status: RolloutStatusView): void
   /** Reports the rollout's outcome. `code` is the command's exit code. */
   conclude(status: RolloutStatusView, code: number, failures: readonly Failure[]): Promise<void> | void
-  /** Reports that only offline devices remain. If defined, the command then exits, as they may be away for weeks. */
+  /**
+   * Reports that only offline devices remain to be updated. If a report has this method, the command calls it and exits
+   * instead of waiting, because the devices may be away for weeks.
+   */
   leave?(status: RolloutStatusView, devices: readonly string[], failures: readonly Failure[]): void
 }
 

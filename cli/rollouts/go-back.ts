@@ -1,6 +1,6 @@
-// Implements `rollback` and `rollout undo`. A rollout is reversed with a signed undo order, while going back to any
-// other image needs a new plan. So does undoing a "repeat": a rollout of the image that the layer already had, such as
-// a rerun, a later `--select` stage or a restart.
+// Implements `rollback` and `rollout undo`. Reversing a rollout takes a signed undo order. Going back to any other
+// image takes a new plan. Undoing a "repeat" also takes a new plan. A repeat is a rollout of the image that the layer
+// already had, such as a rerun, a later `--select` stage or a restart.
 
 import { type AppView, FleetError, type RolloutStatusView, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
@@ -74,7 +74,7 @@ async function assertAllowed(
   const query = { layer: app, image: to.digest, select: [] }
   const { lineage, roster } = await client.call('GET /v1/rollouts/:group/draft', { params: { group }, query })
   if (from.digest !== to.digest && force !== true) {
-    // Look up whether the image is reversible in the history, then in its manifest. Both may be unavailable.
+    // Check whether the image is reversible, using the rollout history or else its manifest. Both may be unavailable.
     const known =
       lineage.find(({ image }) => image === from.digest) ??
       (await client.call('GET /v1/manifests/:digest', { params: { digest: from.digest } }).catch(error => {

@@ -5,8 +5,8 @@ import { plain } from '../output/text.ts'
 
 const POLL_MS = 500
 /**
- * The duration above which a status poll counts as slow. Each poll makes the daemon query dozens of hosts, so after a
- * slow poll fleetctl pauses for `PAUSE_FACTOR` times the excess, to avoid slowing down the rollout.
+ * A status poll that takes longer than this is slow. Each poll makes the daemon query dozens of hosts, which can delay
+ * the rollout. After a slow poll, fleetctl therefore pauses for PAUSE_FACTOR * (duration - SLOW_POLL_MS).
  */
 const SLOW_POLL_MS = 250
 const PAUSE_FACTOR = 8
@@ -69,7 +69,10 @@ interface Seen {
   printedAt: number
 }
 
-/** Creates the reporter of host stages. Calls `onOffline` with the offline devices once only they remain. */
+/**
+ * Creates the reporter of host stages. Once the rollout is waiting only for offline devices, it calls `onOffline` with
+ * their names.
+ */
 export function watchHostStages(
   { client }: Context,
   wording: StageWording,

@@ -33,7 +33,9 @@ function stateOf(lost: GroupVoters | undefined, permits: RolloutStatusView['perm
 }
 
 export interface QuorumWatch {
-  /** Records a status and returns it for display, without its warning about voters if they are only rebooting. */
+  /**
+   * Records a status and returns it for display. Removes its warning about missing voters if they are only rebooting.
+   */
   update(status: RolloutStatusView): Promise<RolloutStatusView>
 }
 
@@ -54,7 +56,7 @@ export function watchQuorum(
 
   function report(lost: GroupVoters | undefined): void {
     const next = stateOf(lost, permits)
-    // A failed voter that has just returned looks slow. Keep the alarm until the quorum is back.
+    // A voter that has just come back looks slow, so stay in `lost` instead of `slow` until the quorum is restored.
     if (next === state || (state === 'lost' && next === 'slow') || signal.aborted) return
     if (lost === undefined) {
       if (state === 'lost') print(plain(`group ${group} has a quorum again`))
@@ -66,7 +68,9 @@ export function watchQuorum(
     state = next
   }
 
-  /** Ignores a failed request, which says nothing about the quorum. */
+  /**
+   * Queries the voters and reports any change. A failed request is ignored, because it says nothing about the quorum.
+   */
   const check = (): Promise<void> =>
     context.client.call('GET /v1/voters', { query: { group, lost: 'true' } }).then(
       ({ groups }) => report(groups.find(({ local }) => !local)),

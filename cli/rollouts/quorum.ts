@@ -6,8 +6,8 @@ import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 
 /**
- * Lists the groups that have lost their quorum, checking only `group` if given. Returns an empty list if the daemon is
- * too old or the caller is a deployer, which leaves the command's main request to report any error.
+ * Lists the groups that have lost their quorum, checking only `group` if given. Returns an empty list if the request
+ * fails, as it does with an old daemon or a deployer key. The command's main request will report any real error.
  */
 export const lostQuorums = ({ client }: Context, group: string | undefined): Promise<readonly GroupVoters[]> =>
   client.call('GET /v1/voters', { query: { group, lost: 'true' } }).then(

@@ -79,7 +79,10 @@ export function hintAtRisks(context: Context, authority: Authority, drafted: Dra
   for (const risk of risksOf(authority, drafted)) context.hint(`Warning: ${risk}.`)
 }
 
-/** Warns about adjusted settings, and hosts that are down or written off, before commands such as `deploy` sign. */
+/**
+ * Warns about adjusted settings, and about hosts that are down or written off. Commands such as `deploy` call it before
+ * signing a plan.
+ */
 export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafted): void {
   const down = draft.down.length === 0 ? [] : [alreadyDown(plan, draft.down)]
   const back = draft.excluded.flatMap(({ name, reason, writtenOff }) =>

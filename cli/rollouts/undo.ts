@@ -58,7 +58,10 @@ async function completed(context: Context, ref: RolloutRef, generation: number):
       )
 }
 
-/** If the rollout repeated the layer's existing image, returns the layer and the last different completed image. */
+/**
+ * Detects a repeat: a rollout of the image that its layer already had. For a repeat, returns the layer and the most
+ * recent other image that completed a rollout. Otherwise returns undefined.
+ */
 async function findRepeat(
   context: Context,
   status: RolloutStatusView,

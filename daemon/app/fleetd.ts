@@ -60,7 +60,8 @@ export async function startFleetd(
   const ledger = createLedger(node, { holdsPermit: layers.holdsPermit, selectors }, config.voterTimeout)
   let servers: Servers | undefined
   const imageServices = await createImageServices(context, {
-    // Block garbage collection until the registry has started, because it must first protect its staged blobs.
+    // Returning undefined blocks image garbage collection. Do so until the servers have started, because the OCI
+    // registry must first protect its staged blobs.
     inUse: () => servers && layers.imagesInUse(),
     beingRolledOut: () => imagesBeingRolledOut(ledger, wallClock()),
   })
@@ -114,7 +115,7 @@ export async function startFleetd(
       ledger.voters.stop()
       if (leave) await prepareToLeave()
       const handlersStopped = handlers.stop()
-      // Leaving takes half a second, which also gives the API time to send its response to the leave request.
+      // Give the API time to answer the leave request. `leave()` takes half a second, so it needs no extra sleep.
       if (leave) await (node.directory.members()?.leave() ?? sleep(RESPONSE_GRACE_MS))
       await servers.close()
       cluster.queries.stop()

@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 
-/** Tells the launcher that fleetd is stopping its programs, so that it allows more time than for a normal stop. */
+/** Tells the launcher that fleetd is stopping the host's programs, so the launcher waits longer for fleetd to exit. */
 export function askLauncherForTime(log: Logger): void {
   const directory = process.env.FLEET_LAUNCHER
   if (directory === undefined) return
@@ -16,7 +16,7 @@ export function askLauncherForTime(log: Logger): void {
   }
 }
 
-/** Terminates the launcher along with fleetd. Otherwise, during a self-upgrade, it would treat the exit as a crash. */
+/** Terminates the launcher, which would otherwise treat fleetd's exit during a self-upgrade as a crash. */
 export function stopLauncher(log: Logger): void {
   if (process.env.FLEET_LAUNCHER === undefined) return
   try {

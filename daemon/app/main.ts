@@ -65,8 +65,8 @@ async function main(): Promise<void> {
   }
   const exit = ({ leave, restart }: StopRequest): void => {
     stopping = leave ? 'leave' : 'stop'
-    // Send STOPPING to systemd only for a plain stop. On a restart, systemd would kill the next fleetd too. On a leave,
-    // it would allow only 20 s, and restart fleetd if the apps took longer to stop.
+    // Send STOPPING to systemd only for a plain stop. If it were sent on a restart, systemd would kill the new fleetd
+    // too. If it were sent on a leave, systemd would give the apps only 20 s to stop, and then restart fleetd.
     if (restart !== true && !leave) notify('STOPPING=1', log)
     log.info(leave ? 'leaving the fleet' : 'stopping')
     if (leave) askLauncherForTime(log)
@@ -105,11 +105,11 @@ async function main(): Promise<void> {
   let signalledAt: number | undefined
   const onSignal = (signal: 'SIGINT' | 'SIGTERM'): void => {
     if (signalledAt !== undefined && performance.now() - signalledAt <= DUPLICATE_SIGNAL_MS) return
-    // A second signal exits at once. A signal during a leave that was requested through the API counts as the first.
+    // Exit at once on the second signal. A leave requested through the API does not count as a first signal.
     if (signalledAt !== undefined) process.exit(1)
     signalledAt = performance.now()
-    // Do not leave the fleet on the SIGTERM of a reboot into a new system image: that would release the reboot's
-    // permit.
+    // Stay in the fleet if the SIGTERM comes from a reboot into a new system image, because leaving would release the
+    // permit that the host holds for the reboot.
     const leave = latest.leavesOn[signal] && !(signal === 'SIGTERM' && fleetd?.isRebooting() === true)
     if (stopping === 'leave' || (stopping === undefined && leave))
       notify(`EXTEND_TIMEOUT_USEC=${LEAVE_TIMEOUT_MS * 1_000}`, log)

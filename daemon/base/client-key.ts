@@ -1,6 +1,6 @@
 import { isIPv6 } from 'node:net'
 
-/** The key under which a client is rate limited: its IPv4 address, or its IPv6 /64, which one host may own entirely. */
+/** The key for rate limiting a client: its IPv4 address, or its IPv6 /64 prefix, as one host may own a whole /64. */
 export function clientKeyOf(address: string): string {
   // A dual-stack socket reports IPv4 clients as IPv4-mapped addresses (RFC 4291, 2.5.5.2).
   const [, mapped] = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address) ?? []

@@ -5,7 +5,7 @@ const LARGE_FLEET = 256
 
 let isLarge = false
 
-/** Whether V8 has been told to prefer short pauses to a small heap. It stays so until the daemon stops. */
+/** Whether V8 has been tuned for short GC pauses instead of a small heap. The tuning lasts until the daemon stops. */
 export const isTunedForLargeFleet = (): boolean => isLarge
 
 /**

@@ -1,4 +1,4 @@
-/** Callbacks that are called synchronously, in the order in which they subscribed. An exception reaches the emitter. */
+/** Callbacks that run synchronously, in subscription order. If one throws, the exception propagates from `emit`. */
 export interface Listeners<Args extends readonly unknown[]> {
   subscribe(listener: (...args: Args) => void): void
   emit(...args: Args): void

@@ -27,7 +27,8 @@ export function startPeriodicGc(gc = collectGarbage): PeriodicGc {
     collections += 1
     heapAfter = process.memoryUsage().heapUsed
   }
-  // Skip forced collections in a large fleet: each would pause the daemon for a second, and gossip triggers enough.
+  // Skip forced collections in a large fleet. Each would pause the daemon for a second, and gossip allocates enough
+  // that V8 collects on its own.
   const collectIfSmall = (): void => {
     if (!isTunedForLargeFleet()) collect()
   }
@@ -46,8 +47,8 @@ export function startPeriodicGc(gc = collectGarbage): PeriodicGc {
 }
 
 /**
- * Equivalent to `gc()` under `node --expose-gc`. The context is not cached: it would retain more than a collection
- * frees.
+ * Equivalent to `gc()` under `node --expose-gc`. It creates a new VM context each time, because a cached one would hold
+ * more memory than a collection frees.
  */
 function collectGarbage(): void {
   setFlagsFromString('--expose-gc')

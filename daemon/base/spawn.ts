@@ -3,9 +3,10 @@
 // LevelDB opens its files without O_CLOEXEC, from threads of its own, and Node can neither set that flag nor close a
 // descriptor in a child. So the child starts as a chain of three programs, each of which replaces the one before:
 //
-//   bash     joins the cgroup, and closes all other descriptors (dash cannot name one above 9)
-//   setpriv  changes the user. Node would do that before bash, and the user's other processes could take a descriptor
-//   env      restores the variables. They pass under other names, or LD_PRELOAD would take over the first two as root
+//   bash     joins the cgroup, and closes all other descriptors (dash cannot close those above 9)
+//   setpriv  changes the user. If Node did that first, the user's other processes could steal a descriptor from bash
+//   env      restores the environment variables. They are renamed until then, because LD_PRELOAD could otherwise
+//            inject code into bash and setpriv, which run as root
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, existsSync, openSync, writeFileSync } from 'node:fs'
@@ -39,7 +40,7 @@ export type Spawn = (stdio: Stdio) => ChildProcess
 
 export class MissingProgramError extends Error {}
 
-/** Chooses the best way that this host has to start a program. Rejects if the program does not exist. */
+/** Returns a function that starts the program by this host's best available method. Rejects for a missing program. */
 export async function prepareSpawn(launch: Launch): Promise<Spawn> {
   assertInstalled(launch)
   const choices = launch.lowPorts === true ? [launch, { ...launch, lowPorts: false }] : [launch]

@@ -1,5 +1,6 @@
 /**
- * The shared abort reason. Creating one per timeout would capture a stack trace, usually for work that is long done.
+ * The abort reason that all timeouts share. Creating an error for each would waste time on a stack trace, usually for
+ * work that has already finished.
  */
 const TIMED_OUT = new DOMException('The operation was aborted due to timeout', 'TimeoutError')
 
@@ -16,8 +17,8 @@ export function timeLimit(time: number, ...others: readonly AbortSignal[]): Abor
 }
 
 /**
- * Runs `work` with a signal that aborts with `outer` or after `timeout` milliseconds. Unlike AbortSignal.any, it leaves
- * nothing attached to `outer`, which may live for months and see one call a second.
+ * Runs `work` with a signal that aborts when `outer` does, or after `timeout` milliseconds. Unlike AbortSignal.any, it
+ * leaves nothing attached to `outer`. That would leak memory, as `outer` may be reused every second for months.
  */
 export async function withDeadline<T>(
   outer: AbortSignal,

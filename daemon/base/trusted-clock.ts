@@ -4,14 +4,14 @@ import { check, decode, encode, fields, type Millis, millis } from '../../protoc
 import { createListeners } from './listeners.ts'
 
 /**
- * The stored local time is ignored if it is this far past the last signed time. Otherwise a clock that was briefly set
- * to 2099 would expire every plan until then.
+ * The time saved by the previous run is ignored if it is more than this far ahead of the last signed timestamp.
+ * Otherwise, briefly setting the host's clock to 2099 would make every plan count as expired until 2099.
  */
 const MAX_UNSIGNED_LEAD_MS = 366 * 86_400_000
 /**
- * If the host clock is behind by at most this much, the trusted time pauses until the host clock catches up. This
- * covers a hardware clock in any time zone. With a larger gap, as after a dead battery, the trusted time keeps
- * advancing.
+ * If the host clock is behind by at most this much, the trusted time pauses until the host clock catches up. The value
+ * allows for a hardware clock set to the wrong time zone. With a larger gap, as after a dead battery, the trusted time
+ * keeps advancing.
  */
 const MAX_WAIT_MS = 15 * 3_600_000
 /** How often the trusted time is saved, which limits how far it can fall back after a crash. */
@@ -31,7 +31,7 @@ export interface TrustedClock {
    * at least until `expires`, whatever the host's clock shows.
    */
   signed(at: Millis, expires?: Millis): void
-  /** Moves the clock back to `to` when other members show that it is ahead, but never before a signed timestamp. */
+  /** Sets the clock back to `to`, or to the newest signed timestamp if later. Used when peers show that it is ahead. */
   correct(to: Millis): void
   onCorrected(listener: () => void): void
   /** Saves the known times to disk. Never rejects. */
@@ -59,7 +59,7 @@ export async function createTrustedClock(
   let signed = signedBefore - monotonic()
   let own = wall() - monotonic()
   const plans = { offset: Number.NEGATIVE_INFINITY, until: 0 }
-  /** The time saved by the previous run. It is used once it is at most MAX_UNSIGNED_LEAD_MS past a signed timestamp. */
+  /** The previous run's saved time. It is ignored while it leads the signed time by more than MAX_UNSIGNED_LEAD_MS. */
   let saved: { readonly at: number; readonly offset: number } | undefined = {
     at: ownBefore,
     offset: ownBefore - monotonic(),

@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers'
 import { yieldIfBusy } from './round-budget.ts'
 
 const TURN_MS = 4
-/** Work shorter than this does not yield. Longer work also yields when it ends, before the caller's next step. */
+/** `mapInTurns` first yields after this long. If it has yielded at all, it yields once more before returning. */
 const NEGLIGIBLE_MS = 2
 
 /** If an event loop iteration has already taken this long, queued work waits for the next iteration. */
@@ -84,7 +84,8 @@ export async function mapInTurns<T, U>(items: Iterable<T>, map: (item: T) => U):
 const FIRST_RUN = 256
 
 /**
- * Like `Array.toSorted`, but yields to the event loop. It sorts runs of doubling length, which V8 only has to merge.
+ * Like `Array.toSorted`, but yields to the event loop. It sorts slices whose length doubles with each pass. After the
+ * first pass, each slice consists of two sorted halves, which V8 merges quickly.
  */
 export async function sortInTurns<T>(items: readonly T[], compare: (a: T, b: T) => number): Promise<T[]> {
   let sorted = items

@@ -15,7 +15,7 @@ export interface ReplicatedSet {
   /** The delays before and after each round. */
   readonly gatherMs?: number
   readonly pauseMs?: number
-  /** The delay before a failed round is repeated, with random peers added. Undefined gives up. */
+  /** Returns the delay before retrying a failed round, or undefined to give up. A retry also includes random peers. */
   retryMs?(earlierFailures: number, error: FleetError): number | undefined
 }
 

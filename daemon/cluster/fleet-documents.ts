@@ -47,7 +47,8 @@ export function createFleetDocuments(init: {
     const { chain, policy } = trust.demand()
     const { clock, signers, id } = chain.at(-1)!
     latest.signed(clock)
-    // Only warn about dropped deployers: an older daemon has accepted this policy, so refusing it would fork the chain.
+    // Warn, but do not refuse, if the policy drops the deployers. An older daemon has already accepted it, so refusing
+    // would fork the policy chain.
     if (chain.length > 1 && mayHaveDroppedDeployers(chain.at(-2)!.body, policy))
       log.warn(
         `policy ${policy.version} leaves out all deployers, possibly because it was written by fleetctl 0.1; if this was unintended, add them again with "fleetctl policy edit --add-deployer"`,

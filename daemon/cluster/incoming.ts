@@ -19,7 +19,7 @@ export function verdictOf(error: unknown): GossipVerdict {
   return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
 }
 
-/** Rate limits messages per author. It tracks the `rate.authors` most recent ones; an evicted author's limit resets. */
+/** Rate limits messages per author. It tracks up to `rate.authors` recent authors; evicting one resets its limit. */
 export function createAuthorRateLimiter(rate: Readonly<Record<'perSecond' | 'burst' | 'authors', number>>) {
   const buckets = new Map<NodeId, TokenBucket>()
   return (author: NodeId, now: Millis): boolean => {

@@ -11,7 +11,7 @@ const LAST_WAIT_MS = 30_000
 const MAX_NAMES = 64
 /** The maximum number of addresses dialled per DNS lookup. If there are more, each round dials a random sample. */
 const MAX_DIALS_PER_ROUND = 16
-/** How long to skip an address at which a member answered but which it does not advertise, as with NAT. */
+/** How long to stop dialling an address after a member answered there without advertising it, as happens with NAT. */
 const ANSWER_VALID_MS = 10 * 60_000
 
 export interface JoinNamesInit {

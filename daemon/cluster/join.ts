@@ -34,8 +34,8 @@ import type { NodeContext } from './node-context.ts'
 import type { NodeLabels } from './trust/index.ts'
 
 /**
- * How long this daemon is assumed to have been down before it started. Members that failed in that window are reported
- * to handlers, perhaps twice, in case the event was missed. Older failures are not reported.
+ * How long this daemon is assumed to have been down before it started. Failures in that window may have been missed, so
+ * they are reported to handlers, at the risk of a duplicate. Older failures are not reported.
  */
 const ASSUMED_DOWNTIME_MS = 10 * 60_000
 

@@ -23,9 +23,9 @@ export interface TimeCheckInit {
 
 /**
  * Moves the trusted time back after a fast host clock was corrected. A host cannot tell a correction from a clock that
- * was wrongly set back, so a majority of the neighbours asked must agree. They answer with their own trusted time, so
- * setting back every clock in the fleet revives no expired plan. Nothing is sent while the trusted time matches the
- * host's clock.
+ * was wrongly set back, so it asks its neighbours, and a majority must agree. They report their trusted time, not their
+ * host clock, so setting back every clock in the fleet cannot make an expired plan valid again. Nothing is sent while
+ * the trusted time matches the host's clock.
  *
  * Registers an RPC service, so call it before the network starts. Returns the check, which also runs periodically.
  */

@@ -60,7 +60,8 @@ export const advertisedAddress = address(
 }, 'expected an address that others can dial, not a wildcard address or port 0')
 
 /**
- * The schema of a `join` value. A mistyped invite is never treated as a host name, which would leak to logs and DNS.
+ * The schema of a `join` value. A mistyped invite is never treated as a host name, because that would leak the token to
+ * logs and DNS.
  */
 export const joinTarget = address(
   text => (/^\s*fleet1\./i.test(text) ? text.trim() : completeAddress(text, { port: PEER_PORT })),

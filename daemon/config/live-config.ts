@@ -123,7 +123,7 @@ async function loadTags(store: TagStore, configured: Tags): Promise<Tags> {
   const tags = changedTags(configuredBefore, configured, { ...basic[1], ...extended?.[1] })
   if (isDeepStrictEqual(configuredBefore, configured)) return tags
   assertHostTags(tags)
-  // Save the result, or an overridden tag would come back when the configuration is reverted.
+  // Save the result. Otherwise, reverting the configuration would bring back a run-time tag that it had replaced.
   await saveTags(store, configured, tags)
   return tags
 }

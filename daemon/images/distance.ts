@@ -13,9 +13,9 @@ export interface Place {
 export type Distance = 'near' | 'far' | 'remote'
 
 /**
- * Classifies the distance to a peer by zone or, for hosts without a zone, by NAT. Private addresses cannot identify a
- * site, since most routers use the same ranges. Instead, two hosts behind NAT are at different sites if and only if
- * their connection needs a relay.
+ * Classifies the distance to a peer by zone or, for hosts without a zone, by NAT. Two hosts behind NAT count as one
+ * site unless their connection needs a relay. Comparing their private addresses would not work, since most routers use
+ * the same ranges.
  */
 export function distanceBetween(self: Place, peer: Place, isRelayed: boolean): Distance {
   const bothBehindNat = self.isBehindNat && peer.isBehindNat

@@ -89,8 +89,8 @@ async function withPatch(upgrade: Upgrade, added: readonly number[]): Promise<Ra
 }
 
 /**
- * Estimates the bytes needed to send these chunks. The minimum uses delta hints and compression; the maximum applies to
- * a link so fast that both are skipped.
+ * Estimates a range for the bytes needed to send these chunks. The minimum assumes delta encoding and compression. The
+ * maximum assumes neither, as on a very fast link.
  */
 async function asChunks({ store, base, image, signal }: Upgrade, positions: readonly number[]): Promise<Range> {
   const hints = createDeltaHints(image, holding(store, base))

@@ -84,7 +84,7 @@ function createLookup(init: ImagesInit): ImageLookup {
     list: () => store.images(),
     get: digest => store.image(digest),
     resolve(reference) {
-      // Try the registry tag first: it may have moved since an image was named after it.
+      // Prefer a registry tag to an image with the same `name:version`, since the tag may now point to a newer image.
       const tagged = init.tagged(reference)
       const moved = tagged === undefined ? undefined : store.image(tagged)
       if (moved !== undefined) return moved

@@ -43,7 +43,9 @@ export interface Retention {
   hasRoomForCopy(bytes: number): Promise<boolean>
   /** Collects images until `bytes` more fit in the store. Returns false if not enough can be freed. */
   makeRoom(bytes: number): Promise<boolean>
-  /** Like `makeRoom`, for a slot, which does not count against the quota. Throws `no-space` on failure. */
+  /**
+   * Like `makeRoom`, but frees disk space for a slot, so the store's quota is ignored. Throws `no-space` on failure.
+   */
   makeRoomBeside(bytes: number): Promise<void>
   /** Protects an image from collection while `work` runs. */
   during<T>(image: Digest, work: () => Promise<T>): Promise<T>

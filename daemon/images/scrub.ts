@@ -101,7 +101,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
     }
   }
   const repairAll = async (): Promise<void> => {
-    /** Each image is requested once, with all its missing chunks, because a failing request is slow. */
+    /** The images requested so far. One request covers all of an image's missing chunks, since failures are slow. */
     const asked = new Set<Digest>()
     // Find each damaged chunk's images in a single pass, since a failing disk may have lost thousands of chunks.
     const naming = new Map<Digest, Set<StoredImage>>([...lacking].map(chunk => [chunk, new Set()]))

@@ -40,8 +40,8 @@ type Answer = z.infer<typeof answerSchema>
  */
 export interface SpareCopies {
   /**
-   * Resolves once two live members have the image, or all attempts have failed. `prefer` lists hosts that need it
-   * anyway.
+   * Resolves once two live members have the image, or all attempts to copy it have failed. `prefer` lists the hosts to
+   * try first, because they will need the image anyway.
    */
   ensure(
     image: Digest,
@@ -49,8 +49,8 @@ export interface SpareCopies {
     options: { signal: AbortSignal; onProgress(progress: SpareCopyProgress): void },
   ): Promise<SpareCopy>
   /**
-   * Returns the member that asked this node to copy the image. It probably has the image, even if gossip has not said
-   * so.
+   * Returns the member that asked this node to copy the image. It is a likely source, even if its health report does
+   * not list the image yet.
    */
   requesters(image: Digest): readonly NodeId[]
 }
@@ -103,7 +103,7 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
           options.signal.throwIfAborted()
           const { code, message } = toFleetError(error)
           problems.push(`${member.name}: ${message}`)
-          // Give up if a retry times out: the source is probably at fault, so other members would time out too.
+          // Give up on a timeout if another member has already failed. The source is then probably at fault.
           if (code === 'timeout' && problems.length > 1) break
         }
       }

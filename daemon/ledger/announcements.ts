@@ -26,15 +26,16 @@ const SERVICE = 'ledger-notice'
 const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
 const parse = messageParser('request for a ledger notice', 1_024)
 /**
- * The timeout for fetching a notice. It is long because the neighbour may still be fetching the notice too, and a
- * timeout also loses it for all nodes downstream.
+ * The timeout for fetching a notice from a neighbour. It is long because that neighbour may still be fetching the
+ * notice itself, and because giving up also fails the nodes that are waiting to fetch it from this node.
  */
 const REQUEST_TIMEOUT_MS = 20_000
 // The next two limits apply separately to voters and non-voters, so that non-voters cannot displace a voter's notice.
 /** The number of notices kept per group, as delta bases and for lagging neighbours. Several voters may publish. */
 const MAX_KEPT = 6
 /**
- * The maximum number of pending notice fetches. Any member can trigger them on a node that does not poll the ledger.
+ * The maximum number of pending notice fetches. A limit is needed because a node that does not poll the ledger fetches
+ * the notices that any member announces.
  */
 const MAX_UNRESOLVED = 16
 const NOTHING = new Uint8Array()
@@ -83,7 +84,8 @@ export class Announcements {
   readonly #deps: AnnouncementsDeps
   readonly #kept = new Map<string, Entry>()
   /**
-   * The position of the newest voter's notice evicted from the cache. Announcements up to it are ignored as replays.
+   * The highest epoch and version among the voter-signed notices evicted from the cache. Announcements that are no
+   * newer are ignored as replays.
    */
   #floor: Position = { epoch: 0, version: 0 }
   readonly #unresolved = { voters: 0, others: 0 }
@@ -128,7 +130,8 @@ export class Announcements {
   }
 
   /**
-   * Looks up a notice, waiting for any fetch in progress. Requests thus chain back along the gossip path to the signer.
+   * Looks up a notice, and waits if this node is still fetching it. Each node on the gossip path can thus get the
+   * notice from the node before it, starting from the signer.
    */
   async find(id: Uint8Array): Promise<Resolved | undefined> {
     return this.#kept.get(keyOf(id))?.resolved

@@ -16,8 +16,9 @@ export interface ElectorateInit extends Pick<NodeContext, 'now'> {
 }
 
 /**
- * Lists a group's voters and voter candidates from the member list. Not eligible are daemons that cannot read the
- * ledger's format, hosts that are being replaced, and replacement hosts other than `successor`, which has taken over.
+ * Lists a group's voters and voter candidates from the member list. A host is ineligible if it cannot read the ledger's
+ * format, is being replaced, or is itself a replacement. The exception is `successor`, a replacement that has already
+ * taken over.
  */
 export function electorateOf(
   { directory, isRevoked, startedAt, replaceAfterMs, now }: ElectorateInit,

@@ -18,16 +18,16 @@ import { PROPOSE_TIMEOUT_MS, QUEUE_TIMEOUT_MS } from './proposal-server.ts'
 
 export const PROPOSE_SERVICE = 'ledger-propose'
 /**
- * The timeout for a forwarded proposal. It exceeds the voter's own timeouts, so that a busy voter does not get a
- * competing proposer.
+ * The timeout for a forwarded proposal. It exceeds the voter's own timeouts, so that this node does not start a
+ * competing proposal through another voter while the first is still working.
  */
 const FORWARD_TIMEOUT_MS = QUEUE_TIMEOUT_MS + PROPOSE_TIMEOUT_MS + 9_000
 /**
- * How long a voter waits for another voter to batch its permit release before proposing it itself. This must fit in the
- * 4 s that a graceful leave allows.
+ * How long a voter that is returning its permit waits for another voter to include the return in a batch. After that,
+ * it proposes the return itself. This must fit in the 4 s that a graceful leave allows.
  */
 const JOIN_BATCH_MS = 2_500
-/** How long a voter is tried last after it failed to answer or to reach a majority. */
+/** How long a voter stays at the end of the list of voters to ask, after it fails to answer or to reach a majority. */
 const SKIP_VOTER_MS = 60_000
 /** How often to check that the voter being waited for is still alive. */
 const ALIVE_POLL_MS = 1_000
@@ -39,8 +39,9 @@ export interface Forwarded {
 }
 
 /**
- * Asks a voter to propose, since only voters may write. All hosts ask the same one while it answers, the distinguished
- * proposer (Lamport, "Paxos Made Simple", §2.4): competing proposers outbid each other when voters are slow.
+ * Forwards a proposal to a voter, since only voters may write. All hosts use the same voter for as long as it answers,
+ * because competing proposers preempt each other when voters are slow. That voter is the distinguished proposer
+ * (Lamport, "Paxos Made Simple", §2.4).
  */
 export type Forward = (value: LedgerValue, action: LedgerAction | null, signal: AbortSignal) => Promise<Forwarded>
 

@@ -58,7 +58,10 @@ export class GroupLedger {
   /** The poll timer, set once this node has started polling the ledger. */
   #pollTimer: NodeJS.Timeout | undefined
   #needsQuorumRead = false
-  /** The first ledger version that this node heard of without a voter's signature, and the number of polls since. */
+  /**
+   * The position of a value that this node has heard of but has no voter-signed notice for, and the number of polls
+   * since then. Only the first such value is tracked.
+   */
   #lacking: { readonly position: Position; polls: number } | undefined
   #lastPollMs = 0
 
@@ -106,8 +109,8 @@ export class GroupLedger {
       void this.news.discover(stopping)
       return answer
     }
-    // Gossip the value if this node may have written it; voters newer than 0.1 gossip what they commit for others. Even
-    // a refusal can carry a new value, written for the other actions in its batch.
+    // Gossip the value if this node may have written it, or if a fleetd 0.1 voter may have, since 0.1 does not gossip
+    // what it commits for others. Even a refused action can return a new value, written for other actions in its batch.
     const wasWrittenHere =
       mayHaveWritten || (answer.type === 'committed' && needsMemberProposers(members, answer.value.voters))
     if (wasWrittenHere) this.#announce(answer.value)
@@ -136,7 +139,8 @@ export class GroupLedger {
       return view.isBehind(value) && this.#learn(value)
     }
     if (!view.isBehind(value)) return false
-    // Poll again instead of reading by quorum: a neighbour can learn a value before the voter's delayed notice is sent.
+    // Voters delay their notices, so a neighbour may know a value before its notice is sent. Poll again for the notice
+    // instead of doing a quorum read.
     if (source === 'poll' && value.epoch === epoch && spacingOf(value) > 0) {
       this.#missed(value)
       return false
@@ -193,7 +197,7 @@ export class GroupLedger {
     const { log } = this.#deps
     const { group } = this.view
     try {
-      // Use only the epoch. The stored value may not have been committed, which only a quorum can tell.
+      // Use only the stored epoch, not the stored value: only a quorum read can tell whether that was committed.
       const first = (await this.voter.recall())?.first
       if (first !== undefined) this.view.useVotersOf(first)
     } catch (error) {

@@ -39,7 +39,7 @@ export interface LedgerTable extends GroupLedgers {
   has(group: string): boolean
   /** Lists the groups whose voters this node has looked up. */
   used(): readonly string[]
-  /** The groups whose ledgers this node has stored, or may be about to. */
+  /** Lists the groups for which this node has stored a ledger or may be about to store one. */
   begun(): Promise<readonly string[]>
   /** Handles a gossiped notice of a new value. */
   gossip(message: Uint8Array): GossipVerdict

@@ -13,7 +13,8 @@ import type { Trust } from '../cluster/trust/index.ts'
 /** The checks that a node makes before it becomes a voter through a ledger recovery. */
 export interface RecoveryReview {
   /**
-   * Whether the recovery was drafted after this daemon started, so that any state lost earlier predates the recovery.
+   * Whether the recovery was drafted after this daemon started. If so, any voter state that this node lost before
+   * starting cannot have included votes cast after the recovery.
    */
   readonly isNew: boolean
   /** Returns why the recovery conflicts with the ledger value stored on this voter, if it does. */
@@ -100,7 +101,10 @@ export class GroupView {
     return this.#value === undefined || isNewer(value, this.#value)
   }
 
-  /** Whether this node has stored the last recovery that precedes a value. Until it has, the value cannot be used. */
+  /**
+   * Whether this node has stored the ledger recovery, if any, from which a value descends. The value cannot be used
+   * until then.
+   */
   isKnownEra({ epoch }: Position): boolean {
     return eraOf(epoch) <= eraOf(this.#recovery?.first.epoch ?? 0)
   }

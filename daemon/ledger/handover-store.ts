@@ -44,13 +44,17 @@ export class HandoverStore {
   }
 
   /**
-   * Returns the chain after pending writes. A damaged file throws `corrupt`, as it may hold this node's own handover.
+   * Returns the chain, once pending writes have finished. Throws `corrupt` if the file is damaged. Ignoring the file
+   * would be unsafe, because it may record that this node gave up the role.
    */
   read(): Promise<Handovers> {
     return this.#enqueue(() => this.#load())
   }
 
-  /** Returns the initial value that the loaded handovers give to a ledger that did not exist when they were signed. */
+  /**
+   * Returns a ledger's initial value according to the loaded handovers. A handover applies only to ledgers that did not
+   * exist when it was signed.
+   */
   inherited(group: string): LedgerValue | undefined {
     return this.#chain && inheritedValue(this.#trust.demand(), this.#chain, group)
   }
@@ -64,7 +68,8 @@ export class HandoverStore {
   }
 
   /**
-   * Appends a peer's handovers, which start at position `from`, while they are valid. Returns the chain's new length.
+   * Appends a peer's handovers, which start at position `from`, stopping at the first invalid one. Returns the chain's
+   * new length.
    */
   add(
     from: number,

@@ -22,7 +22,8 @@ import { createVoterUpkeep, type VoterUpkeep } from './voters.ts'
 /** This node's access to the ledgers of all groups. */
 export interface Ledger extends GroupLedgers {
   /**
-   * The listener gets each newer value of any group. The last value is repeated periodically and when its plan arrives.
+   * Calls the listener with each new ledger value of any group. The latest value is also delivered again periodically,
+   * and when a plan that it refers to arrives.
    */
   subscribe(listener: (value: LedgerValue) => void): void
   /** The ledger that this host's layers follow: its group's, or its local one. */
@@ -33,8 +34,8 @@ export interface Ledger extends GroupLedgers {
   readonly reportVoters: VoterReport
   readonly recoveries: Recoveries
   /**
-   * Starts polling the ledgers of this node's group and the groups it votes for. Load stored plans and recoveries
-   * first.
+   * Starts polling the ledgers of this node's group and the groups it votes for. The caller must have loaded the stored
+   * plans and recoveries.
    */
   start(group: string): Promise<void>
   stop(): void
@@ -55,8 +56,8 @@ export function createLedger(
       if (value?.plan !== plan.id) host.reconcile()
     },
     onEvicted: plan => directory.members()?.dropDocument(encodeDocument('plan', plan.bytes)),
-    // Keep all plans during startup, when no ledger is known and no document can be dropped. The next plan evicts any
-    // excess.
+    // Evict no plans during startup: the ledgers are not known yet, and stored documents cannot be dropped yet. Any
+    // excess is evicted when the next plan arrives.
     isNeeded: plan => directory.members() === undefined || groups.isCurrent(plan),
   })
   const handovers = new HandoverStore(node.dataDir, trust)
@@ -85,7 +86,7 @@ export function createLedger(
       // Reconcile on each new link: a disconnected host may have results to report, or may have missed decisions.
       host.reconcile()
       const { group, class: hostClass } = node.labels()
-      // An intermittent host catches up on each new link, because it may always be offline again before its next poll.
+      // An intermittent host catches up on each new link, since it may never stay online until a scheduled poll.
       if (hostClass !== 'intermittent' || !groups.has(group)) return
       groups
         .of(group)

@@ -14,7 +14,8 @@ import {
 import { createSerialQueue } from '../base/serial-queue.ts'
 
 /**
- * Stores this node's local ledgers, separately for each group that it has been in, so that generations never repeat.
+ * Stores this node's local ledgers, per group. Those of former groups are kept, so that generation numbers are not
+ * reused if the node returns to one.
  */
 export interface LocalLedgerStore {
   /** Returns the local ledgers, reading them from disk on first use. Throws `corrupt`. */

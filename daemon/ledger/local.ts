@@ -37,8 +37,8 @@ export interface FollowedLedger {
 /** The ledgers that this host's layers follow. */
 export interface HostLedger extends LocalSync {
   /**
-   * Returns the ledger that `layer` follows, or the group's ledger if no layer is given. In both cases, a permit is
-   * released in the ledger that granted it.
+   * Returns the ledger that `layer` follows, or the group's ledger if no layer is given. A request to return a permit
+   * always goes to the ledger that granted that permit.
    */
   of(layer?: string): FollowedLedger
   /** The local ledgers in effect, by app, oldest first. */

@@ -136,12 +136,12 @@ export class GroupNews {
         return notice === undefined ? [] : claimsOf(peer, notice)
       }),
     )
-    // Use the most lenient rules, because the result is only shown to an operator and never routes a request.
+    // Accept the members' claims leniently: the result is only shown to an operator, never used to route requests.
     const context = { ...view.lastVoters(), isNew: true, isComplete: true, isAlive: members.isAlive }
     return credibleClaim(answers.flat(), context) ?? known
   }
 
-  /** The newest committed value that this node or a neighbour can prove, to compare with a voter's state. */
+  /** Finds the newest value that this node or a neighbour can prove was committed, to detect stale voter state. */
   async witness({ first, value }: VoterState, signal: AbortSignal): Promise<Witnessed> {
     const { members, hasHadPeers } = this.#deps
     const asked = this.#sample(members.neighbours())

@@ -50,7 +50,7 @@ export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Ar
     return 'ignore'
   }
   const signer = nodeIdOf(notice.signers[0]!)
-  // An unknown signer may be a new member, so do not penalize the sender. Nodes that know it will relay the notice.
+  // Do not penalize the sender: an unknown signer may have just joined. Nodes that know the signer relay the notice.
   if (!members.isMember(signer)) return 'ignore'
   if (value.group !== notice.body.group || value.epoch !== notice.body.epoch || value.version !== notice.body.version)
     return 'reject'

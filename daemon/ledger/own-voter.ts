@@ -55,13 +55,14 @@ export class OwnVoter {
     await this.#enterRecovery(epoch)
     if (epoch <= (await store.lostUpTo(group)))
       throw abstentionError('lost-state', lossText(true, this.#view.lastVoters().voters.join() === network.self))
-    // Mark the group as in use, so that a handover of the initial-voter role signed after the next check excludes it.
+    // Mark the group as in use before checking the handovers. If this node later hands over the initial-voter role, the
+    // handover then excludes this group.
     if (request.type === 'install') this.#view.epoch()
     const inherited = await this.inherited()
     if (inherited !== undefined && epoch < inherited.epoch) return { type: 'moved', first: inherited }
     const needsNoCatchUp = request.type === 'install' || (request.type === 'read' && request.peek === true)
     if (needsNoCatchUp || this.#caughtUpIn === epoch) return voter.answer(request)
-    // A read also applies a recovery that this voter has received.
+    // Send this voter a read first, which makes it apply any recovery that it has received.
     const reply = await voter.answer({ type: 'read', group, epoch })
     if (reply.type !== 'state') return reply
     await this.#catchUpOnce((await voter.recall(group))!, false)
@@ -69,8 +70,8 @@ export class OwnVoter {
   }
 
   /**
-   * Returns the ledger's initial value according to the handovers of the initial-voter role. Handovers never override a
-   * recovery, or state that this voter has or once had.
+   * Returns the ledger's initial value according to the handovers of the initial-voter role. Returns undefined if the
+   * ledger has been recovered, or if this voter has or once had state for it.
    */
   async inherited(): Promise<LedgerValue | undefined> {
     const { handovers } = this.#deps

@@ -31,7 +31,7 @@ export function createPlanValidator(node: NodeContext): PlanValidator {
         value,
         isCurrent: isFresh,
       })
-      // Store the time, so that the plan stays expired if this host is killed now and its clock is set back.
+      // Persist the trusted clock, so that the plan stays expired even if this host restarts with its clock set back.
       if (rejection?.refused === 'expired' && validator.runsLocally(plan)) void latest.keep()
       return rejection
     },

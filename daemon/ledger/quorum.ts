@@ -27,12 +27,13 @@ import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
 /** The maximum number of times that a proposal is retried because the voters have changed. */
 const MAX_MOVES = 3
 /**
- * How long a read waits for the proposing voter before it asks all voters. This allows for that voter's batching delay.
+ * How long a read waits for the voter that proposes for the group, before it asks all voters directly. This is long
+ * enough to cover that voter's batching delay.
  */
 const HEDGE_MS = 2_000
 /**
- * A permit holder waits `perPermit` for each permit in the group, between HEDGE_MS and `most`, so that a busy voter
- * does not make all holders dial the other voters at once.
+ * Lengthens the HEDGE_MS wait on a host that holds a permit: `perPermit` for each permit held in the group, up to
+ * `most`. Otherwise a busy voter would make all permit holders dial the other voters at once.
  */
 const HOLDER_HEDGE_MS = { perPermit: 500, most: 15_000 }
 
@@ -90,9 +91,9 @@ export class Quorum {
   }
 
   /**
-   * Proposes an action, or reads if `action` is null. A read is forwarded to a voter only if a direct read fails, as
-   * when the voters disagree. If no voter takes a proposal, this node runs it itself, which at least reveals new
-   * voters.
+   * Proposes an action, or reads if `action` is null. A read goes directly to all voters, and is forwarded to one of
+   * them only if that fails, as when they disagree. A proposal is forwarded first. If no voter handles it, this node
+   * proposes directly, which reveals any change of voters even if the proposal fails.
    */
   async run(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
     const { forward, mayWrite } = this.#deps
@@ -174,8 +175,8 @@ export class Quorum {
   }
 
   /**
-   * Asks each voter separately for its state, starting from the newest of `reported` and what this node knows. Throws
-   * `refused` if a voter has applied a recovery that this node lacks.
+   * Asks each voter separately for its state. The first voters asked are those in `reported` or in this node's own
+   * value, whichever is newer. Throws `refused` if a voter has applied a recovery that this node lacks.
    */
   async survey(reported: LedgerValue | undefined, signal: AbortSignal): Promise<VoterSurvey> {
     const view = this.#view

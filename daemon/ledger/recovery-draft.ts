@@ -94,7 +94,7 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   return { recovery, silent, ...(rebuilt ? { rebuilt } : {}) }
 }
 
-/** Restores the exclusions and counters that a disputed recovery dropped. */
+/** Restores the host exclusions, the generation and the permit counter that a disputed recovery lost. */
 const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValue => ({
   ...withExclusionsOf(base, before),
   generation: Math.max(base.generation, before.generation),
@@ -149,7 +149,7 @@ export function assertLost(survey: VoterSurvey): void {
   )
 }
 
-/** Throws `refused` if only the genesis value is known, and a host that was not reached may know more. */
+/** Throws `refused` if only the ledger's initial value is known, but an unreached host may have a newer one. */
 function assertKnown({ newest, hasLostState }: VoterSurvey, { plans, unreached }: DraftInput): void {
   const { group, version, epoch } = newest
   if (epoch > 1 || version > 0 || hasLostState) return

@@ -76,9 +76,9 @@ function unionOf(own: Members, lists: readonly Members[]): Members {
 }
 
 /**
- * Detects a daemon that has reached no other member since startup, and so cannot tell a lost quorum from a fault in its
- * own network. Returns its previously known peers (none on a new host), or undefined if it has reached a member or is a
- * founder that never had peers.
+ * Returns the previously known peers (none on a new host) if this daemon has reached no member since startup. Such a
+ * daemon cannot tell a lost quorum from a fault in its own network. Returns undefined if it has reached a member, or is
+ * a founder that never had peers.
  */
 export async function unreachedPeers(
   node: Pick<NodeContext, 'network' | 'directory' | 'trust' | 'dataDir'>,

@@ -51,8 +51,8 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
   const isInForce = (body: Recovery): boolean => isDeepStrictEqual(inForce.get(body.group)?.copies[0]?.body, body)
 
   /**
-   * Returns any conflict between the active recovery and this node's knowledge of the ledger. The check ends once the
-   * recovered ledger has committed a newer value.
+   * Returns any conflict between the active recovery and what this node knew of the ledger before it. Conflicts are no
+   * longer reported once the recovered ledger has committed a newer value.
    */
   function dispute(group: string, stored: LedgerValue | undefined) {
     const { copies, before } = inForce.get(group) ?? {}

@@ -5,7 +5,9 @@ import type { HandoverStore } from './handover-store.ts'
 
 /** The per-group ledger operations that are needed to maintain the set of voters. */
 export interface Registers {
-  /** The groups whose last known voters include this node, among `groups` and those that it has used. */
+  /**
+   * Lists the groups whose last known voters include this node. Checks `groups` and every group already in use here.
+   */
   votedGroups(groups: Iterable<string>): readonly string[]
   lastVoters(group: string): Pick<LedgerValue, 'voters' | 'epoch'>
   useVotersOf(value: LedgerValue): void

@@ -2,7 +2,7 @@ import type { VoterRequest } from '../../rollout/index.ts'
 
 /** Counters of this node's ledger activity since it started, across all groups. */
 export interface LedgerStats {
-  /** Requests to all voters of a group, by type. */
+  /** The number of request rounds, by type. A round sends one request to every voter of a group. */
   readonly rounds: Map<VoterRequest['type'], number>
   /** The number of ledger notices that this node has gossiped, and the size of the largest. */
   notices: number

@@ -34,8 +34,8 @@ const WITNESS_TIMEOUT_MS = 2_000
 const UP_TO_DATE_MS = 60_000
 const REQUEST_TIMEOUT_MS = 3_000
 /**
- * The time limit for finding the next initial voter, and again for notifying it. A node that accepted the role and is
- * itself leaving waits this long for the handover to arrive.
+ * The time limit for each step of a handover: finding the next initial voter, and sending it the handover. If that node
+ * starts to leave after accepting the role, it also waits this long for the handover to arrive.
  */
 const STEP_TIMEOUT_MS = 10_000
 const RETRY_MS = 200
@@ -112,7 +112,8 @@ export class Succession {
   }
 
   /**
-   * Hands over the initial-voter role if this node has it, and declines it until `stay` is called. Only logs failures.
+   * Hands over the initial-voter role if this node has it, and declines offers of the role until `stay` is called. A
+   * failure is logged, not thrown.
    */
   async leave(successor: NodeId | undefined): Promise<void> {
     const { network, trust, log } = this.#node
@@ -132,7 +133,10 @@ export class Succession {
     this.#isLeaving = false
   }
 
-  /** Adds a peer's handovers and returns the chain's length. Other members must confirm any with a revoked signer. */
+  /**
+   * Adds a peer's handovers and returns the chain's length. A handover signed by a revoked node is added only if other
+   * members confirm it.
+   */
   async #receive(sender: NodeId, from: number, statements: readonly Uint8Array[]): Promise<number> {
     const { handovers } = this.#init
     let length = await handovers.add(from, statements)
@@ -164,7 +168,7 @@ export class Succession {
       [network.self, ...asked].map(async id => {
         const answer =
           id === network.self ? this.#testify(position) : this.#ask(id, WITNESS_SERVICE, position, WITNESS_TIMEOUT_MS)
-        // Count no answer as a denial, because the silent member might have contradicted the sender.
+        // Treat a member that does not answer as denying the handover, since it might have contradicted the sender.
         const testimony = await answer.then(testimonySchema.parse).catch(() => null)
         if (testimony !== false) witnesses.set(id, testimony)
       }),

@@ -65,7 +65,8 @@ const hasMajority = (voters: readonly NodeId[], { silent }: VoterSurvey): boolea
   voters.filter(node => !silent.has(node)).length >= majorityOf(voters.length)
 
 /**
- * Returns the voters whose majority is needed: the current voters, or their successors if too few successors answer.
+ * Returns the voter set that determines whether the ledger has a quorum. This is the current voters, unless a voter
+ * change is in progress and its new voters (`successors`) lack a majority.
  */
 export function decidingVoters(survey: VoterSurvey): readonly NodeId[] {
   const { voters, successors } = survey.newest

@@ -49,7 +49,8 @@ export async function handOffVote(
     const isVoter = nextLeaveStep(value, self, offeredIn) === 'hand-off'
     const newest = isVoter ? await proposeWithoutSelf(init, value, signal) : value
     const step = nextLeaveStep(newest, self, offeredIn)
-    // Send the state to all new voters. Only a majority is sure to have it, so one more failure could lose it.
+    // Before leaving, send the ledger to all new voters. So far only a majority of them is sure to have it, which may
+    // not survive another failure.
     if (step === 'leave') return registers.install(newest, signal)
     if (step === 'withdraw') await withdrawals.request(newest, attempts++, signal)
   }

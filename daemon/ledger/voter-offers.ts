@@ -34,13 +34,14 @@ export interface Declined {
 }
 
 /**
- * Asks members for consent before making them voters. The member list is not enough: if the new voters are leaving,
- * have just died or cannot write, the new epoch never starts, and the old epoch has already ended.
+ * Asks members for consent before making them voters. Being listed as alive is not enough: if the new voters are
+ * leaving, have just died or cannot write to disk, the ledger is stuck, with the old epoch ended and the new one unable
+ * to start.
  */
 export interface VoterOffers {
   /**
-   * Calls `choose` until all reachable voters that it picks accept, adding the others to `declined`. Returns undefined
-   * if the voter set would shrink only because members did not answer.
+   * Invites the voters that `choose` picks, and repeats until all reachable ones accept. Those that do not accept are
+   * added to `declined`. Returns the voters, or undefined if the set would shrink only because members did not answer.
    */
   agree(
     electorate: Electorate & { readonly epoch: number },
@@ -58,7 +59,7 @@ export interface VoterOffersInit {
   readonly registers: Pick<Registers, 'probe'>
   readonly members: Pick<LedgerMembers, 'addresses' | 'isGroup'>
   readonly accepted: Pick<AcceptedOffers, 'add'>
-  /** Whether a node supports the offer RPC. fleetd 0.1 does not, so it is only probed for a working voter. */
+  /** Whether a node supports the offer RPC. A fleetd 0.1 node does not, and is instead probed to see if it can vote. */
   readonly takesOffers: (node: NodeId) => boolean
   readonly now: () => Millis
 }

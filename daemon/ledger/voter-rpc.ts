@@ -32,12 +32,13 @@ export function requireKnownEra(view: GroupView, reply: VoterReply): VoterReply 
 }
 
 /**
- * The error of a voter that is alive but must not vote. The cause travels in `detail`, which every release accepts.
- * `message` must keep its phrase in legacy/abstention-texts.ts, or a recovery on fleetd 0.2 would write the voter off.
+ * Creates the error for a voter that is alive but must not vote. The cause goes in `detail`, which every fleetd version
+ * accepts. `message` must contain the matching phrase from legacy/abstention-texts.ts, or a recovery drafted on fleetd
+ * 0.2 would write the voter off.
  */
 export const abstentionError = (abstains: 'lost-state' | 'disputed-recovery', message: string): FleetError =>
   new FleetError('unavailable', message, { detail: { abstains } })
 
-/** Why the voter abstains, which may be a cause that only a newer release knows. Undefined for any other error. */
+/** Returns why a voter abstained, or undefined for any other error. A newer fleetd may send an unknown reason. */
 export const abstentionOf = ({ detail, message }: FleetError): string | undefined =>
   typeof detail.abstains === 'string' ? detail.abstains : abstentionInText(message)

@@ -33,7 +33,10 @@ import { VOTER_SERVICE } from './voter-rpc.ts'
 
 /** The time limit for verifying a new epoch that a peer reports. On a timeout, the peer retries. */
 const VERIFY_TIMEOUT_MS = 5_000
-/** The size above which an answer yields to the event loop first. Encrypting a whole batch of them would block it. */
+/**
+ * The server yields to the event loop before sending an answer larger than this, because encrypting a whole batch of
+ * large answers at once would block the loop.
+ */
 const LARGE_ANSWER_BYTES = 16 * 1024
 
 export interface VoterServerInit {
@@ -145,7 +148,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
   })
 
   network.serve(PROPOSE_SERVICE, async (from, body, signal) => {
-    // Queue the decoding, which is costly: each permit request lists the hosts that are down, and a group asks at once.
+    // Queue the costly decoding: each permit request lists the hosts that are down, and all hosts may ask at once.
     const { group, action, base } = await inTurn(() => decodeProposal(body, openPlan))
     if (!isKnown(group)) refuseGroup(from, group)
     const outcome = await proposeFor(from, { group, action: action && withVoterTime(action, now(), 0) }, signal)

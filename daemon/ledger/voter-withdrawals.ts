@@ -46,7 +46,7 @@ export function createVoterWithdrawals(
   async function close(group: string, epoch: number): Promise<void> {
     const signal = timeLimit(CHANGE_TIMEOUT_MS)
     const outcome = await groups.propose(group, { type: 'close-epoch', of: epoch }, signal)
-    // Treat a refusal as success too: the proposer retries the action in the new epoch, where it is refused.
+    // A refusal may also mean that the epoch has closed: the proposer retries in the new epoch, and is refused there.
     if (outcome.type !== 'no-quorum') await registers.install(outcome.value, signal)
   }
 

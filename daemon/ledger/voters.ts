@@ -17,7 +17,8 @@ import { createVoterWithdrawals } from './voter-withdrawals.ts'
 
 const RECONCILE_SECONDS = 2
 /**
- * How long each voter waits for the previous voter to propose a change, in case it runs fleetd 0.1 or has a bad disk.
+ * Voters take turns of this length to propose a voter change. The next voter thus takes over from one that cannot
+ * propose, because it runs fleetd 0.1 or has a bad disk.
  */
 const TURN_MS = 4_000
 /** The delay before retrying a failed voter change. */
@@ -36,7 +37,7 @@ export interface VoterUpkeep {
    */
   handOff(successor: NodeId | undefined, signal: AbortSignal): Promise<void>
   /**
-   * Hands over this node's votes for a leave that proceeds regardless. Logs and returns the votes that could not be
+   * Like `handOff`, for a node that leaves even if the handover fails. Logs and returns the votes that could not be
    * handed over. Repeated calls share one attempt.
    */
   leave(): Promise<readonly KeptVote[]>
@@ -198,7 +199,8 @@ function checkOwnVote({ self, registers, unableSince, stopped, now }: Upkeep, va
 }
 
 /**
- * Counts this node as gone once it has been unable to vote for a while. Other voters see it alive, so they would not.
+ * Marks this node for replacement as a voter once it has been unable to vote for a while. The other voters would not
+ * replace it, because they still see it as alive.
  */
 function withoutSelfIfUnable({ self, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
   const { group, replaceAfterMs } = electorate
@@ -227,7 +229,7 @@ async function change(
   const { group, epoch } = value
   const { groups, registers, offers, nameOf, log } = upkeep
   const signal = timeLimit(HAND_OFF_TIMEOUT_MS)
-  // Cancel the search on shutdown. Otherwise every request would fail at once, and it would try all members.
+  // Cancel the search for voters on shutdown, or it would run through all members as each request fails at once.
   const searching = timeLimit(HAND_OFF_TIMEOUT_MS, upkeep.stopped)
   await yieldIfBusy()
   const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), searching)

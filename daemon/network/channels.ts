@@ -89,7 +89,7 @@ function channelOver(peer: NodeId, over: Frames): Channel {
   const nextAhead = () =>
     new Promise<Uint8Array | undefined>(resolve => {
       wake = () => resolve(undefined)
-      // The reader need not tell a reset from a clean end: the frames themselves say whether all arrived.
+      // Treat a reset like a clean end. The caller can tell from the frames' content whether any are missing.
       ahead.then(({ value }) => resolve(value ?? undefined), wake)
     })
   async function* incoming(): AsyncGenerator<Uint8Array, void, undefined> {

@@ -60,7 +60,7 @@ export function createConnections(init: ConnectionsInit): Connections {
     const have = () => (node === undefined ? undefined : (linked.get(node) ?? sessions.of(node)[0]))
     while (node !== undefined && have() === undefined) {
       const other = dialing.get(node)
-      // Do not wait for a dial to other addresses: the node may have moved since it started.
+      // Share a dial in progress only if it covers all of these addresses, since the node may have moved meanwhile.
       if (other === undefined || at.some(address => !other.at.includes(address))) break
       await untilAborted(Promise.allSettled([other.attempt]), signal)
     }

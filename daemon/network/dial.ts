@@ -103,7 +103,8 @@ async function awaitHandshakes(
 }
 
 /**
- * Rethrows a failure as `unreachable`, which does not imply that the peer is down: the address may not be the peer's.
+ * Rethrows a dial failure as `unreachable`, so that it is not taken as evidence that the peer is down. Used for
+ * addresses that may belong to another host.
  */
 function inconclusive(error: Error): never {
   throw new DialError('unreachable', error.message, { cause: error })

@@ -70,8 +70,8 @@ export function directNoise(): (components: Parameters<ReturnType<typeof noise>>
 /** A pull-based wrapper around a socket. */
 interface Wire extends Duplex {
   /**
-   * Returns the next bytes, or undefined after the peer has closed. Throws if the socket failed. While it waits, it
-   * skips the bytes for which `consume` returns true. Those are valid only during that call.
+   * Returns the next bytes, or undefined after the peer has closed. Throws if the socket failed. Bytes that arrive
+   * during the wait are first passed to `consume`, and are skipped if it returns true. `consume` must not retain them.
    */
   read(consume?: (bytes: Uint8Array) => boolean): Promise<Uint8Array | undefined>
   /** Resolves when more may be written. */

@@ -12,8 +12,8 @@ import type { FrameMemory } from './network.ts'
 export const FRAMES_PER_TURN = 64
 
 /**
- * Limits how finely a frame may be fragmented, to about 64 bytes a piece. Each buffered piece costs about 150 bytes, so
- * a 2 MiB frame sent byte by byte would take 300 MiB.
+ * The maximum number of fragments per frame: about one per 64 bytes. Each buffered fragment costs about 150 bytes, so a
+ * 2 MiB frame sent byte by byte would take 300 MiB.
  */
 const maxPieces = (maxFrame: number): number => 1_024 + maxFrame / 64
 

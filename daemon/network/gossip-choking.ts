@@ -16,7 +16,7 @@ interface GossipSubInternals extends ForwardingInternals {
 /** How many mesh neighbours stay unchoked and send full messages. With two, losing one causes no delay. */
 const EAGER_PEERS = 2
 
-/** A topic used only as a signal: a node chokes a neighbour by announcing a subscription to that neighbour alone. */
+/** A topic that carries no messages. To choke a neighbour, a node tells only that neighbour that it subscribes. */
 export const CHOKE_TOPIC = 'choke'
 
 /**

@@ -60,9 +60,10 @@ const LAZY_GOSSIP = { Dlazy: 1, gossipFactor: 0.1 }
  */
 const IDONTWANT_MIN_BYTES = 16 * 1024
 
-// Only invalid messages are scored (P4 in gossipsub v1.1): the penalty is their count squared and decays every second.
-// One removes the sender from the mesh; two graylist it for about twenty seconds; the score clears after ten minutes.
-// P3 is off because our traffic is bursty, and P1 and P2 are off so that they cannot offset P4.
+// Only invalid messages affect a peer's score (P4 in gossipsub v1.1). The penalty is their count squared, and decays
+// every second. One invalid message removes the sender from the mesh, two graylist it for about twenty seconds, and the
+// score clears after ten minutes. The penalty for too few deliveries (P3) is off because our traffic is bursty. The
+// rewards (P1 and P2) are off so that they cannot offset P4.
 const TOPIC_SCORE = createTopicScoreParams({
   topicWeight: 1,
   invalidMessageDeliveriesWeight: -25,
@@ -119,7 +120,8 @@ export async function createGossip(
 
   announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
-  // The order matters: a message is delayed first, so that its id is not announced to peers that send it meanwhile.
+  // Keep these two calls in this order, so that the forwarding delay runs before choking. A message's id is then not
+  // announced to peers that send their own copy during the delay.
   chokeRedundantPeers(pubsub, topicName(fleet, 'deltas'))
   skipCrossingCopies(pubsub, topicName(fleet, 'deltas'))
   restWhileQuiet(pubsub)
@@ -205,7 +207,7 @@ function gatedRegistrar(real: Registrar, sessions: Sessions) {
       await handler({ connection: session.connection, stream })
     }
 
-  /** Waits for the link, which the peer may see as up one message before we do. */
+  /** Waits for the session's link to come up. The peer may see it come up, and start gossiping, just before we do. */
   const untilJoined = (session: Session) =>
     new Promise<void>((resolve, reject) => {
       if (over.get(session.peer) === session) return resolve()

@@ -119,7 +119,7 @@ export async function introduceAsListener(
   return shown
 }
 
-/** Sends the code of a refusal, and waits briefly for the dialer to hang up: a reset could overtake the frame. */
+/** Sends the refusal code, then waits briefly for the dialer to hang up. Resetting at once could discard the code. */
 async function explain(over: Frames, { refusal, clock }: FleetError['detail'], signal: AbortSignal): Promise<void> {
   if (typeof refusal !== 'string') return
   const hungUp = nextFrame(over, timeLimit(REFUSAL_LINGER_MS, signal))

@@ -82,9 +82,9 @@ export function isOnLink(
 }
 
 /**
- * Whether packets to an IP address stay on this host. `own` omits interfaces without carrier, such as docker0 with no
- * container, so the kernel is also asked which source address it would use; connecting a UDP socket sends nothing.
- * Binding would not tell, because `ip_nonlocal_bind` allows it for any address.
+ * Whether packets to an IP address stay on this host. `own` omits interfaces without carrier, such as an unused
+ * docker0, so this also connects a UDP socket (which sends nothing) to see which source address the kernel picks.
+ * Trying to bind the address would not work as a test, because with `ip_nonlocal_bind` any bind succeeds.
  */
 export async function leadsToThisHost(
   address: string,
@@ -103,8 +103,8 @@ export async function leadsToThisHost(
 }
 
 /**
- * Whether this host still has an IP address, found by binding to it. The interface list omits interfaces without
- * carrier, whose addresses and connections can survive a short outage.
+ * Tests whether this host still has an IP address, by binding to it. The interface list is not used because it omits
+ * interfaces without carrier, although their addresses and connections can survive a short outage.
  */
 export function isOurs(address: string): Promise<boolean> {
   return new Promise(resolve => {

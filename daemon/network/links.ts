@@ -13,7 +13,10 @@ export const LINK_PROTOCOL = '/fleetd/link/1'
 const MAX_QUEUED_BYTES = 4 * LIMITS.linkFrame
 /** The timeout for opening a link. That takes one round trip, so a timeout indicates a dead connection. */
 const OPEN_TIMEOUT_MS = 3_000
-/** The maximum number of dead link ids in an open request: more than can fail before TCP drops a dead connection. */
+/**
+ * The maximum number of dead link ids listed in a request to open a link. This exceeds the number of links that can
+ * fail in the time that TCP takes to drop a dead connection.
+ */
 const MAX_KNOWN = 64
 /**
  * How long to wait for the peer to answer a goodbye. Closing at once would lose the frame, because libp2p destroys the
@@ -108,7 +111,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
   async function openOver(opening: Opening): Promise<void> {
     const { id, session } = opening
     const { peer } = session
-    // There is no link now, so all earlier link ids are dead. The peer's link may come up while the stream opens.
+    // List the earlier link ids as dead now, while no link is up. The peer may open a live one during the next await.
     const dead = know(peer, id)
     const stream = await session.connection.newStream(LINK_PROTOCOL, {
       signal: timeLimit(OPEN_TIMEOUT_MS),
@@ -118,8 +121,8 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     await over.send(encode([id, dead]))
     const accepted = parseAnswer(await nextFrame(over, timeLimit(OPEN_TIMEOUT_MS)))
     const current = up.get(peer)
-    // Prefer our link even if we already accepted the peer's: by accepting ours, the peer has dropped its link. This
-    // does not hold if the peer restarted in between.
+    // If the peer accepted our link, it has dropped its own, so use ours even if we had accepted the peer's. The
+    // exception is a peer that restarted between the two requests.
     if (accepted && !opening.cancelled && (current === undefined || current.session.boot === session.boot)) {
       establish({ id, session, over })
       return

@@ -17,7 +17,8 @@ import { silentLogger } from './silent-logger.ts'
 /** The interval between mDNS queries. It matters only after packet loss, since a new daemon queries immediately. */
 const QUERY_INTERVAL_MS = 10_000
 /**
- * A connected node's query interval is this value times the number of hosts seen, giving one query a second per LAN.
+ * A node that has a link waits this long per host seen between its queries, so that the whole LAN sends about one query
+ * a second.
  */
 const QUERY_PER_HOST_MS = 1_000
 /** About this many nodes answer each query. If all did, traffic would grow with the square of the LAN's size. */

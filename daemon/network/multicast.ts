@@ -30,9 +30,9 @@ export function pacedSocket(type: SocketType, maxWaiting = MAX_WAITING_PACKETS):
 }
 
 /**
- * Sends the packets of `main` on every interface, over IPv4 and IPv6, and forwards IPv6 packets to it. Alone,
- * multicast-dns uses only IPv4 on the default route, which a LAN may not have. `lanOnly` skips interfaces with a public
- * address. Returns a stop function.
+ * Sends the packets of the socket `main` on every interface, over IPv4 and IPv6, and passes incoming IPv6 packets to
+ * `main`. By default multicast-dns sends only over IPv4 on the default route, and a LAN may have no such route.
+ * `lanOnly` skips interfaces with a public address. Returns a stop function.
  */
 export function multicastOnAllInterfaces(
   main: MulticastDNS,

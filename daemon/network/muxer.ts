@@ -13,8 +13,8 @@ export interface MuxerGuard {
 }
 
 /**
- * Streams a peer may open before admission: one for the handshake, and a few that race with its last message. Each can
- * buffer one window, so this bounds an unauthenticated peer's memory.
+ * The number of streams that a peer may open before admission: one for the handshake, and a few that may arrive just
+ * before the handshake ends. Each buffers up to one yamux window, so this bounds the memory that such a peer can use.
  */
 const UNADMITTED_STREAMS = 6
 
@@ -33,8 +33,8 @@ export function guardOf(stream: Stream): MuxerGuard | undefined {
 }
 
 /**
- * Calls `listener` when the stream has ended, been reset or lost its connection. multistream-select puts a queue before
- * the stream that hides resets from the writer. A stream can have one listener.
+ * Calls `listener` when the stream has ended, been reset or lost its connection. A writer would otherwise miss a reset,
+ * because multistream-select queues its writes. A stream can have only one listener.
  */
 export function onStreamEnd(stream: Stream, listener: () => void): void {
   if (stream.timeline.close !== undefined) listener()
@@ -101,7 +101,8 @@ function guarded(
   const pacer = createReadPacer()
   const outgoing = filter(muxer.source)
   const stopWriting = outgoing.return.bind(outgoing)
-  // Deliver delayed incoming frames first: a failed write ends this source, and yamux then destroys every stream.
+  // A failed write ends `outgoing`, which makes yamux destroy every stream. Before that happens, deliver the incoming
+  // frames that the pacer is still delaying.
   outgoing.return = value => pacer.flushBefore(() => stopWriting(value))
   return {
     protocol: muxer.protocol,
@@ -130,7 +131,7 @@ function guarded(
   }
 }
 
-/** The smallest window update that is sent. It is half of yamux's initial window, so a sender keeps the other half. */
+/** The smallest window update that is sent. At half of yamux's initial window, it never leaves a sender blocked. */
 const SMALLEST_GRANT = 128 * 1024
 
 /**

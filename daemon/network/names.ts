@@ -36,8 +36,8 @@ async function readNameFiles(): Promise<NameFiles> {
 }
 
 /**
- * Resolves a name from the hosts file, or else at the name servers on this host's links. It avoids the system's
- * resolver, which may hand the name to systemd-resolved or nscd whatever resolv.conf says.
+ * Resolves a name from the hosts file, or else through name servers on directly attached networks. Bypasses the system
+ * resolver, which may pass the name to systemd-resolved or nscd regardless of resolv.conf.
  */
 export async function resolveOnLan(name: string, files: NameFiles): Promise<readonly string[]> {
   const bare = name.replace(/\.$/, '')

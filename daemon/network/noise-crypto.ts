@@ -11,7 +11,8 @@ const X25519 = { kty: 'OKP', crv: 'X25519' } as const
 const base64url = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64url')
 
 /**
- * Noise primitives backed by Node's crypto. The library's JavaScript key derivation runs too rarely to be JIT-compiled.
+ * Noise primitives backed by Node's crypto. The library's own key derivation is slow, because it is JavaScript that
+ * runs too rarely to be JIT-compiled.
  */
 export const noiseCrypto: ICryptoInterface = {
   ...defaultCrypto,

@@ -44,7 +44,7 @@ export function createOwnAddresses(settings: AdvertiseSettings, log: Logger): Ow
     refresh() {
       if (bound.length === 0) return false
       const now = advertisedAddresses(bound, settings)
-      // Treat any drop in reach as a lost network, because a container bridge stays up when the cable is pulled.
+      // Count the network as lost even if container addresses remain, since their bridge stays up without a cable.
       const lost = now.reach === 0 || now.reach < reach
       const back = cutOff && !lost
       cutOff = lost

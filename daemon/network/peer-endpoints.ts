@@ -17,7 +17,8 @@ export interface PeerEndpoints {
   /** Endpoints that are probably container bridges on the peer's host. A failure there says nothing about the peer. */
   readonly bridges: readonly Endpoint[]
   /**
-   * Endpoints that lead to this host although the peer seems remote. Only a handshake can show that the peer is there.
+   * Endpoints that lead to this host, although the peer's other addresses suggest that it is remote. Only a handshake
+   * can tell whether the peer is what listens there.
    */
   readonly local: readonly Endpoint[]
   /** Whether an address was skipped because it is this daemon's own listen address. */

@@ -21,10 +21,11 @@ const MAX_OUTBOUND = 64
 /** Time allowed for a peer to send its request. */
 const REQUEST_TIMEOUT_MS = 10_000
 /**
- * How long the server waits for another request on a stream. Clients close idle streams much sooner, to avoid a race.
+ * How long the server waits for another request on a stream. Clients close idle streams much sooner, so that the server
+ * does not close a stream just as a client reuses it.
  */
 const IDLE_TIMEOUT_MS = 4 * KEEP_ALIVE_MS
-/** Time allowed for a peer to read its response, which can hold a mebibyte of memory. */
+/** Time allowed for a peer to read its response. An unread response can hold a mebibyte of this node's memory. */
 const RESPONSE_TIMEOUT_MS = 30_000
 
 /** A request handler that also receives the session, for use within this folder. */

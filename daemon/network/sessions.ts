@@ -132,8 +132,8 @@ export async function createSessions(options: Options): Promise<Sessions> {
           try {
             const entry = entries.get(connection.id)
             if (entry === undefined) throw new Error('the connection is closed')
-            // Wait for admission, which the peer may finish one message before we do. The muxer limits the waiting
-            // streams.
+            // Wait for admission, since the peer may finish the handshake and open a stream just before we finish. The
+            // muxer limits how many streams can wait.
             await handler(entry.session ?? (await entry.settled), stream)
           } catch (error) {
             stream.abort(error instanceof Error ? error : new Error(String(error)))
@@ -241,8 +241,8 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
       return
     }
     waiting.add(entry)
-    // Evict the oldest, so that an attacker holding connections open cannot lock members out. A member needs only two
-    // round trips.
+    // Drop the oldest waiting connection, so that an attacker cannot lock members out by holding connections open. A
+    // real member is admitted within two round trips, so it is rarely the oldest.
     if (waiting.size > LIMITS.arriving)
       refuse(waiting.values().next().value!, new Error('too many connections are waiting for admission'))
   }

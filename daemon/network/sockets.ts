@@ -3,7 +3,7 @@ import { isIP, type Socket } from 'node:net'
 import type { Logger } from 'pino'
 import { isOurs } from './interfaces.ts'
 
-/** The minimum number of tracked sockets before closed ones are removed. Batching is cheaper than close listeners. */
+/** Closed sockets are swept once at least this many are tracked, which is cheaper than a close listener on each. */
 const SWEEP_AT = 64
 
 /** Tracks this process's TCP sockets. */

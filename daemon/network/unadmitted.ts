@@ -3,17 +3,15 @@ import type { ConnectionEncrypter, ConnectionProtector, MultiaddrConnection } fr
 import type { Uint8ArrayList } from 'uint8arraylist'
 
 /*
- * Bounds what a peer can cost before admission. multistream-select and yamux buffer and answer whatever arrives without
- * returning to the event loop, so their input is limited and paced here, below them.
+ * Limits the CPU and memory that a peer can use before admission. multistream-select and yamux buffer and answer all
+ * input without yielding to the event loop, so this file limits and paces the input before it reaches them.
  */
 
 /** Bytes allowed up to the end of the Noise handshake, which needs about 300. */
 export const HANDSHAKE_BYTES = 4 * 1024
 /** Plaintext bytes allowed between the handshake and admission, which needs one certificate of at most 4 KiB. */
 export const ADMISSION_BYTES = 16 * 1024
-/**
- * The minimum bytes that each read counts against the limit, so that a peer cannot send endless empty Noise messages.
- */
+/** Each read counts as at least this many bytes, so that a peer cannot send endless empty Noise messages. */
 const MIN_PIECE_BYTES = 8
 /** Bytes parsed at a time. The most expensive input takes a few milliseconds at this size. */
 const STEP_BYTES = 256

@@ -3,15 +3,14 @@ import type { Presence } from '../../rollout/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import { predecessors } from '../cluster/members/predecessors.ts'
 
-/**
- * The grace period after startup during which an unknown member is not presumed gone, as the list may be incomplete.
- */
+/** For this long after startup, a host missing from the still incomplete member list is not presumed gone. */
 const SYNC_MS = 10_000
 /** The maximum time that a rollout waits for a failed host, which may only be restarting. */
 const MAX_FAILED_MS = 60_000
 
 /**
- * Creates a lookup of which hosts in a plan's roster are gone. Each `Presence` caches member state, so do not keep it.
+ * Returns a function that builds a plan's `Presence`, which tells which hosts in its roster are gone. A `Presence`
+ * caches member state, so build a new one for each use.
  */
 export function createPresence(
   members: Pick<MemberDirectory, 'successors' | 'find'>,

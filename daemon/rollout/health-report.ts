@@ -54,8 +54,8 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
     directory.members()?.setVitals(vitals)
   }
   /**
-   * Delays the report until a layer has stayed on one step for `delayMs`. Returns false if the report cannot wait: a
-   * layer has not advanced since the last call, or the deadline has passed.
+   * Delays the report by `delayMs` while the updating layers keep making progress. Returns false if the report must be
+   * sent now, because a layer is on the same step as at the last call or the deadline has passed.
    */
   const postpone = (delayMs: number): boolean => {
     const [steps, now] = [stepsOf(sources!), performance.now()]
@@ -125,7 +125,8 @@ function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfV
   return {
     layers: moving.map(({ name }) => name),
     permitted: moving.filter(layer => layer.holdsPermit()).map(({ name }) => name),
-    // Empty on a successor host, or its predecessor could consider it ready while an app is still starting.
+    // A successor host lists no layers here. If it delayed their reports, its predecessor could consider it ready while
+    // an app is still starting.
     expected: isSpare ? [] : moving.filter(layer => layer.updatedHosts() !== undefined).map(({ name }) => name),
     images: [
       ...moving.flatMap(layer => (hasMuchToFetch(layer) ? [] : [layer.wanted()!])),

@@ -25,7 +25,7 @@ export interface HostLock {
   resume(layer: string, mode?: LockMode): void
   end(layer: string): void
   isHeldBy(layer: string): boolean
-  /** Whether a drain, a reboot or another layer's new system keeps this layer out of service. */
+  /** Whether this layer must stay out of service because of a drain, a reboot or an update of the system layer. */
   keepsDown(layer: string): boolean
   /** Why the host may be out of service; undefined while the lock is free. */
   reason(): string | undefined

@@ -12,8 +12,8 @@ export const NO_MEMBER_LIST = {
 } as const
 
 /**
- * Waits a few seconds for the member list, and returns whether a permit may be requested. A request lists the members
- * that are unavailable, and a daemon that has just started would wrongly list none.
+ * Waits a few seconds for the member list, and returns whether a permit may be requested. A permit request lists the
+ * unavailable members, and a daemon that has just started would wrongly list none.
  */
 export async function awaitMemberList(
   { directory, network, labels }: Pick<NodeContext, 'directory' | 'network' | 'labels'>,
@@ -22,8 +22,8 @@ export async function awaitMemberList(
 ): Promise<boolean> {
   const isReady = (): boolean => {
     const sync = directory.members()?.firstSync() ?? 'alone'
-    // Only a group's sole voter may proceed without a sync, since a request can reach other voters before any link is
-    // up.
+    // A node with no gossip links may proceed only if it is the group's sole voter. Otherwise its permit request could
+    // reach the other voters while its member list is still empty.
     const isSoleVoter = known(labels().group)?.voters.every(voter => voter === network.self) ?? true
     return sync === 'done' || (sync === 'alone' && isSoleVoter)
   }

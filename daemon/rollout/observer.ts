@@ -141,7 +141,8 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   }
 
   /**
-   * Audits new plans and phase changes. Of rollouts that ended before this host saw them, only the newest is recorded.
+   * Writes new plans and phase changes to the audit log. If several rollouts ended before this host saw them, only the
+   * newest is recorded.
    */
   function auditProgress({ all, of }: ObservedLedgers, isComplete: boolean): void {
     const seen = new Map<string, string>(isComplete ? [] : audited)

@@ -14,7 +14,7 @@ import type { Ledger } from '../ledger/index.ts'
 
 const INTERVAL_MS = 1_000
 const PROPOSE_TIMEOUT_MS = 10_000
-/** The stagger between voters before they reclaim a host, so that their proposals do not conflict. */
+/** Each voter waits this much longer than the previous one to reclaim a host, so that proposals do not conflict. */
 const TURN_MS = 2_000
 
 /** As a voter, carries out the policy's `reclaimAfter`: frees the permits of hosts that are gone, and marks them as left. */
@@ -38,7 +38,7 @@ export function createReclaimer(
     )
     if (outcome.type === 'no-quorum' || (outcome.type === 'refused' && outcome.refusal.refused !== 'unchanged')) return
     const member = directory.find(node)
-    // Mark the member as left only after the ledger has recorded the loss, because doing so frees up the budget.
+    // Marking the member as left frees up the budget, so do it only after the ledger has recorded the loss.
     if (member?.status === 'failed') directory.members()?.dismiss(node, false)
     const freed = tokens.length === 0 ? '' : `, and freed permit ${tokens.join(', ')}`
     const text = `reclaimed ${member?.name ?? node}${freed}: the host was unreachable for longer than the reclaimAfter period of group ${group}, so rollouts continue without it`
@@ -60,7 +60,8 @@ export function createReclaimer(
       if (afterMs === undefined || value?.voters.includes(network.self) !== true) break
       absences = trackAbsences(absences, value, directory.all(), watchedMs)
       const due = dueForReclaim(absences, value, watchedMs - afterMs - TURN_MS * value.voters.indexOf(network.self))
-      // Reclaim one host per interval, since the others may return. Rotate, so that a refusal does not block the rest.
+      // Reclaim only one host per interval, since the others may still come back. Take the hosts in turn, so that one
+      // refused proposal does not block the rest.
       const next = due[attempts++ % due.length]
       if (next !== undefined && (isPerApp(value) || (next.tokens.length === 0 && !isActive(value))))
         await reclaim(group, next.node, next.tokens).catch(error =>

@@ -2,14 +2,15 @@ import { isDeepStrictEqual } from 'node:util'
 import type { SelfVitals } from '../../membership/index.ts'
 import type { Digest, LayerState, LayerStatus } from '../../protocol/index.ts'
 
-// Every health report reaches every member, so a host gossips only the result of a replacement, not its steps. Clients
-// that follow a rollout get the steps directly from the host.
+// Health reports are costly because each reaches every member. So a host gossips only the result of a layer's update,
+// not the intermediate steps. Clients that follow a rollout get the steps directly from the host.
 
 const STEPS: ReadonlySet<LayerState> = new Set(['fetching', 'staged', 'waiting', 'draining', 'starting', 'verifying'])
 const REBOOT_STEPS: ReadonlySet<LayerState> = new Set(['draining', 'starting'])
 
 /**
- * The delay before a step is gossiped, per fleet member. It limits a whole group to about one extra message a second.
+ * The delay before a step is gossiped grows by this much for each fleet member. This limits a whole group to about one
+ * extra message a second.
  */
 const DELAY_PER_MEMBER_MS = 1_000
 /** The largest fleet in which every step is gossiped without delay. */
@@ -32,9 +33,9 @@ export interface Incoming {
 }
 
 /**
- * Whether two health reports differ only in the intermediate steps of replacements. These changes are not mere steps:
- * - a layer fails, which counts against its app's budget, unless the layer's permit already counts;
- * - a layer that was reported as failing takes any step;
+ * Whether two health reports differ only in the intermediate steps of layer updates. Returns false if:
+ * - a layer starts failing, which counts against its app's budget, unless it holds a permit and so already counts;
+ * - a layer that was reported as failing changes state;
  * - a host drains to hand over to its successor or to reboot;
  * - a layer appears that is not in `incoming.expected`.
  */

@@ -23,7 +23,10 @@ const RECHECK_MS = 1_000
 /** Jitter for each node of the roster, so that the nodes do not all propose at once. */
 const JITTER_PER_NODE_MS = 20
 
-/** Ends soaks and pauses stalled rollouts. Every voter runs these timers, and the first one that fires proposes. */
+/**
+ * Ends soaks and pauses stalled rollouts. Every voter runs these timers, and the voter whose timer fires first proposes
+ * the change.
+ */
 export interface RolloutTimers {
   observe(value: AppState, plan: Statement<Plan> | undefined): void
   stop(): void
@@ -80,9 +83,9 @@ export function createRolloutTimers(init: {
   }
 
   /**
-   * Tracks the soak's end and the last progress on the monotonic clock. Only a soak found at startup uses the wall
-   * clock. So if all hosts are off at night, the soak does not restart each morning, and the rollout does not count as
-   * stalled.
+   * Tracks the soak's end and the last progress on the monotonic clock, so a rollout does not count as stalled if all
+   * hosts are off at night. A soak that is already running at startup takes its remaining time from the wall clock
+   * instead, so that it does not start over each morning.
    */
   const track = (value: AppState, plan: Plan): { soak: Soak; lastProgress: LastProgress } => {
     const { soakUntil, progressAt } = value

@@ -9,8 +9,9 @@ const MAX_DELAY_MS = 3_600_000
 /** The minimum interval between publications when the coordinate changes sharply, as after a move to a new network. */
 const JUMP_DELAY_MS = 60_000
 /**
- * The minimum interval between publications, per fleet member, since every member processes each one. On busy hosts all
- * coordinates jump, and without this limit the reports alone can keep a fleet of 60 overloaded.
+ * The minimum interval between publications grows by this much for each fleet member, since every member processes each
+ * publication. When hosts are busy all their coordinates jump, and without this limit the resulting health reports
+ * alone can keep a fleet of 60 overloaded.
  */
 const DELAY_PER_MEMBER_MS = 10_000
 /**

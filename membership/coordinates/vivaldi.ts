@@ -28,7 +28,8 @@ const GRAVITY_RHO = 150
 /** Positions closer than this are treated as equal. */
 const EPSILON_SECONDS = 1e-6
 /**
- * Limits the error from one sample: an overestimate is clamped to the larger of this and the measured round-trip time.
+ * Limits the effect of one sample. If the estimate exceeds the measured round-trip time, the difference is capped at
+ * the larger of this value and the measured time.
  */
 const MIN_CLAMP_SECONDS = 0.05
 /** The maximum number of peers whose recent samples are kept: enough for those probed now and some earlier ones. */

@@ -10,7 +10,8 @@ const STALE_AFTER_MS = 24 * 3_600_000
 /** Tracks how long this node has been out of touch, and resets its member list after a long absence. */
 export interface Absence {
   /**
-   * Records contact with the fleet. An intermittent node observes no members, so only an open link counts as contact.
+   * Records contact with the fleet. An intermittent node observes no members, so for such a node only an open link
+   * counts as contact.
    */
   informed(now: Millis): void
   /** Whether this node has been away so long that its table may list members that the fleet has forgotten. */

@@ -1,6 +1,6 @@
 import { RINGS } from '../state/placement.ts'
 
-/** Heartbeat loss assumed on top of the measured loss, because loss starts before it is measured. */
+/** The heartbeat loss rate that is added to the measured rate, because the measurement lags behind actual loss. */
 const ASSUMED_LOSS = 0.1
 /** Cap on the loss estimate, so that a subject cannot slow down its observers by being late on purpose. */
 const WORST_LOSS = 0.5
@@ -24,7 +24,7 @@ export interface Silence {
  * fleet-wide: about one false suspicion per probe interval at any fleet size.
  */
 export interface Accrual {
-  /** A subject with an overdue heartbeat turned out to be alive. */
+  /** Records that a subject with an overdue heartbeat turned out to be alive. */
   falseAlarm(): void
   /** Ends a probe round in which this many subjects were observed. */
   round(subjects: number): void

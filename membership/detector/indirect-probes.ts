@@ -16,7 +16,7 @@ interface Relayed {
 export interface IndirectProbes {
   /** Returns the serial to probe the subject with; undefined if too many probes are in flight. */
   begin(now: Millis, asker: NodeId, serial: number, subject: NodeId): number | undefined
-  /** Returns the requester to forward an ack to; undefined if the serial is not of an indirect probe. */
+  /** Returns the requester to forward an ack to; undefined if the serial does not belong to an indirect probe. */
   answered(serial: number, from: NodeId): { asker: NodeId; serial: number } | undefined
   /** Removes and returns the probes that timed out. */
   expired(now: Millis): Relayed[]

@@ -43,8 +43,8 @@ export interface StatusTracker {
   /** Removes a revoked member permanently. */
   expel(now: Millis, node: NodeId): void
   /**
-   * Extends intermittent members' deadlines after this process was paused for `by` ms and may have missed their
-   * contact.
+   * Extends intermittent members' contact deadlines after this process was paused for `by` ms, since it may have missed
+   * their messages.
    */
   postpone(now: Millis, by: number): void
   /** Forgets all members but keeps their addresses. As after a restart, the list is then learned from peers. */
@@ -94,7 +94,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
   const place = ({ id, status, entry }: Member): void => {
     if (entry.record.body.class === 'intermittent') overlay.put(id, 'none')
     else if (entry.record.body.presence === 'left') overlay.put(id, 'none')
-    // Keep redialling a dismissed member like a failed one: a whole site may have been dismissed too early.
+    // Keep redialling a dismissed (force-left) member like a failed one: a whole site may have been dismissed too
+    // early.
     else overlay.put(id, status === 'failed' || status === 'left' ? 'lost' : 'live')
   }
   const presence = (now: Millis, member: Member): Status => {
@@ -149,7 +150,7 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     if (!absent && suspicions.size > 0) timers.update(now, member, true)
     const failsAt = timers.failsAt(now, member)
     const status = statusOf(now, member)
-    // Date a dismissed member's departure by the dismissal, because its own last statement may be days older.
+    // A dismissed member counts as left from the time of its dismissal: its own last statement may be days older.
     const dismissedAt = (dismissal(member)?.clock ?? 0) + init.leadMs()
     const leftAt = record.body.presence === 'left' ? signedAt : Math.max(signedAt, dismissedAt)
     const began = { left: leftAt, overdue: signedAt, failed: failsAt, alive: now, suspect: now, away: now }
@@ -207,8 +208,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
       const known = members.get(node)
       if (known === undefined) return introduce(now, node)
       const { body } = known.entry.record
-      // Do not count a dismissed member's health report as contact, as it may be delayed. A live member sends a new
-      // record.
+      // Do not count a dismissed member's health report as contact, because it may be an old one that arrived late. If
+      // the member is really alive, it will send a new record.
       if (change.record || (change.vitals && known.status !== 'left')) known.heardAt = now
       if (change.vitals && known.entry.vitals?.body.coordinate !== undefined) known.coordinate = undefined
       if (body.class === 'intermittent') {

@@ -1,15 +1,19 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { DetectorInit } from './types.ts'
 
-/** The probe intervals between round-trip time measurements of a subject whose heartbeats arrive regularly. */
+/** How many probe intervals pass between round-trip time measurements of a subject with regular heartbeats. */
 const RTT_INTERVALS = 10
-/** The maximum intervals between measurements. The gap triples each time that the coordinates predict the result. */
+/**
+ * The longest gap between measurements, in probe intervals. The gap triples whenever the coordinates predict the
+ * measured time correctly.
+ */
 const STABLE_RTT_INTERVALS = 60
-/** Until a node has WARMUP_SAMPLES round-trip times it measures this often, so that its coordinate converges sooner. */
+/** The gap between a node's first WARMUP_SAMPLES measurements. It is short so that the coordinate converges sooner. */
 const WARMUP_RTT_INTERVALS = 2
 const WARMUP_SAMPLES = 20
 /**
- * The allowed error of a predicted round-trip time: the larger of this fraction and the delay that a busy host adds.
+ * The allowed error of a predicted round-trip time: `share` of the measured time or `ms`, whichever is larger. `ms`
+ * covers the delay that a busy host adds.
  */
 const TOLERANCE = { share: 0.1, ms: 5 }
 

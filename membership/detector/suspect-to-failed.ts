@@ -19,14 +19,15 @@ export const MAX_CONFIRMATIONS = 2
  */
 const RECHECK_MS = 1_000
 /**
- * How many observers must report a host as unreachable for it to fail early; fewer if it has fewer unsuspected
- * observers. Three of five, because two may be wrong at once on a lossy network. Chosen by judgement; no other value
- * has been simulated.
+ * How many observers must report a host as unreachable for it to be marked failed before the usual timeout. Capped at
+ * the number of its observers that are not suspects themselves. Three of five, because two may be wrong at once on a
+ * lossy network. Chosen by judgement; no other value has been simulated.
  */
 const UNREACHABLE_QUORUM = 3
 /**
- * How long a failed observer's ring position counts as vacant. Its replacement has no TCP probe baseline yet, so it can
- * report only silence. A subject that died together with its observers is marked failed within this time.
+ * How long a failed observer's ring position counts as vacant. The observer that takes over has no TCP probe baseline
+ * yet, so it cannot report the subject as unreachable, only as silent. This is long enough for a subject that died
+ * together with its observers to be marked failed.
  */
 const VACANCY_MS = 10_000
 /** The timer resolution: deadlines this close together expire in one pass, and receipt times are rounded up to it. */
@@ -46,8 +47,8 @@ const NO_NODES: readonly NodeId[] = []
  */
 export interface SuspicionTimers {
   /**
-   * Updates a member's timer from the suspicions in the table. `introduced`: they arrived with the member's first
-   * record, so their age is taken from their signed clocks.
+   * Updates a member's timer from the suspicions in the table. `introduced` means that the suspicions arrived with the
+   * member's first record. Their age is then taken from their signed timestamps.
    */
   update(now: Millis, member: Member, introduced: boolean): void
   /** Stops the timer of a member that failed, left or was removed. Its suspicions stay in the table. */
@@ -59,9 +60,9 @@ export interface SuspicionTimers {
   /** When the member fails unless it refutes; Infinity if it is not suspected. */
   failsAt(now: Millis, member: Member): number
   /**
-   * True if enough observers have reported a cause this strong that another report would change nothing. This saves
-   * traffic: a killed process resets ten connections, and each report costs every member a message. A single report is
-   * never enough, because it is withdrawn if its author is revoked.
+   * True if so many observers have reported `cause`, or a stronger one, that another report would change nothing. This
+   * saves traffic: a killed process resets ten connections, and each report costs every member a message. A single
+   * report is never enough, because it is withdrawn if its author is revoked.
    */
   isConfirmed(now: Millis, member: Member, cause: SuspicionCause): boolean
   /** True if an assigned observer suspects the member. */
@@ -93,7 +94,7 @@ export function createSuspicionTimers(
     const index = deadlines.indexOf(row)
     return index < 0 ? NO_SUSPICIONS : deadlines.sets[index]!
   }
-  /** Unreachable reports needed to fail a member: one per unsuspected observer, at most UNREACHABLE_QUORUM. */
+  /** How many `unreachable` reports mark a member failed: one per unsuspected observer, up to UNREACHABLE_QUORUM. */
   const reportsNeeded = (now: Millis, node: NodeId): number => {
     const isGone = ({ row }: IndexedNode): boolean => now - (failedAt(row) ?? Number.NEGATIVE_INFINITY) < VACANCY_MS
     let able = 0
@@ -204,8 +205,8 @@ export function createSuspicionTimers(
     isConfirmed(now, member, cause) {
       const { by } = suspicionsOf(member)
       let agreeing = 0
-      // Count only the member's exact ring observers. A newly joined node may not accept those within
-      // OBSERVER_TOLERANCE.
+      // Count only the member's exact observers on the rings. A newly joined node may not count reports from nodes that
+      // qualify only through OBSERVER_TOLERANCE.
       for (const observer of overlay.observersOf(member.id)) {
         const suspicion = by.get(observer.node)
         if (suspicion !== undefined && strength(suspicion.cause) >= strength(cause)) agreeing += 1

@@ -3,8 +3,8 @@ import type { TcpProbeResult } from '../state/suspicion-cause.ts'
 import type { DetectorInit } from './types.ts'
 
 /**
- * How often to repeat a TCP probe that a healthy subject's host ignored. A failed TCP probe only counts against a host
- * that used to answer.
+ * How many probe intervals to wait before retrying a TCP probe that a healthy subject's host ignored. The retry matters
+ * because a failed TCP probe counts only against a host that used to answer.
  */
 const TCP_RETRY_INTERVALS = 60
 /** A link that is silent this long while the host answers TCP probes is half-open, and is replaced. */
@@ -27,7 +27,7 @@ interface TcpHistory {
 export interface TcpProbes {
   /** Starts a probe, unless one is in flight. */
   start(now: Millis, subject: NodeId): void
-  /** Probes a healthy subject's host, unless it is known to answer or was tried recently. */
+  /** Probes a healthy subject's host to learn whether it answers, unless it is known to or was probed recently. */
   learnBaseline(now: Millis, subject: NodeId): void
   /**
    * Records a TCP probe result, and returns it if it is evidence of failure. It can be evidence only if `unanswered` is
@@ -74,7 +74,8 @@ export function createTcpProbes(
       const { answeredAt } = tcp
       tcp.answeredAt = answer === 'open' ? now : undefined
       const directAt = traffic.directAt(subject) ?? now
-      // Require two successful TCP probes: the kernel may answer before an idle daemon has had a reason to send.
+      // Declare the link dead only after two successful TCP probes: the host's kernel may answer the first before an
+      // idle daemon has had anything to send.
       const isDead = answer === 'open' && answeredAt !== undefined && answeredAt > directAt && traffic.linked(subject)
       if (isDead && now - directAt > DEAD_LINK_INTERVALS * profile.probeInterval) actions.deadLink(subject)
       if (answer === 'open' || !unanswered) {

@@ -24,7 +24,7 @@ export interface AntiEntropy {
   answerDigest(now: Millis, peer: NodeId, digests: readonly number[]): void
   /** Tells a peer of the authors in these buckets for which this node has newer events. */
   sendAhead(peer: NodeId, buckets: readonly number[], theirs: readonly Have[]): void
-  /** Treats all events delivered so far as older than the current links. */
+  /** Makes `floorsFor` report every event delivered so far as history, even to neighbours that are already linked. */
   markAsHistory(): void
   wake(now: Millis): void
   nextAt(): number
@@ -56,9 +56,9 @@ export function createAntiEntropy(
   const have = (node: NodeId, floor: number): Have => [node, floor, buffer.from(node, floor)]
 
   /**
-   * Returns each author's highest completed seq (its floor) to report to a peer. A new node treats the first answer as
-   * history and does not announce those events. So the first answer omits events delivered since the link came up,
-   * which may have been fired after the peer joined.
+   * Returns each author's floor (its highest delivered or skipped seq) to report to a peer. A new node treats events up
+   * to the first floors that it receives as history, and does not announce them. So the first answer to a peer omits
+   * events delivered since its link came up, which may have been fired after the peer joined.
    */
   const floorsFor = (now: Millis, peer: NodeId): [NodeId, number][] => {
     const met = metAt.get(peer)

@@ -13,8 +13,8 @@ export type EventFrame =
   /** One digest per bucket of authors. Answered with a `vector`, which is empty if they match. */
   | { readonly type: 'digest'; readonly digests: readonly number[] }
   /**
-   * The sender's state for the buckets that differ; `last` ends the answer. Answered with `ahead` if the sender lacks
-   * events.
+   * The sender's state for the buckets whose digests differ; `last` marks the final frame. The receiver replies with
+   * `ahead` if it has events that the sender lacks.
    */
   | {
       readonly type: 'vector'

@@ -52,8 +52,8 @@ export function createHistoryLearner(
   let { fresh } = init.state
   let history: History | undefined
   /**
-   * Digests to answer once this node knows the history. Peers would mistake an earlier, empty answer for an empty
-   * history.
+   * Digests to answer once this node knows the history. An answer sent before then would be empty, and peers would
+   * conclude that there is no history.
    */
   const unanswered = new Map<NodeId, readonly number[]>()
   /** When a new node that meets only other new nodes stops waiting for the history. */

@@ -35,7 +35,7 @@ export interface EventDelivery {
   recall(event: Event): void
   /** The ordering fields for this node's next event. */
   next(): Pick<FleetEvent, 'seq' | 'ltime' | 'after'>
-  /** Treats the author's events up to `seq` as done. */
+  /** Stops waiting for the author's events up to `seq`. */
   skip(node: NodeId, seq: number): void
   /** Stops waiting for a revoked author's events. */
   expel(node: NodeId): void

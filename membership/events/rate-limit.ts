@@ -1,8 +1,8 @@
 import type { Millis } from '../../protocol/index.ts'
 import { createTokenBucket } from '../token-bucket.ts'
 
-// Per-author rate limits. The author's own node delays events beyond them. Other nodes do not gossip the excess, and
-// fetch it by anti-entropy at their own speed. So an event storm slows its author first.
+// Per-author rate limits. The author's node delays events that exceed the limits. Other nodes do not gossip such
+// events, and fetch them by anti-entropy at their own pace instead. So an event storm slows down its author first.
 
 const EVENTS_PER_SECOND = 1_000
 const BURST_EVENTS = 2_000
@@ -16,7 +16,8 @@ export interface EventRateLimiter {
 }
 
 /**
- * Creates a limiter scaled by `share`. Authors use a lower rate than their peers accept, to tolerate clock differences.
+ * Creates a limiter whose limits are multiplied by `share`. An author uses a lower rate than its peers accept, to allow
+ * for clock differences.
  */
 export function createEventRateLimiter(share = 1): EventRateLimiter {
   const events = createTokenBucket(share * EVENTS_PER_SECOND, share * BURST_EVENTS)

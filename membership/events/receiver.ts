@@ -7,8 +7,8 @@ import type { Pulls } from './pulls.ts'
 import { createEventRateLimiter, type EventRateLimiter } from './rate-limit.ts'
 import type { EventsMachineInit, EventVerdict } from './types.ts'
 
-// When to request missing events. Gossip delivers a burst in any order, so wait briefly for events that are only
-// delayed, but not long for those that were dropped.
+// When to request missing events. Gossip reorders a burst, so a missing event may only be late. The first request waits
+// for it, but only briefly, in case it was dropped.
 const REQUEST_DELAY_MS = 50
 const REQUEST_INTERVAL_MS = 1_000
 /** The size limit of an answer to a `want`, unless one event is larger. Verifying this much takes about 20 ms. */
@@ -49,8 +49,8 @@ export function createReceiver(
     const { node } = event.body
     if (revoked.has(node) || order.known(event.body)) return
     if (isStranger(node) && vector.authors >= MAX_AUTHORS) return
-    // This node fired the event, but lost it to a restored or damaged data directory. Record it without announcing it
-    // again.
+    // This node fired the event, but forgot it when its data directory was damaged or restored from a backup. Record it
+    // without announcing it again.
     if (node === self) return order.recall(event)
     if (history.takeEvent(event, peer)) return
     order.take(now, event, peer)

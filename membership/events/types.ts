@@ -49,8 +49,8 @@ export type EventsEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Uint8Array }
   /**
-   * Delivers an event, or only keeps it for replay if `event.told` is false. Publish this node's own events once they
-   * are on disk.
+   * Delivers an event, or only keeps it for replay if `event.told` is false. If this node fired the event, the caller
+   * must gossip it once it is on disk.
    */
   | { readonly type: 'deliver'; readonly event: Delivered }
   /** This inclusive range of events will never be delivered on this node. */

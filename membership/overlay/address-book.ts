@@ -38,7 +38,8 @@ export interface AddressBook {
 }
 
 /**
- * Creates the address book. `peers` are saved peers missing from the member table; `written` means one exists on disk.
+ * Creates the address book. `peers` are the saved peers that are missing from the member table. `written` is true if an
+ * address book already exists on disk.
  */
 export function createAddressBook(peers: Peers, written: boolean, present: CurrentMembers): AddressBook {
   /**

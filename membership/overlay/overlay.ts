@@ -34,8 +34,8 @@ export interface Overlay {
   attachments(): readonly NodeId[]
   /**
    * Returns the lost members that this node keeps redialling: those that would be its neighbours if they came back. At
-   * any fleet size, between one and `2 * RINGS` live members redial each lost member. An isolated node redials them
-   * all.
+   * any fleet size, between one and `2 * RINGS` live members redial each lost member. An isolated node redials every
+   * lost member.
    */
   lostNearby(): readonly NodeId[]
   /**

@@ -13,16 +13,16 @@ const MAX_DIALS = 16
 const MAX_LOST = 32
 const MAX_LOST_DIALS = 8
 /**
- * With more than MAX_LOST lost peers, a new sample is drawn after this long. The interval doubles until a link comes
- * up.
+ * If more than MAX_LOST peers are lost, only a sample of them is redialled, and a new sample is drawn after this long.
+ * The interval doubles each time until a link comes up.
  */
 const RESAMPLE_MS = 10_000
 /** A dial with no reported result after this long counts as failed. */
 const DIAL_TIMEOUT_MS = 30_000
-/** The maximum number of pending join addresses, and of dial attempts for an address that mDNS discovered. */
+/** The most join addresses that may be pending, and the most times that an address found by mDNS is dialled. */
 const MAX_JOIN_TARGETS = 64
 const MAX_DISCOVERED_ATTEMPTS = 5
-/** How often a working join address is redialled while members are lost, since it may lead back to those members. */
+/** While members are lost, how often to redial a join address that worked before. It may lead to those members. */
 const REJOIN_INTERVAL_MS = 10 * 60_000
 /** A refused redial within this long after a link broke means that the peer's process has just died. */
 const RECENT_BREAK_MS = 15_000

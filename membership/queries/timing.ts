@@ -3,8 +3,8 @@ import type { Random } from '../../protocol/index.ts'
 /** Added to the default timeout for each factor of ten in fleet size. */
 const PER_DECADE_MS = 3_000
 /**
- * The time per fleet member over which answers are staggered, since each unconnected member costs the asker a
- * handshake.
+ * Answers are spread over a period of this much per fleet member, because the asker needs a handshake with each member
+ * that it is not connected to.
  */
 const PER_MEMBER_MS = 2
 

@@ -1,7 +1,8 @@
 import type { Digest, Dismissal, NodeRecord, Statement } from '../../protocol/index.ts'
 
 /**
- * The maximum dismissals (force-leaves) kept per member. Only forged dismissals of future incarnations can reach it.
+ * The maximum dismissals (force-leaves) kept per member. The limit is reached only if dismissals are forged for
+ * incarnations that do not exist yet.
  */
 const MAX_DISMISSALS = 4
 
@@ -28,9 +29,9 @@ export const dismissalOf = (
 ): Statement<Dismissal> | undefined => dismissals.find(({ body }) => compareVersions(body, record.body) === 0)
 
 /**
- * Adds a dismissal, keeping one per incarnation. At the limit it keeps the lowest incarnations, whoever signed them,
- * because the subject's next record may match one. So a dishonest member can displace only dismissals of incarnations
- * that do not exist. Returns the same array if nothing changes.
+ * Adds a dismissal, keeping one per incarnation. Returns the same array if nothing changes. Over the limit, the lowest
+ * incarnations are kept, whoever signed them, because those may match the subject's next record. So forged dismissals
+ * can evict only dismissals of incarnations that do not exist yet.
  */
 export function withDismissal(
   held: readonly Statement<Dismissal>[],

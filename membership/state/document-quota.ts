@@ -1,7 +1,8 @@
 import { decodeDocument } from '../../protocol/index.ts'
 
 /**
- * The limits on document count and size. They apply separately to plans and replica orders, and to all other documents.
+ * The limits on the number and total size of documents. There are two quotas with these limits: one for plans and
+ * replica orders, and one for all other documents.
  */
 export const MAX_DOCUMENTS = 20_000
 const MAX_DOCUMENT_BYTES = 64 * 1024 * 1024

@@ -39,8 +39,8 @@ export interface Member {
   /** This node itself found the member failed or overdue. A dismissal only takes effect on such a member. */
   missing: boolean
   /**
-   * The member was pruned or has been gone for long, and is no longer listed. It is kept so that late gossip does not
-   * reintroduce it.
+   * The member was pruned or has been gone for a long time, and is no longer listed. It is kept so that late gossip
+   * does not reintroduce it.
    */
   reaped: boolean
   /** When the member was last sent the suspicions against it. */

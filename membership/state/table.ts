@@ -28,7 +28,10 @@ export interface MemberEntry extends Sum {
   readonly node: NodeId
   readonly record: Statement<NodeRecord>
   readonly vitals: Statement<Vitals> | undefined
-  /** Suspicions keyed by observer. None is older than the record, and only those of its incarnation take effect. */
+  /**
+   * Suspicions keyed by observer. None is about an older incarnation than `record`, and only those about exactly that
+   * incarnation take effect.
+   */
   readonly suspicions: ReadonlyMap<NodeId, Statement<Suspicion>>
   /** True if at least one suspicion applies to the member's current incarnation. */
   readonly suspected: boolean
@@ -130,7 +133,10 @@ export function refutes(record: Statement<NodeRecord>, { body }: Statement<Suspi
   return body.epoch < epoch || (body.epoch === epoch && (presence === 'left' || body.seq < seq))
 }
 
-/** True if the suspicion names exactly this record's incarnation. A newer suspicion applies once its record arrives. */
+/**
+ * True if the suspicion names exactly this record's incarnation. A suspicion of a later incarnation takes effect only
+ * when the record of that incarnation arrives.
+ */
 export const counts = (record: Statement<NodeRecord>, { body }: Statement<Suspicion>): boolean =>
   body.epoch === record.body.epoch && body.seq === record.body.seq && record.body.presence === 'here'
 

@@ -54,7 +54,7 @@ export interface MembershipInit {
   readonly epoch: number
   readonly record: SelfRecord
   readonly now: Millis
-  /** How far `now` is ahead of the wall clock, by which statements are dated. Defaults to 0. */
+  /** How far `now` is ahead of the wall clock, which statement timestamps use. Defaults to 0. */
   readonly leadMs?: () => number
   /** Signs as this node. */
   readonly sign: <T>(kind: StatementKind<T>, body: T) => Statement<T>
@@ -112,8 +112,8 @@ export type MembershipEffect =
   /** Sends a heartbeat, so that the peer gets a `heard` input and need not probe. Most idle traffic is heartbeats. */
   | { readonly type: 'heartbeat'; readonly peer: NodeId }
   /**
-   * Gossips a message. `nextReportOf` is set if the message is that member's next health report and came from a sync,
-   * in which case the original gossip may still be on its way.
+   * Gossips a message. `nextReportOf` names the author if the message is a health report that came from a sync and
+   * directly follows the one in the table. The author's own gossip of that report may still be on its way.
    */
   | { readonly type: 'publish'; readonly message: Uint8Array; readonly nextReportOf?: NodeId }
   | { readonly type: 'connect'; readonly peer: NodeId | undefined; readonly addresses: readonly Address[] }
@@ -149,7 +149,8 @@ export interface Membership {
   members(): readonly MemberSnapshot[]
   member(node: NodeId): MemberSnapshot | undefined
   /**
-   * Returns the nodes that may have changed since the last call, or all nodes on the first. Supports only one consumer.
+   * Returns the nodes that may have changed since the last call. The first call returns all nodes. Supports only one
+   * consumer.
    */
   changes(): readonly NodeId[]
   /** Returns only a member's status. Cheaper than `member`, for callers that look up many nodes. */

@@ -9,13 +9,13 @@ import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table
  * LIMITS.linkFrame, because verifying this much already blocks the event loop for about 20 ms.
  */
 const FRAME_BYTES = 64 * 1024
-/** The size limit of the reply to one `want` frame, set by a link's send queue. The peer requests the rest again. */
+/** The size limit of the reply to one `want`, chosen to fit a link's send queue. The peer requests the rest again. */
 const ANSWER_BYTES = 2 * 1024 * 1024
 /** The number of keys per `keys` or `offer` frame. A `keys` frame may exceed it, because buckets are not split. */
 const KEYS_PER_FRAME = 256
 /**
- * The most entries for which a bucket's keys are listed directly. A larger bucket is compared by sub-bucket digests,
- * which cost as much as seven keys plus an extra frame.
+ * A bucket with up to this many entries has its keys listed directly. A larger bucket is first compared by sub-bucket
+ * digests, which take as many bytes as seven keys and need an extra frame.
  */
 const MAX_LISTED = 32
 /** The maximum ids queued for fetching from one neighbour: a full table. A hostile peer could offer ids without end. */
@@ -127,7 +127,8 @@ export function itemFrames(table: TableDigests, { members, documents }: Names): 
   let size = 0
   let total = 0
   /**
-   * Adds items to a single frame. Splitting a member's statements would make the peer derive a status from only some.
+   * Adds all the items to the same frame. If a member's statements were split across frames, the peer would derive the
+   * member's status from an incomplete set.
    */
   const add = (items: readonly Item[]): void => {
     const bytes = items.reduce((sum, item) => sum + item[1].byteLength, 0)

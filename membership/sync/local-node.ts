@@ -96,9 +96,10 @@ export function createLocalNode(
     },
     setVitals(now, next) {
       if (vitalsSeq > 0 && isDeepStrictEqual(next, vitals)) return
-      // A device may go offline right after an update, and members would show its old image until it returns.
+      // Report a new image at once: the device may go offline, and members would show its old image until it returns.
       if (localNode.record.class === 'intermittent' && runsNewImage(vitals, next)) vitalsDue = now
-      // The service's drain delay has already started, so any wait here would shorten the time for clients to move away.
+      // Report a withdrawn service at once: its drain delay is already running, so any wait leaves clients less time to
+      // move away.
       if (withdrawsService(vitals, next)) vitalsDue = now
       vitals = next
       vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))

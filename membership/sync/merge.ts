@@ -10,12 +10,13 @@ import type { VerifiedStatement } from '../state/types.ts'
 import type { LocalNode } from './local-node.ts'
 
 /**
- * How many times in a row this node's new epoch must be superseded to report a duplicate identity. Once may be chance.
+ * A duplicate identity is reported after this node's new epoch has been superseded this many times in a row. A single
+ * time may be a coincidence.
  */
 const DUPLICATE_AFTER_OUTBIDS = 2
 const NO_ADDRESSES: readonly Address[] = []
 
-/** Merged changes of a member whose status has not been recomputed yet. `known`: its previous addresses. */
+/** The merged changes to a member whose status is yet to be recomputed. `known` holds its previous addresses. */
 interface Pending extends EntryChange {
   readonly node: NodeId
   readonly known: readonly Address[]
@@ -31,7 +32,7 @@ export interface MergerInit {
   readonly awareness: Awareness
   readonly revoked: ReadonlySet<NodeId>
   addressesOf(node: NodeId): readonly Address[]
-  /** Reports the addresses in a new record, and those known `before` it. */
+  /** Called with the addresses in a node's new record. `before` holds its previously known addresses. */
   place(now: Millis, node: NodeId, addresses: readonly Address[], before: readonly Address[]): void
   /** Reports that another running process uses this node's key. */
   duplicateIdentity(addresses: readonly Address[] | undefined): void
@@ -158,8 +159,9 @@ export function createMerger(init: MergerInit): Merger {
       case 'dismissal': {
         const { body } = item.statement
         if (voids(record, item.statement)) return
-        // Ignore an incarnation that this run never signed. A dismissed `left` record of this epoch must come from an
-        // earlier run whose epoch was lost, so it needs a new epoch.
+        // Ignore the dismissal of an incarnation that this run never signed. If it names a `left` record of this epoch,
+        // an earlier run must have used the same epoch, whose stored value was then lost. Only a new epoch overrides
+        // that record.
         if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
         if (body.presence === 'left') return localNode.bumpEpoch(now, body.epoch)
         return localNode.refute(now)

@@ -7,7 +7,7 @@ import type { MembershipInit, VerifiedStatement } from '../state/types.ts'
 import { createTokenBucket, type TokenBucket } from '../token-bucket.ts'
 import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offersFor } from './anti-entropy.ts'
 
-/** The most new statements from a sync that are re-gossiped. A larger batch spreads through further syncs instead. */
+/** A sync's new statements are re-gossiped if there are at most this many. More spread through further syncs. */
 const MAX_REGOSSIPED = 16
 /** The base delay before syncing with other neighbours after a sync brings many statements. Jitter can double it. */
 const EAGER_SYNC_MS = 400
@@ -23,7 +23,8 @@ const DECLINED_MS = 5 * 60_000
 const FORGOTTEN_MS = 24 * 3_600_000
 const MAX_DECLINED = 4_096
 /**
- * The rate limit on one neighbour's digests. An honest peer sends a digest per new link, every 30 s, and after bursts.
+ * The rate limit on one neighbour's digests. An honest peer sends one when the link comes up, one every 30 s, and one
+ * after a burst.
  */
 const DIGEST_RATE = { perSecond: 4, burst: 16 }
 /** The time limit of the first sync, because a hostile peer could offer many entries and never send them. */
@@ -86,7 +87,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   let roundAt: number = init.start + random.int(profile.syncInterval)
   /**
    * The syncs that are waiting to run. `peers` are explicit targets, and `randomPeer` adds a random neighbour.
-   * `sources` sent many new statements, so every neighbour is synced, except the source if there is only one.
+   * `sources` are peers that sent many new statements. Each source triggers a sync with all the other neighbours.
    */
   const deferred = { at: NEVER, latest: NEVER, peers: new Set<NodeId>(), sources: new Set<NodeId>(), randomPeer: false }
   const recent = { since: 0, news: 0, calmAt: 0 }
@@ -110,8 +111,8 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   const isCalm = (now: Millis): boolean => now >= recent.calmAt && !isCatchingUp()
   const defer = (now: Millis, wait: number): void => {
     deferred.at = Math.min(deferred.at, now + wait)
-    // Cap the delay: any member can prolong a burst, and a link due for release may be the only one between two
-    // partitions.
+    // Cap the delay, because any member can prolong a burst. The sync must also run before an unwanted link is
+    // released, since that link may be the only one between two partitions.
     deferred.latest = Math.min(deferred.latest, now + profile.unwantedGrace / 3)
   }
   const compare = (now: Millis, peer: NodeId): void => {
@@ -177,7 +178,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     const fresh = freshInFrame.get(peer) ?? []
     freshInFrame.delete(peer)
     for (const index of news) if (!isOver(verified[index]!)) fresh.push(raw[index]!)
-    // A peer that still suspects an old incarnation of this node has missed the refutation.
+    // A peer that still suspects an old incarnation of this node has missed the refutation, so resend the record.
     const { record } = table.entries.get(self)!
     if (verified.some(heard => isOutdated(record, heard)))
       send(peer, { type: 'items', items: [['record', record.bytes]], last: false })

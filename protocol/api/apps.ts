@@ -40,8 +40,8 @@ const rolloutHostSchema = hostProgressSchema.extend({
   name: z.string(),
   outcome: z.enum(['pending', 'ok', 'failed', 'written-off']),
   /**
-   * Set with `written-off` if the host was only skipped, not fenced, after it left or stayed down. It updates on
-   * return.
+   * Set with the outcome `written-off` if the rollout only skipped the host, because it left or stayed down. Unlike a
+   * host that was really written off, it updates when it returns.
    */
   passedOver: z.literal(true).optional(),
   /** Set if the host is an offline device, and the rollout is waiting only for offline devices. */
@@ -157,10 +157,11 @@ const sharedUserSchema = z.object({
   /** The apps in `apps` whose secrets another app can read. */
   exposed: list(label),
   /**
-   * The shared uid. Null if the host did not report its users, so that the releases' user names were compared instead.
+   * The shared uid. Null if the host did not report its users, in which case the user names in the releases were
+   * compared instead.
    */
   uid: counter.nullable(),
-  /** The host's daemon is not root, and runs every program as its own user. */
+  /** The host's daemon is not root, so every program runs as the daemon's user. */
   unprivileged: z.boolean(),
   message: z.string(),
   remedy: z.string(),

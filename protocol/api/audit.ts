@@ -8,7 +8,10 @@ const number = z
   .regex(/^\d{1,15}$/, 'expected a whole number')
   .transform(Number)
 
-/** `node` defaults to this daemon. Selects the newest `limit` entries or, with `since`, the first `limit` after it. */
+/**
+ * An audit log query. It selects the newest `limit` entries or, if `since` is given, the first `limit` entries after
+ * that point. `node` defaults to this daemon.
+ */
 export const auditQuerySchema = z.strictObject({
   node: nodeRef.optional(),
   since: number.optional(),
@@ -65,7 +68,7 @@ export const auditPageSchema = z.object({
 })
 export type AuditPage = z.infer<typeof auditPageSchema>
 
-/** The chain of audit entries behind each of a node's layers and taints, newest first. */
+/** For each of a node's layers and taints, the audit entries that led to its current state, newest first. */
 export const whySchema = z.object({
   node: nodeId,
   name: z.string(),

@@ -63,8 +63,8 @@ export const checkupSchema = z.object({
   /** The user that the daemon runs as. Older daemons omit it. */
   user: z.object({ uid: counter, name: z.string() }).optional(),
   /**
-   * Whether the host can close a program's inherited descriptors, and protects hard links. Absent unless fleetd is
-   * root.
+   * Whether the host can close the file descriptors that a program would inherit, and whether hard link protection is
+   * on. Absent unless fleetd runs as root.
    */
   protections: z.object({ descriptors: z.boolean(), hardLinks: z.boolean() }).optional(),
   /** Whether fleetd-resolver is enabled, and the error code if it fails to resolve this node. Older daemons omit it. */

@@ -67,7 +67,7 @@ export type DrainView = z.infer<typeof drainSchema>
 
 export const consentSchema = z.object({
   until: time,
-  /** The plan that used this consent, and the only one it is valid for. Null: valid for the next plan. */
+  /** The plan that used this consent, which is then valid for no other plan. If null, the next plan may use it. */
   plan: digest.nullable(),
   reason: text,
   /** The operators who gave the consent. */
@@ -79,7 +79,7 @@ export const driftReportSchema = z.object({
   layers: z.array(layerDriftSchema).max(LIMITS.layers),
   /** The node's current drain, or null if it is in service. */
   drain: drainSchema.nullable().default(null),
-  /** Why the last drain failed, or a note that the host came back unhealthy from it. Otherwise ''. */
+  /** Why the last drain failed, or a note that the host was unhealthy when it returned to service. Otherwise ''. */
   drainFailure: z.string().default(''),
   /** An operator's approval for a rollout to replace this host. Null if there is none or it has expired. */
   consent: consentSchema.nullable().default(null),

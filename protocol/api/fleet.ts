@@ -96,8 +96,8 @@ export const membersSchema = z.object({ members: list(memberSchema) })
 export type MembersResult = z.infer<typeof membersSchema>
 
 /**
- * The member changes since the previous update. The first change of a stream lists all members. Changed round-trip
- * times alone are not reported. A large change is split into several updates, of which the last has `more: false`.
+ * The member changes since the previous update. A stream starts by listing all members. A member is not reported if
+ * only its round-trip time changed. A large change is split into several updates, the last with `more: false`.
  */
 export const membersChangeSchema = z.object({
   members: list(memberSchema),

@@ -171,10 +171,11 @@ export const diffQuerySchema = z.strictObject({
 const nameAndDigest = z.object({ digest, name: imageName, version: imageVersion })
 /** The estimated download size of the chunks that a host lacks, after patching and compression, excluding framing. */
 const transferEstimateSchema = z.object({
-  /** The bytes transferred from another zone or under a download limit. */
+  /** The download size if the host fetches from another zone or has a download rate limit. */
   bytes: counter,
   /**
-   * The range of bytes transferred within a zone with no limit, where patching and compression are skipped if slower.
+   * The range of download sizes if the host fetches within its zone and has no download rate limit. It is a range
+   * because patching and compression are then skipped whenever sending plain chunks is faster.
    */
   fastLink: z.object({ minBytes: counter, maxBytes: counter }),
 })

@@ -18,14 +18,15 @@ const jobSchema = z.object({
   /** Null for the pre-deploy command, and for a job that the current release no longer has. */
   schedule: z.object({ cron: z.string(), timezone: z.string(), next: time.nullable() }).nullable(),
   /**
-   * The job's runs, oldest first. Each has its `scheduled` time. A run of `preDeploy` has its `generation` instead, and
-   * its `release` as `name:version` while the app's history lists that generation.
+   * The job's runs, oldest first. A scheduled run has its `scheduled` time. A `preDeploy` run has `generation` instead.
+   * It also has `release` (`name:version`), as long as that generation is in the app's history.
    */
   runs: list(
     jobRunSchema.extend({ scheduled: time.optional(), generation: counter.optional(), release: z.string().optional() }),
   ),
   /**
-   * Ranges of consecutive scheduled times at which the job did not run. `to` and `count` are null beyond 100 misses.
+   * Ranges of consecutive scheduled times at which the job did not run. `to` and `count` are null for a range of more
+   * than 100 missed runs.
    */
   missed: list(z.object({ from: time, to: time.nullable(), count: counter.nullable() })),
 })

@@ -33,7 +33,7 @@ export const waveSchema = z.object({
 })
 export type WaveView = z.infer<typeof waveSchema>
 
-/** The layer and rollout limits of a plan that redeploys the layer's previous image. */
+/** The layer and rollout settings of a plan that redeploys the image that was already running. */
 const repeatSchema = z.object({
   layer: label,
   coordination,
@@ -97,11 +97,14 @@ export const rolloutStatusSchema = z.object({
   writtenOff: counter.optional(),
   permits: list(
     permitSchema.extend({
-      /** Set if this rollout reboots the holder: when it should be back, which is the plan's deadline after `since`. */
+      /** When the permit holder should be back, if this rollout reboots it: `since` plus the plan's deadline. */
       rebootBy: time.optional(),
     }),
   ),
-  /** Set by a watch that repeats the last known status because too few voters answer. `reason` then says only that. */
+  /**
+   * Set in a watch stream if too few voters answer, so this is only the last known status. `reason` then describes the
+   * missing quorum instead of the phase.
+   */
   stale: z.literal(true).optional(),
   /**
    * The plan's strategy, if this node has the plan. With `surge`, a permit holder serves until its replacement takes
@@ -113,8 +116,8 @@ export const rolloutStatusSchema = z.object({
   /** Why the rollout is in this phase. */
   reason: z.string(),
   /**
-   * Set if this generation redeploys the previous image, so that rolling back needs a new plan. Null if an undo order
-   * would work. Absent if this node does not have the plan.
+   * Set if this generation redeploys the image that was already running, in which case a rollback needs a new plan.
+   * Null if an undo order would work. Absent if this node does not have the plan.
    */
   repeat: repeatSchema.nullable().optional(),
   /** Set while unavailable hosts prevent the rollout from updating any other host. */
@@ -195,7 +198,7 @@ export const draftSchema = z.object({
   generation: counter,
   /** The image that a rollback restores. 64 zeros stand for the system that the hosts were installed with. */
   previous: digest.nullable(),
-  /** Set if the layer is the hosts' operating system. A host that is not selected then never installs the image. */
+  /** Set if the layer is the hosts' operating system. In that case, unselected hosts never install the image. */
   wholeHost: z.literal(true).optional(),
   /** The phase of the rollout that must end before the plan can start. */
   phase,
@@ -292,7 +295,7 @@ export const ledgerSchema = z.object({
   denied: list(digest),
   /** Nodes that were written off. */
   fenced: list(nodeId),
-  /** How many older denied images and written-off nodes still count, but are no longer listed. */
+  /** How many older denied images and written-off nodes are no longer listed above. They remain in effect. */
   unlisted: z.object({ denied: counter, fenced: counter }).optional(),
   /** The time of the last permit grant, permit release or phase change. */
   progressAt: time,

@@ -13,7 +13,7 @@ const secretViewSchema = z.object({
   setBy: list(publicKey),
   /** False once the secret's signer is removed from the policy. New releases then cannot use the secret. */
   trusted: z.boolean(),
-  /** Extra hosts that may store the secret although their invite does not restrict them to the group. */
+  /** Extra hosts that may store the secret. Other hosts may do so only if their invite restricts them to the group. */
   hosts: list(z.object({ node: nodeId, name: z.string() })),
 })
 export type SecretView = z.infer<typeof secretViewSchema>
@@ -33,7 +33,7 @@ const secretDraftSchema = z.object({
   after: time,
   /** The extra hosts of the current version that are still members of the group. */
   hosts: list(nodeId),
-  /** Set if `hosts` comes from a current version, so that any host it lacks was left out on purpose. */
+  /** Set if `hosts` was copied from the secret's current version. Any host not listed was then left out on purpose. */
   inherited: z.literal(true).optional(),
   /** The versions of the secret that the next change should keep. */
   keep: list(digest),

@@ -32,7 +32,8 @@ const indexPart = {
 } as const
 const manifest = document(LIMITS.manifest)
 
-// Routes that carry bytes or read a whole image answer with a stream, so that clients apply no answer timeout to them.
+// Routes that upload data or read a whole image respond with a stream, so that the client's response timeout does not
+// apply.
 export const UPLOAD_ROUTES = {
   'POST /v1/uploads/missing': {
     summary: 'Given part of a chunk index, list the chunks that this daemon lacks. Stores nothing',

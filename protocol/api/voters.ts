@@ -12,13 +12,15 @@ const groupVotersSchema = z.object({
   recover: z.string().nullable(),
   /** This host follows a plan under its local ledger, which needs no voter. */
   local: z.boolean(),
-  /** Set if this host has reached no other member, so it cannot tell whether the silent voters mean a lost quorum. */
+  /** Set if this host has reached no other member. It then cannot tell a lost quorum from its own isolation. */
   cutOff: z.boolean().optional(),
   /** Set if this host is intermittent and reaches neither a voter nor an always-on member. Implies `cutOff`. */
   offline: z.boolean().optional(),
   /** Set if a majority may still be running across a network partition, so that `recover` would fork the ledger. */
   mayBePartitioned: z.boolean().optional(),
-  /** Set if the quorum is missing, but no silent voter has failed yet, so they may only be overloaded. */
+  /**
+   * Set if there is no quorum, but none of the unresponsive voters is marked failed yet. They may just be overloaded.
+   */
   mayBeSlow: z.boolean().optional(),
   /** No current operator has signed the ledger's last recovery, so hosts that join cannot follow the ledger. */
   orphanedRecovery: z.boolean().optional(),

@@ -82,7 +82,7 @@ export interface Admitted {
   readonly invite: Statement<Invite>
   /**
    * Whether the invite is still usable: unexpired and signed by a current operator. A new certificate is accepted only
-   * then, so a removed operator cannot admit nodes.
+   * if this is true, so a removed operator cannot admit nodes.
    */
   readonly fresh: boolean
 }
@@ -120,7 +120,7 @@ export function assertWithinInvite(
 export const approvalsMissing = ({ policy }: Pick<Authority, 'policy'>, plan: Statement<Plan>): number =>
   planGrants(policy, plan).length > 0 ? 0 : signaturesMissing(policy, plan)
 
-/** How many more signatures the next policy needs from the current operators, and from the operators that it names. */
+/** How many more signatures the next policy needs from the current policy's operators, and from its own operators. */
 export const policyApprovalsMissing = (
   { policy }: Authority,
   next: Statement<Policy>,

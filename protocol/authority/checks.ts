@@ -40,13 +40,17 @@ export function keyOf(node: NodeId): PublicKey | undefined {
 }
 
 /**
- * Throws `refused` if the node is revoked. Not `unauthorized`: the relaying peer may not know of the revocation yet.
+ * Throws `refused` if the node is revoked. The code is not `unauthorized`, because the peer that relayed the node's
+ * statement may not know of the revocation yet.
  */
 export function assertNotRevoked(authority: Authority, node: NodeId): void {
   if (authority.revoked.has(node)) throw new FleetError('refused', `node ${node} was revoked`)
 }
 
-/** Throws `refused` if the signer's clock is too far ahead. That is not `unauthorized`: our own clock may be wrong. */
+/**
+ * Throws `refused` if the signer's clock is too far ahead. The code is not `unauthorized`, because this host's own
+ * clock may be the wrong one.
+ */
 export function assertNotFromTheFuture(statement: Statement<unknown>, now: Millis): void {
   const ahead = statement.clock - now
   if (ahead > LIMITS.clockSkew) {

@@ -18,7 +18,10 @@ export interface Use {
 export const grantsOf = ({ deployers = [] }: Policy, keys: readonly PublicKey[]): Deployer[] =>
   deployers.filter(({ key }) => keys.includes(key))
 
-/** Whether a deployer grant permits a use. None covers the agent layer: replacing fleetd gives control of the host. */
+/**
+ * Whether a deployer grant permits a use. No grant covers the agent layer, because replacing fleetd gives control of
+ * the host.
+ */
 export const covers = (grant: Deployer, { app, layer, group, secrets = [] }: Use): boolean =>
   layer !== AGENT_LAYER &&
   (app === undefined || grant.apps.includes(app)) &&
@@ -46,8 +49,8 @@ interface Member {
 }
 
 /**
- * Throws `refused` if the next policy adds a deployer grant while a member is too old to accept deployer keys. Old
- * members never block other changes, such as the removal of a stolen key.
+ * Throws `refused` if the next policy adds a deployer grant while a member's fleetd is too old to accept deployer keys.
+ * Such members never block other policy changes, such as the removal of a stolen key.
  */
 export function assertDeployersUnderstood(current: Policy, next: Policy, members: readonly Member[]): void {
   const within = (some: readonly string[], all: readonly string[]): boolean => some.every(each => all.includes(each))

@@ -13,7 +13,7 @@ export function openInvite(authority: Authority, bytes: Uint8Array): Statement<I
   return invite
 }
 
-/** Verifies the invite inside a certificate, and that its key signed the certificate. */
+/** Verifies the invite inside a certificate, and checks that the invite's key signed the certificate. */
 export function inviteOf(authority: Authority, certificate: Statement<Certificate>): Statement<Invite> {
   const invite = openInvite(authority, certificate.body.invite)
   if (certificate.signers.length !== 1 || certificate.signers[0] !== invite.body.key)

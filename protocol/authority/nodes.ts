@@ -103,8 +103,8 @@ export function openSuspicion(authority: Authority, bytes: Uint8Array): Statemen
 }
 
 /**
- * Verifies a user event, which its author must have signed. Events are ordered by seq, so the clock is not checked:
- * refusing one that its author has already accepted would lose it.
+ * Verifies a user event, which its author must have signed. The timestamp is not checked: events are ordered by seq,
+ * and the author has already accepted the event, so refusing it here would lose it.
  */
 export const openEvent = (authority: Authority, bytes: Uint8Array): Statement<FleetEvent> =>
   openOwn(EVENT, authority, bytes)
@@ -135,8 +135,8 @@ export function openAuditHead(authority: Authority, bytes: Uint8Array, now: Mill
 }
 
 /**
- * Verifies a push, signed by the node that received it, which may have left since. Any member may push unless the
- * policy restricts pushes to publishers.
+ * Verifies a registry push. It must be signed by the node that received the push, even if that node has since left. Any
+ * member may accept pushes, unless the policy restricts them to publishers.
  */
 export function openPush(authority: Authority, bytes: Uint8Array, now: Millis): Statement<Push> {
   const push = open(PUSH, authority.fleet, bytes)

@@ -19,8 +19,8 @@ function openOperatorStatement<T>(kind: StatementKind<T>, authority: Authority, 
 }
 
 /**
- * Verifies that a plan has the operator signatures that the current policy requires, or a deployer's. Throws
- * `unauthorized` with the number missing. Expiry is checked later, before each step.
+ * Verifies that a plan is signed by as many operators as the current policy requires, or by a deployer. Throws
+ * `unauthorized` with the number of missing signatures. Expiry is checked later, before each rollout step.
  */
 export function openPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
   const plan = openOrReuse(PLAN, authority.fleet, bytes)
@@ -52,7 +52,10 @@ export function openStoredPlan(authority: Authority, bytes: Uint8Array): Stateme
   return plan
 }
 
-/** Verifies a plan from a peer: valid now, or valid earlier and used by a known ledger. Throws like `openPlan`. */
+/**
+ * Verifies a plan from a peer. It must be valid under the current policy, or be valid under an earlier policy and named
+ * by a known ledger. Throws like `openPlan`.
+ */
 export function openSentPlan(
   authority: Authority,
   bytes: Uint8Array,
@@ -98,7 +101,10 @@ export function openStoredRecovery(authority: Authority, bytes: Uint8Array): Sta
   return recovery
 }
 
-/** Verifies an order signed by an operator or a deployer of its group. A deployer's must also pass `assertMayOrder`. */
+/**
+ * Verifies an order signed by an operator, or by a deployer with a grant for the order's group. A deployer's order must
+ * also pass `assertMayOrder`.
+ */
 export function openOrder(authority: Authority, bytes: Uint8Array): Statement<Order> {
   const order = open(ORDER, authority.fleet, bytes)
   const { verb, group } = order.body

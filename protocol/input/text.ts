@@ -17,7 +17,8 @@ export function parseBoolean(text: string): boolean | undefined {
 }
 
 /**
- * Returns an error message suffix that names the value's first non-ASCII character, which may be hard to spot, or ''.
+ * Returns an error message suffix that names the value's first non-ASCII character, since it may be hard to spot.
+ * Returns '' if there is none.
  */
 export function characterHint(value: unknown): string {
   const [character] = (typeof value === 'string' && /[^\0-\x7f]/u.exec(value)) || []

@@ -25,7 +25,10 @@ export interface EarlierSearch {
   readonly manifest: Manifest
   /** The existing images with the same name and version. */
   readonly namesakes: readonly Digest[]
-  /** Whether fleetd 0.1 has ever run here. If not, a change of file modes alone produces a new image. */
+  /**
+   * Whether fleetd 0.1 has ever run on this host. Its packing, which drops file modes, is tried only if so. Otherwise a
+   * source that differs only in file modes counts as a new image.
+   */
   readonly wasUpgradedFromFirst: boolean
   /** Reads the source again, and stores nothing. */
   measure(packing: EarlierPacking): Promise<Pick<Manifest, 'size' | 'chunks' | 'index'>>

@@ -14,7 +14,10 @@ const BASE_EFFORT = 20
 const UNICODE_CLASS = { once: 200, repeated: 20 } as const
 /** The compile cost of a wide case-insensitive range, which RE2 case-folds character by character. */
 const WIDE_RANGE = 3_000
-/** Finds repeat counts. It also consumes escapes, since `\x{2019}` is a character but `\\x{2019}` ends in a count. */
+/**
+ * Finds repeat counts such as `{3}`. It also consumes escapes, because `\x{2019}` is a single character, whereas in
+ * `\\x{2019}` the braces are a repeat count.
+ */
 const ESCAPE_OR_COUNT = /\\x\{\d+\}|\\.|\{(\d+)(?:,(\d+))?,?\}/g
 
 /** Tests whether a pattern matches a whole value. */

@@ -16,7 +16,10 @@ export const layerFields = {
   env: z.record(variableName, text).default({}),
   hooks: z
     .strictObject({
-      /** Hooks are shell commands, run in the current slot. Exit 0 to proceed, 75 to retry later, or else to refuse. */
+      /**
+       * Hooks are shell commands, run in the current slot. Exit code 0 means proceed, 75 means retry later, and any
+       * other code means refuse.
+       */
       ready: commandLine.optional(),
       drain: commandLine.optional(),
       /** Reverses `drain` if the update is cancelled. Without this hook, fleetd restarts a supervised program. */
@@ -70,7 +73,10 @@ export const serviceFields = {
   protocol: serviceProtocol.default('tcp'),
   /** This instance's relative share of the traffic. */
   weight: weight.default(100),
-  /** How long before its program stops the service is removed from discovery. Must exceed the clients' cache time. */
+  /**
+   * The delay between removing the service from discovery and stopping its program. Must exceed the clients' cache
+   * time.
+   */
   drain: duration.default(2_000),
   /** Checks that must pass besides those of the layer. */
   checks: checksSchema,

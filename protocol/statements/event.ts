@@ -14,8 +14,8 @@ export const eventName = z
 const seq = counter.min(1)
 
 /**
- * A user event, identified by `(node, seq)`. Delivery is causal: it follows its author's previous event and those in
- * `after`, which together cover all that the author had delivered. `ltime` is its Lamport time.
+ * A user event, identified by `(node, seq)`. `ltime` is its Lamport time. Delivery is causal: an event is delivered
+ * after its author's previous event and the events in `after`, and so after everything that its author had delivered.
  */
 export const eventSchema = z.object({
   node: nodeId,

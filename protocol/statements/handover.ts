@@ -7,7 +7,10 @@ const handoverSchema = z.object({
   /** The handover that made the signer the initial voter. Null if the signer is the fleet's founder. */
   previous: digest.nullable(),
   heir: nodeId,
-  /** Groups excluded from the handover, as the signer may have started their ledgers. They change voters as usual. */
+  /**
+   * Groups excluded from the handover, because the signer may already have started their ledgers. Their voters are
+   * changed through the ledger, as usual.
+   */
   except: z.array(label).max(4096),
 })
 export type Handover = z.infer<typeof handoverSchema>

@@ -62,7 +62,10 @@ export const recordSchema = z.object({
   /** The CERTIFICATE envelope, so that the record can be trusted by nodes that never met its author. */
   certificate: bytes(LIMITS.certificate),
   services: byName(serviceSchema, LIMITS.services).optional(),
-  /** The node that this one replaces, and the host name it requested. `claim` is the LAUNCH_CLAIM that proves it. */
+  /**
+   * The node that this one replaces, and the host name in that node's launch request. `claim` is the LAUNCH_CLAIM that
+   * proves both.
+   */
   replaces: z.object({ node: nodeId, host: label, claim: bytes(LIMITS.claim) }).optional(),
   /** The node has recently noticed a second daemon that runs with its key. */
   duplicated: z.literal(true).optional(),
@@ -190,16 +193,17 @@ export const VITALS: StatementKind<Vitals> = {
 }
 
 /**
- * An observer suspects the subject at this (epoch, seq) of its record. Only the subject's assigned observers may sign
- * one, and a newer record refutes it. Suspicions and dismissals are the only claims about another node's liveness.
+ * An observer suspects the subject at this (epoch, seq) of its record. A newer record refutes the suspicion. If the
+ * signer is not one of the subject's assigned observers, a much longer timeout applies. Suspicions and dismissals are
+ * the only claims about another node's liveness.
  */
 export const suspicionSchema = z.object({
   subject: nodeId,
   epoch: counter,
   seq: counter,
   /**
-   * `unreachable`: the host has also stopped answering TCP connections. `refused`: the host refuses the connection, so
-   * the process is gone.
+   * The cause of the suspicion. `silence`: the daemon does not answer probes. `unreachable`: its host has also stopped
+   * answering TCP connections. `refused`: the host refuses the connection, so the process is gone.
    */
   evidence: enumOr(z.enum(['silence', 'unreachable', 'refused']), 'silence'),
   since: time,

@@ -5,8 +5,8 @@ import type { StatementKind } from '../statement.ts'
 import { bytes, counter, label } from './fields.ts'
 
 /**
- * Gossips a ledger value that a node has read or written, for status and to wake waiting nodes. It may be stale, so it
- * never authorizes anything.
+ * Gossips a ledger value that a node has read or written, so that others can show status and waiting nodes wake up. The
+ * value may be stale, so it never authorizes anything.
  */
 export const noticeSchema = z.object({
   group: label,
@@ -31,7 +31,10 @@ export const announcementSchema = z.object({
   group: label,
   epoch: counter,
   version: counter,
-  /** The ids (`baseIdOf`) of the new notice and of the notice that the delta applies to. A null base is empty. */
+  /**
+   * The ids (`baseIdOf`) of the new notice and of the notice that the delta applies to. If `base` is null, the delta
+   * applies to an empty message.
+   */
   notice: bytes(BASE_ID_BYTES),
   base: bytes(BASE_ID_BYTES).nullable(),
   /** Null if the delta is too large. The receiver then fetches the notice from the peer that relayed this. */

@@ -39,8 +39,8 @@ export const deployerSchema = openObject({
 export type Deployer = z.infer<typeof deployerSchema>
 
 /**
- * The root of trust. Policy 1 names the fleet: the fleet id is its digest. Policy N+1 counts only when signed by the
- * threshold of policy N's operators and by the threshold of its own (the two-sided root rotation of TUF, spec §5.3).
+ * The root of trust. The digest of policy 1 is the fleet id. Policy N+1 is valid only if it is signed by a threshold of
+ * policy N's operators and by a threshold of its own operators (as in TUF's root rotation, spec §5.3).
  */
 export const policySchema = openObject({
   version: z.number().int().min(1),

@@ -25,7 +25,9 @@ export type Pushed = z.infer<typeof pushedSchema>
  */
 export const pushSchema = z
   .object({
-    /** The node that received the push. Its certificate is included because the push may outlive its membership. */
+    /**
+     * The node that received the push. Its certificate is included so that the push stays verifiable after it leaves.
+     */
     node: nodeId,
     certificate: bytes(LIMITS.certificate),
     repository,

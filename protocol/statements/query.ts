@@ -31,7 +31,7 @@ export const queryTimeout = z.number().int().min(1).max(LIMITS.queryTimeout)
 
 /**
  * A query, identified by (node, epoch, seq) and answered once even if it arrives twice. It expires `timeoutMs` after it
- * arrives, and at the latest LIMITS.clockSkew after its timeout by the sender's clock.
+ * arrives, but no later than LIMITS.clockSkew past the deadline according to the sender's clock.
  */
 export const querySchema = z.object({
   node: nodeId,

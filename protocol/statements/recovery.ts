@@ -5,15 +5,16 @@ import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, reason, recordOf, time } from './fields.ts'
 
 /**
- * The number of ledger epochs in an era. Normally a majority of voters closes each epoch; if that majority is lost, an
- * operator's recovery starts a new era. An epoch's high digits are its era. A new ledger starts at epoch 1.
+ * The number of ledger epochs in an era, the span between two recoveries. Normally a majority of voters moves the
+ * ledger to its next epoch. If that majority is lost, an operator's recovery jumps to an epoch in a new era. An epoch's
+ * high digits are its era. A new ledger starts at epoch 1.
  */
 export const ERA = 1_000_000
 export const eraOf = (epoch: number): number => Math.floor(epoch / ERA)
 
 /**
- * A placeholder node id, from the all-zero key. A recovery that lost no voter lists it, because fleetd 0.1 rejects an
- * empty list of lost voters.
+ * A placeholder node id, derived from the all-zero key. If no voter was lost, a recovery lists this id in `lost`,
+ * because fleetd 0.1 rejects an empty list.
  */
 export const NO_NODE = '12D3KooW9pNAk8aiBuGVQtWRdbkLmo5qVL3e2h5UxbN2Nz9ttwiw' as NodeId
 
@@ -31,7 +32,7 @@ export const recoverySchema = z
      * recovery and is in service.
      */
     members: z.array(z.object({ node: nodeId, zone: label })).max(LIMITS.recoveredMembers),
-    /** The ledger version to resume from. It continues from the newest known version. */
+    /** The recovered ledger's version. Numbering continues from the newest version known before the recovery. */
     version: counter,
     /** Higher than any known generation, so that no earlier plan can start again. */
     generation: z.number().int().min(1),

@@ -97,8 +97,8 @@ export const planSchema = z
     /** The image to roll back to: the target of the last finished generation, or else `INSTALLED_SYSTEM` or null. */
     previous: digest.nullable(),
     /**
-     * The layer's earlier images in this group, oldest first. An outdated node passes through each barrier after its
-     * current image, or through all of them if its image is not listed.
+     * The layer's earlier images in this group, oldest first. An outdated node must install each barrier image listed
+     * after its current image, or every barrier image if its current image is not listed.
      */
     lineage: z.array(pastSchema).max(LIMITS.lineage).default([]),
     /** False if the image cannot be rolled back: a failed node stays on it, and the rollout pauses instead. */
@@ -143,7 +143,10 @@ export const planSchema = z
      * settings that it had then. Absent on an ordinary rollout.
      */
     purpose: z.enum(['restart', 'rollback']).optional(),
-    /** `stop`: a failed rollout with no image to roll back to ends and stops its program. By default it pauses. */
+    /**
+     * What a failed rollout does if it has no image to roll back to. By default it pauses. With `stop`, the rollout
+     * ends and hosts stop the program.
+     */
     onFailure: z.enum(['stop']).optional(),
     /** No host updates until one host has run the release's pre-deploy command successfully. See `markCritical`. */
     preDeploy: z.literal(true).optional(),

@@ -1,4 +1,4 @@
-// The rules for a host's tags, and how statements carry the keys that fleetd 0.1 would reject.
+// Validation of a host's tags. Tags whose keys fleetd 0.1 would reject are sent in a separate field, `extendedTags`.
 import * as z from 'zod'
 import { FleetError } from '../errors.ts'
 import { LIMITS } from '../limits.ts'
@@ -24,7 +24,10 @@ export function assertHostTags(all: TagMap): void {
   throw new FleetError('bad-input', `${subject}: ${why}`)
 }
 
-/** The tag keys that fleetd 0.1 accepts. Any other key makes it reject the statement, but it ignores unknown fields. */
+/**
+ * The tag keys that fleetd 0.1 accepts. It rejects a statement with any other key in `tags`. It does ignore unknown
+ * fields, so the other tags can go in `extendedTags`.
+ */
 const BASIC_KEY = /^[A-Za-z0-9_.-]+$/
 
 const pick = (all: TagMap, isBasic: boolean): TagMap =>

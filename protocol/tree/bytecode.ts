@@ -11,7 +11,7 @@ const MAX_MTIME_SECONDS = 2 ** 31 - 1
 
 const STALE = 'the bytecode does not match its source, so Python will compile it again; run "python3 -m compileall"'
 
-/** Returns the mtime, in seconds, of each Python source whose cached bytecode a new mtime would invalidate. */
+/** Returns the mtimes to preserve, in seconds: those of Python sources whose cached bytecode depends on the mtime. */
 export function mtimesToKeep(entries: readonly SourceEntry[], warnings: Warnings): Map<string, number> {
   const sources = new Map<string, FileEntry>()
   for (const entry of entries) if (entry.type === 'file' && entry.path.endsWith('.py')) sources.set(entry.path, entry)

@@ -7,13 +7,16 @@ import { type FileEntry, headOf, type SourceEntry } from './entry.ts'
 import { quote, type Warnings } from './warnings.ts'
 
 /**
- * The largest file that is scanned for keys and tokens, which are small. Larger files are checked by name only, so that
- * a cached build need not read them.
+ * The largest file whose content is scanned, since key and token files are small. Larger files are checked by name
+ * only, so that a cached build need not read them.
  */
 const MAX_SEARCHED_BYTES = 8 * 1024
 const SEED_BYTES = 32
 const FILES_PER_TURN = 1024
-/** The maximum total size of scanned files kept in memory. Reopening a small file costs more than reading it. */
+/**
+ * The maximum total size of scanned files kept in memory, to avoid opening them again for the build. Opening a small
+ * file costs more than reading it.
+ */
 const MAX_RETAINED_BYTES = 64 * 1024 * 1024
 const NOTHING = Buffer.alloc(0)
 

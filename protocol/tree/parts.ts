@@ -5,7 +5,7 @@ const PIECE_BYTES = 256 * 1024
 /** A byte range of an image's content, such as one member of a tar with its header and padding. */
 export interface Part {
   readonly size: number
-  /** A build cache key: an equal identity implies equal bytes. Undefined if only reading the bytes could tell. */
+  /** A build cache key: an equal identity implies equal bytes. Undefined if a change could go unnoticed. */
   readonly identity: string | undefined
   /** Fills `into` with the bytes from `position` on. */
   read(into: Uint8Array, position: number): void

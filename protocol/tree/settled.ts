@@ -7,8 +7,8 @@ import { type BigIntStats, statfsSync } from 'node:fs'
 const RACY_MS = 2_000
 
 /**
- * Linux file systems whose ctime moves with every change, by their magic numbers in statfs(2): ext2 to ext4, XFS, Btrfs,
- * tmpfs, overlayfs, ZFS, F2FS and bcachefs. Others cache it (NFS), derive it from the mtime (FAT, FUSE), or have none.
+ * The statfs(2) magic numbers of Linux file systems that update ctime on every change: ext2 to ext4, XFS, Btrfs, tmpfs,
+ * overlayfs, ZFS, F2FS and bcachefs. Others cache ctime (NFS), derive it from the mtime (FAT, FUSE), or have none.
  */
 const EXACT_CTIME = new Set([
   0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0xf2f5_2010, 0xca45_1a4e,

@@ -44,8 +44,9 @@ function contradict(a: Omit<StoredHead, 'bytes'>, b: Omit<StoredHead, 'bytes'>):
 }
 
 /**
- * Drops one head when there are too many, never the oldest or newest. It picks the one whose neighbours are closest
- * relative to their age, so recent heads stay dense and a rewrite of any age still contradicts a stored head.
+ * Drops one head when there are too many, never the oldest or newest. It picks the head that leaves the smallest gap
+ * relative to its age. Recent heads therefore stay dense, and rewriting even an old log entry still contradicts a
+ * stored head.
  */
 function thin(heads: readonly StoredHead[]): readonly StoredHead[] {
   if (heads.length <= LIMITS.auditHeads) return heads

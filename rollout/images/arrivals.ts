@@ -20,7 +20,7 @@ export class Arrivals {
     return bytes
   }
 
-  /** Whether the chunk comes from this download. If so, its digest was just verified, as it is before every write. */
+  /** Whether this download fetches the chunk. If so, its digest was verified just now, before it was stored. */
   isFresh(chunk: Digest): boolean {
     return this.#expected.has(chunk)
   }

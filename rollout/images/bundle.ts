@@ -128,7 +128,10 @@ export type BundlePart =
       readonly bytes: Uint8Array
       readonly endorsement: Uint8Array
     }
-  /** The index matches the manifest. `chunks` lists the positions of the chunks that follow, and `size` their total. */
+  /**
+   * The chunk index, verified against the manifest. `chunks` lists the index positions of the chunks that follow, and
+   * `size` is their total size.
+   */
   | {
       readonly type: 'index'
       readonly bytes: Uint8Array

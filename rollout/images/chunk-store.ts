@@ -32,7 +32,10 @@ export interface Chunks {
 
 export { checksumBefore, HEAD as HEADROOM } from './packs/format.ts'
 
-/** Opens the chunk store. `refOf` finds a chunk in the image indexes, saving a `stat` and a copy of its digest. */
+/**
+ * Opens the chunk store. `refOf` looks up a chunk in the image indexes, so that the store can reuse the length and
+ * digest string found there instead of calling `stat` and keeping a second string.
+ */
 export async function openChunks(
   directory: string,
   refOf: (chunk: Digest) => ChunkRef | undefined,

@@ -26,7 +26,7 @@ export interface Span {
   readonly to: number
 }
 
-/** The maximum number of sha512 aliases per image. They must fit in a manifest that has the maximum number of blobs. */
+/** The maximum number of sha512 aliases per image, chosen so that they fit even in a manifest with the most blobs. */
 export const MAX_ALIASES = 128
 
 /**

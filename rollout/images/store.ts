@@ -41,7 +41,7 @@ export interface ChunkReader {
   has(chunk: Digest): boolean
   /** Reads a chunk and verifies its digest. Undefined if absent. A damaged chunk is removed, and `corrupt` thrown. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
-  /** Like `get`, but a matching CRC-32 is enough. For callers whose receiver verifies the digest anyway. */
+  /** Like `get`, but accepts a matching CRC-32 without hashing. Use it when the digest is verified downstream. */
   read(chunk: Digest): Promise<Uint8Array | undefined>
   /**
    * A batched `read` into `into`. Each chunk is preceded by HEADROOM bytes, which hold its checksum (`checksumBefore`)
@@ -110,7 +110,10 @@ export interface StoreOptions {
   readonly disk?: Disk
 }
 
-/** An image's metadata keys. The image exists while `manifest` does; `used` is written first and deleted last. */
+/**
+ * An image's metadata keys. An image exists only if its `manifest` key does. `used` is written first and deleted last,
+ * so that startup can find an interrupted removal.
+ */
 const PARTS = ['manifest', 'index', 'endorsement', 'used'] as const
 
 export async function openStore(

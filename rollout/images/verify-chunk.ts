@@ -21,7 +21,7 @@ export function verifyChunk(expected: Digest, bytes: Uint8Array, checksum?: numb
 }
 
 /**
- * Verifies one or more consecutive chunks from position `first` on, and returns them as views of `bytes`. Otherwise
+ * Verifies one or more consecutive chunks from position `first` on, and returns them as views of `bytes`. On failure,
  * returns the position of the first chunk that is truncated, wrong or not in the index. `checksums` holds the peer's
  * CRC-32 values (4 bytes each, big-endian) and may be incomplete.
  */

@@ -40,8 +40,8 @@ export function watchRuns(
 
 /**
  * Returns the actions that mark runs as lost. A partitioned or silent host may still be running its job, so the job's
- * timeout must pass first. A pre-deploy run on a gone host skips that timeout, since only an operator can start the
- * next deploy.
+ * timeout must pass first. A pre-deploy run on an unreachable host is marked without that wait, because no second run
+ * can start until an operator deploys again.
  */
 export function lostRuns(value: LedgerValue, watch: RunWatch, watched: number, now: Millis): ActionOf<'finish'>[] {
   return openRunsOf(value)

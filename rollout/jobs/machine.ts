@@ -15,7 +15,7 @@ import { type Claim, claimFor, type JobHost, nextClaim, nextTurn } from './next-
 const RETRY_MS = 2_000
 /** The longest time between wake-ups of the scheduler, so that it notices changes of the wall clock. */
 const MAX_SLEEP_MS = 30_000
-/** The maximum number of unanswered claims to remember. If a dropped claim commits later, it is reported as lost. */
+/** The maximum number of unanswered claims to remember. If a forgotten claim commits, its run is reported lost. */
 const MAX_UNANSWERED = 64
 
 /** A run that this host has started. It is persisted before it starts, and kept until the ledger has its result. */
@@ -66,7 +66,7 @@ export const createJobScheduler = (init: JobSchedulerInit): JobScheduler => new 
 class Scheduler implements JobScheduler {
   private situation: { readonly app: AppState; readonly host: JobHost } | undefined
   private readonly runs = new Map<number, { readonly run: LocalRun; readonly result?: RunResult }>()
-  /** The claims that this process has proposed and not started. */
+  /** The claims that this process has proposed, but whose runs it has not started. */
   private unanswered: ActionOf<'claim'>[] = []
   /** The jobs with a proposal in flight. */
   private readonly proposing = new Set<string>()

@@ -27,7 +27,10 @@ export interface JobHost {
   readonly preDeploy?:
     | { readonly generation: number; readonly image: Digest; readonly timeout: number; readonly seat?: NodeId }
     | undefined
-  /** How long this host waits so that higher-ranked hosts can claim a run first. This only saves ledger proposals. */
+  /**
+   * How long this host waits so that higher-ranked hosts can claim a run first. The delay reduces competing proposals,
+   * and is not needed for correctness.
+   */
   delayOf(job: string): number
 }
 
@@ -75,7 +78,7 @@ function dueTime(app: AppState, host: JobHost, name: string, now: Millis): numbe
   return [...timesBetween(host.jobs[name]!, after, now - host.delayOf(name))].at(-1)
 }
 
-/** The run of a job that this host should try to claim now, judged by the last known value. */
+/** Returns the job run that this host should try to claim now, based on the last known ledger state. */
 export function nextClaim(app: AppState, host: JobHost, name: string, now: Millis): Claim | undefined {
   const job = jobOf(app, name)
   if ((job !== undefined && openRunOf(job) !== undefined) || (name !== PRE_DEPLOY && !host.isInService))

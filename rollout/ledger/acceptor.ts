@@ -45,9 +45,12 @@ export interface VoterContext {
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   /** The group's initial voters according to the policy. An install of epoch 1 with other voters is refused. */
   readonly genesisVoters: (group: string) => readonly NodeId[]
-  /** Why this node rejects a new plan, if it does. The proposer may have skipped validation or have a wrong clock. */
+  /**
+   * Returns why this node rejects a new plan, or undefined. Each voter checks for itself, since the proposer may have
+   * skipped validation or have a wrong clock.
+   */
   readonly planRejection: (plan: Statement<Plan>) => string | undefined
-  /** The first value from the newest operator-signed recovery on this node's disk, if the group has had one. */
+  /** Returns the ledger's initial value after the group's latest recovery, if this node has a signed one on disk. */
   readonly recovered: (group: string) => LedgerValue | undefined
   readonly now: () => Millis
 }

@@ -78,7 +78,8 @@ function reconfigure(
   if (voters.length % 2 === 0 || voters.length > 7)
     return refuse('phase', `a ledger has 1, 3, 5 or 7 voters, not ${voters.length}`)
   if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice in the list of new voters')
-  // A voter may have been written off since the request. With too many lost voters, the next epoch could never open.
+  // Refuse a voter that was written off after the request was made: with too many dead voters, the next epoch could
+  // never reach a quorum.
   if (voters.some(voter => isFenced(value, voter)))
     return refuse('fenced', 'one of the proposed voters was written off')
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
@@ -88,7 +89,8 @@ function reconfigure(
 
 function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
   if (epoch !== value.epoch) return refuse('stale', `the ledger is in epoch ${value.epoch}, not ${epoch}`)
-  // Any member can close an epoch, so reserve half of the era's epoch numbers for changes of voters.
+  // Any member can ask to close an epoch, which uses up an epoch number. Reserve the upper half of the era's numbers,
+  // so that voters can still be changed.
   if (epoch % ERA >= ERA / 2)
     return refuse('phase', 'cannot close the epoch: the remaining epochs are reserved for changes of voters')
   return { ...value, successors: value.voters, version: value.version + 1 }

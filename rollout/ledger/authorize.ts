@@ -18,11 +18,14 @@ export interface Asker {
   openOrder(bytes: Uint8Array): Statement<Order> | string
   /** Whether a node is neither alive nor suspect, so that another may take its roster position. */
   isAbsent(node: NodeId): boolean
-  /** For a replacement host, returns the inherited roster entry that writing the host off would leave empty. */
+  /** If `node` replaced another host in the roster, returns the entry that writing off `node` would leave vacant. */
   vacatedBy(node: NodeId): NodeId | undefined
 }
 
-/** Returns why a member may not request this action, if so. Anyone may submit a plan, as all voters verify it. */
+/**
+ * Returns why a member may not request this action, or undefined if it may. Any member may submit a plan, because every
+ * voter verifies it.
+ */
 export function forbidden(group: string, action: LedgerAction, asker: Asker): string | undefined {
   switch (action.type) {
     case 'start':
@@ -92,12 +95,13 @@ export interface Sender {
 }
 
 /**
- * What an acceptor does with a peer's request.
+ * Decides what an acceptor does with a peer's request.
  *
- * - `vote`: handle it.
- * - `proxy`: the accept of a non-voter. It could have skipped the first phase, so it is never stored. The voter proposes
- *   the action itself, and answers `accepted` only if that commits the same value.
- * - `verify`: an install from a peer that is not known to be a voter. The node finds the epoch by a read of its own.
+ * - `vote`: handle it normally.
+ * - `proxy`: propose the action on the sender's behalf, and answer `accepted` only if that commits the same value.
+ * - `verify`: check the epoch with a separate read, because the install request is not from a known voter.
+ *
+ * A non-voter's accept is proxied and never stored, because the sender could have skipped the prepare phase.
  */
 export function admit(
   state: VoterState | null,
@@ -111,7 +115,8 @@ export function admit(
     const changesNothing = state !== null && state.first.epoch >= first.epoch
     return changesNothing || isVoter || sender.isKnownVoter || isGenesis(first) ? 'vote' : 'verify'
   }
-  // Reply now: if the epoch were installed before the acceptor ran, the request would bypass the checks below.
+  // Reply `not-installed` here instead of leaving it to the acceptor. The epoch could be installed in between, and the
+  // request would then bypass the checks below.
   if (state === null || state.first.epoch < request.epoch) return { type: 'not-installed' }
   // Anyone may send a request for an earlier epoch, because it cannot change the acceptor's state.
   if (isVoter || state.first.epoch > request.epoch) return 'vote'

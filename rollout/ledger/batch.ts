@@ -19,12 +19,16 @@ export const actionsOf = (change: Change): readonly LedgerAction[] =>
  */
 export const MAX_BATCH = 32
 
-/** Whether this is a routine per-host request, which can be batched. Null is a read, which any later commit answers. */
+/**
+ * Whether an action is a routine per-host request, which can be batched. So can a read (null), since the value that the
+ * batch commits answers it.
+ */
 export const isRoutine = (action: LedgerAction | null): boolean =>
   action === null || ['grant', 'release', 'already', 'unwell'].includes(action.type)
 
 /**
- * Whether batching is safe. Only the per-app format rules out voters of fleetd 0.1 and 0.2, which cannot check batches.
+ * Whether batching is safe. Voters on fleetd 0.1 or 0.2 cannot check batches, and only a ledger in the per-app format
+ * is sure to have no such voters.
  */
 export const takesBatches = (value: LedgerValue | undefined): boolean => value !== undefined && isPerApp(value)
 
@@ -35,8 +39,8 @@ export interface Waiting {
 }
 
 /**
- * The waiting requests that go into the next write, given the last known value. Orders and other rare actions go first
- * and alone. In a batch, releases come before the requests that they make room for.
+ * Picks the waiting requests for the next write, given the last known value. Orders and other rare actions are written
+ * first, one at a time. In a batch, permit releases come first, to free budget for the permit requests.
  */
 export function nextWrite<T extends Waiting>(waiting: readonly T[], value: LedgerValue | undefined): T[] {
   if (!takesBatches(value)) return waiting.slice(0, 1)
@@ -44,7 +48,7 @@ export function nextWrite<T extends Waiting>(waiting: readonly T[], value: Ledge
   if (alone !== undefined) return [alone]
   const isGrant = ({ action }: T): boolean => action?.type === 'grant'
   const batch: T[] = []
-  // Limit the total of unavailable hosts that the permit requests list, so that the write fits in one message.
+  // Each permit request lists the unavailable hosts. Cap their total, so that the write fits in one message.
   let listed = 0
   for (const each of [...waiting.filter(each => !isGrant(each)), ...waiting.filter(isGrant)]) {
     if (each.action?.type === 'grant')
@@ -73,8 +77,8 @@ export function permitsByApp(permits: readonly Permit[]): Map<string, number> {
 }
 
 /**
- * Returns the lowest permit count (in `counted`) among the apps for which this write requests or releases a permit. If
- * there is no such app, returns the highest count of any app.
+ * Counts the permits in `counted` per app, and returns the lowest count among the apps whose permits this write
+ * requests or releases. If there is no such app, returns the highest count of any app.
  */
 function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue, counted = permits): number {
   const counts = permitsByApp(counted)
@@ -86,8 +90,9 @@ function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue, coun
 }
 
 /**
- * Returns how long a batch's oldest request waits for more requests. The wait grows with the app's permits, because
- * delaying one of many updating hosts matters less. There is no wait with up to three permits, or with a backlog.
+ * Returns how long a batch's oldest request waits for more requests. The wait grows with the number of permits held for
+ * the app, because a delay matters less when many hosts update at once. There is no wait if at most three permits are
+ * held, or if more requests are queued than fit in this write.
  */
 export function lingerMs(write: readonly Waiting[], waiting: number, value: LedgerValue | undefined): number {
   const permits = takesBatches(value) ? permitsBeside(write, value!) : 0
@@ -97,10 +102,11 @@ export function lingerMs(write: readonly Waiting[], waiting: number, value: Ledg
 }
 
 /**
- * Above this many permits for an app, writes may go to just a majority, as later writes will update the other voters.
+ * When an app holds more permits than this, a write may be sent to only a majority of the voters. More writes will
+ * follow, and bring the other voters up to date.
  */
 const THRIFTY_PERMITS = 3
-/** Every Nth write goes to all voters, which also detects whether other voters have become faster. */
+/** Every Nth write goes to all voters, which also finds out which majority now answers fastest. */
 const FULL_WRITE_EVERY = 8
 
 /**

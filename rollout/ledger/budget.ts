@@ -68,8 +68,9 @@ export const budgetAfter = (plan: Plan): Budget => ({
 export function disrupts(state: App, { node, app, apps, kind }: Pick<Permit, 'node'> & Partial<Permit>): boolean {
   const { layer, assignment, incoming } = state
   if (app === layer || !coversHost({ app, apps })) return app === layer
-  // A drain or system update also counts if the rollout is moving a replica to that host, since it can outlast the
-  // rollout. A failure of that host does not count: failover cannot replace it yet, so it would block the rollout.
+  // If the rollout is moving a replica to the host, a drain or system update there counts too, since it can outlast the
+  // rollout. A failure of that host does not count: failover cannot replace the host yet, so counting it would block
+  // the rollout.
   const isIncoming =
     (kind === 'drain' || app !== undefined) && isForward(activePhase(state)) && incoming?.includes(node) !== false
   return apps === undefined || (apps.includes(layer) && (assignment?.includes(node) !== false || isIncoming))

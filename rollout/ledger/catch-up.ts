@@ -29,9 +29,9 @@ export type CatchUp =
   | { readonly type: 'abstain'; readonly reason: string }
 
 /**
- * Decides whether a restarted voter may vote. That is safe once the replies intersect every majority that included this
- * voter. With fewer replies it trusts its disk, unless there is evidence of lost state. Otherwise a dead voter could
- * keep a restarted one from ever voting.
+ * Decides whether a restarted voter may vote. Voting is safe once the voters that replied overlap every majority that
+ * could have included this voter. With fewer replies, the voter trusts its own disk unless there is evidence of lost
+ * state, so that one dead voter cannot keep it from ever voting again.
  */
 export function catchUp({ self, state, hasForgotten, answers, witnessed, hasWaited }: CatchUpInput): CatchUp {
   const { voters, epoch } = state.first
@@ -48,7 +48,8 @@ export function catchUp({ self, state, hasForgotten, answers, witnessed, hasWait
     if (hasForgotten || isBehind) return { type: 'abstain', reason: lossText(hasForgotten, voters.length === 1) }
     if (!hasWaited) return { type: 'wait' }
   }
-  // Adopt the newest value and promise as a delayed accept and prepare would, which is safe even if no state was lost.
+  // Adopt the newest value and the highest promise. This is the same as receiving a delayed accept and prepare, so it
+  // is safe even if no state was lost.
   const accepts =
     compareBallots(newest.ballot, state.accepted) > 0 && compareBallots(newest.ballot, state.promised) >= 0
   const promised = states.map(reply => reply.promised ?? reply.ballot).reduce(higher, state.promised)

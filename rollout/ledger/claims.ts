@@ -54,8 +54,9 @@ export interface NoticeContext extends Pick<ClaimContext, 'voters' | 'epoch'> {
 }
 
 /**
- * Whether a gossiped ledger value may be cached. Hosts install images and choose voters from the cache, so it must come
- * from a voter. While a voter runs fleetd 0.1, any member may write, so its notices for the known epoch count too.
+ * Whether a gossiped ledger value may be cached. Hosts rely on the cache to install images and find the voters, so the
+ * sender must normally be a voter. While any voter runs fleetd 0.1, every member may write to the ledger, so a value
+ * from any member is accepted if it is for the known epoch.
  */
 export function isTrustedNotice({ from, value }: Claim, context: NoticeContext): boolean {
   const { voters, epoch, cached = value, isOldRelease } = context

@@ -7,7 +7,7 @@ import { awaited } from './stall.ts'
 import type { RolloutState } from './value.ts'
 
 // Keeps departed roster members from blocking a rollout. They are normally skipped. If no host has tried the image yet,
-// another host stands in instead, because skipping a departed canary would let an untested image through.
+// another host takes the departed one's place, because skipping a canary would let an untested image through.
 
 /** The roster entries that the rollout waits for and for which no permit is held. */
 function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
@@ -19,7 +19,7 @@ function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
 const isUntested = (value: RolloutState, plan: Plan): boolean =>
   activePhase(value) !== 'reversing' && plan.image !== plan.previous && countBits(value.ok) === 0
 
-/** The roster entries that a `skip` may name now. */
+/** Returns the roster entries that may be skipped now. None may while the image is untested. */
 export const skippable = (value: RolloutState, plan: Plan): readonly NodeId[] =>
   isUntested(value, plan) ? [] : pending(value, plan)
 
@@ -41,8 +41,8 @@ export function vacantSeat(
   { isGone, canStandIn }: Presence,
 ): NodeId | undefined {
   const held = value.permits.find(({ node }) => node === self.node)
-  // Keep standing in only while the original host is gone. Once it is back, voters refuse requests for its entry, so
-  // this node could not claim a permit whose reply was lost.
+  // Keep standing in only while the original host is gone. Once that host is back, voters refuse requests for its
+  // roster entry, so a retry after a lost reply would never get this node its permit.
   if (held !== undefined) return held.seat !== undefined && isGone(held.seat) ? held.seat : undefined
   if (!isUntested(value, plan)) return undefined
   const waiting = pending(value, plan)

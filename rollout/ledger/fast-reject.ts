@@ -21,8 +21,8 @@ export function fastReject(
   if (action.type !== 'grant' || known === undefined || now - known.at > FRESH_MS) return undefined
   if (action.drain === true || action.reboot !== undefined) return undefined
   const { value } = known
-  // Ask a quorum if the cached value lists a permit for this host: it would use the permit, which may be released by
-  // now.
+  // If the cached value lists a permit for this host, ask a quorum. Otherwise the host would use that permit, which may
+  // have been released since.
   if (value.permits.some(({ node }) => node === action.node)) return undefined
   const result = apply(value, action, plans)
   return isRefusal(result) ? { type: 'refused', refusal: result, value } : undefined

@@ -13,7 +13,7 @@ export class KnownEpoch {
     this.#verified = genesis
   }
 
-  /** The value whose voters are asked first. */
+  /** The ledger value of the newest known epoch, possibly unverified. Requests go to its voters first. */
   get first(): LedgerValue {
     return this.#first
   }

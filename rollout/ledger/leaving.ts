@@ -6,8 +6,8 @@ import type { LedgerValue } from './value.ts'
 // voter may leave only after that epoch has closed.
 
 /**
- * What a leaving member does next. `value` is from a quorum read that began after it stopped accepting offers, and
- * `offeredIn` is the newest epoch in which it accepted one, or 0.
+ * Decides a leaving member's next step. `value` is from a quorum read that began after the member stopped accepting
+ * offers to become a voter. `offeredIn` is the newest epoch in which it accepted such an offer, or 0.
  *
  * - `hand-off`: propose a set of voters without itself, and read again.
  * - `withdraw`: ask a voter to close the epoch, and read again.
@@ -18,8 +18,8 @@ export function nextLeaveStep(value: LedgerValue, self: NodeId, offeredIn: numbe
 }
 
 /**
- * The minimum age of an epoch before a leaving member may have it closed. Voters cannot verify that the member was
- * offered a vote, so any member can ask. The delay leaves time for other changes to commit.
+ * The minimum age of an epoch before a leaving member may have it closed. Any member can request this, since voters
+ * cannot verify that it was invited to become a voter. The delay keeps repeated requests from starving other writes.
  */
 const MIN_EPOCH_AGE_MS = 5_000
 

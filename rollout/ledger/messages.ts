@@ -41,7 +41,7 @@ export type VoterRequest =
       readonly value: LedgerValue
       /** The transition that produced the value; null when an existing value is rewritten. */
       readonly change: { readonly from: LedgerValue; readonly action: Change } | null
-      /** Also asks for a promise for `nextBallot(ballot)`, which saves the next write its first phase. */
+      /** Also asks the voter to promise `nextBallot(ballot)`, so that the next write can skip the prepare phase. */
       readonly preparesNext?: true | undefined
       /** The plan that the change needs. Sent only after the voter replies `need-plan`. */
       readonly plan: Statement<Plan> | null
@@ -210,7 +210,10 @@ const packAction = (action: LedgerAction): object =>
 const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): LedgerAction =>
   action.type === 'start' ? { ...action, plan: open(action.plan) } : (action as LedgerAction)
 
-/** Picks the `accept` field for an action. Newer actions use `closing`, since fleetd 0.2 rejects them in `extended`. */
+/**
+ * Picks the field of an `accept` request that carries the action. Actions unknown to fleetd 0.2 go in `closing`, since
+ * 0.2 would reject them in `extended`.
+ */
 function fieldOf(action: LedgerAction): 'change' | 'extended' | 'closing' {
   if (action.type === 'close-epoch' || action.type === 'readmit') return 'closing'
   return isExtended(action) ? 'extended' : 'change'
@@ -249,7 +252,8 @@ export interface Proposal {
   readonly group: string
   readonly action: LedgerAction | null
   /**
-   * The id of a notice that the host has, so that the reply can be a delta against it. fleetd 0.1 and 0.2 ignore it.
+   * The id of a gossiped ledger value (a notice) that the host already has, so that the reply can be a delta against
+   * that value. fleetd 0.1 and 0.2 ignore this field.
    */
   readonly base?: Uint8Array | undefined
 }

@@ -11,9 +11,9 @@ const stagesIn = (value: LedgerValue): string =>
   ])
 
 const SPACING_MS = { perPermit: 300, most: 8_000 }
-/** Waiting hosts are woken at once when this share of their app's permits has become free. */
+/** Once this fraction of an app's permits has been released, the value is gossiped at once to wake waiting hosts. */
 const FREED_SHARE = 1 / 4
-/** With this many grants and releases pending, a notice waits only a third as long, as its cost per change is low. */
+/** Once this many grants and releases await gossip, the delay drops to a third, since one notice covers them all. */
 const MANY_CHANGES = 48
 
 /** Returns the longest delay before a write is gossiped, given the number of permits held. */
@@ -34,7 +34,7 @@ const budgetsIn = (value: LedgerValue): Map<string, number> =>
 export const spacingOf = (value: LedgerValue): number =>
   noticeSpacingMs(Math.max(0, ...permitsByApp(value.permits).values(), ...budgetsIn(value).values()))
 
-/** How long after the notice of `last` a voter gossips `value`. One notice covers all the writes in between. */
+/** Returns how long after gossiping `last` a voter waits to gossip `value`, which covers all writes in between. */
 export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   if (!takesBatches(value) || stagesIn(last) !== stagesIn(value)) return 0
   const tokens = new Set(value.permits.map(({ token }) => token))

@@ -6,7 +6,7 @@ import { majorityOf } from './voter-selection.ts'
 
 type AcceptRequest = Extract<VoterRequest, { type: 'accept' }>
 
-/** A ballot that a majority promised as it accepted `value`. It may be used for one write, without a first phase. */
+/** The next ballot, which a majority promised when accepting `value`. It lets one write skip the prepare phase. */
 export interface Prepared {
   readonly ballot: Ballot
   readonly value: LedgerValue

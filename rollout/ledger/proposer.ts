@@ -47,7 +47,7 @@ export type ProposerEffect =
   /** Pass the reply back with the same serial. Replies with an older serial are ignored. */
   | { readonly type: 'ask'; readonly voter: NodeId; readonly serial: number; readonly request: VoterRequest }
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  /** The proposal has ended. `first` starts the newest epoch reached, and `outcomes` has one entry per action. */
+  /** The proposal has ended. `first` is the first value of the newest epoch reached. Each action has one outcome. */
   | {
       readonly type: 'done'
       readonly outcome: ProposerOutcome
@@ -76,7 +76,10 @@ interface State {
   readonly init: ProposerInit
   readonly timer: ProposerTimer
   epoch: Epoch
-  /** The first value of a next epoch whose voters did not answer. They may be gone, and the ledger in a later epoch. */
+  /**
+   * The first value of the next epoch, if installing that epoch timed out. Its voters may be gone because the ledger
+   * has already moved on to a later epoch.
+   */
   unopened?: LedgerValue
   /** The current phase. Undefined during a backoff, and after the proposer has finished. */
   phase: Phase | undefined
@@ -168,7 +171,10 @@ function begin(state: State, now: Millis): ProposerEffect[] {
   return write(state, now, prepared, decision, first)
 }
 
-/** Returns the last majority, with this node's free vote replacing the slowest. Any majority may accept the ballot. */
+/**
+ * Picks the voters to ask first: the last write's majority, with the slowest replaced by this node, whose own vote
+ * needs no round trip. Any majority may accept the prepared ballot.
+ */
 function cheapestMajority(self: NodeId, { majority, value }: Prepared): readonly NodeId[] {
   return majority.includes(self) || !value.voters.includes(self) ? majority : [self, ...majority.slice(0, -1)]
 }

@@ -6,8 +6,9 @@ import { generationsOf } from './legacy/history.ts'
 import { isOver } from './stages.ts'
 import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, type PlanLookup } from './value.ts'
 
-// The read API for ledger values, used everywhere outside the reducer. It converts values of fleetd 0.1 and 0.2, which
-// requires their plans. Without the plans, images, phases and histories are still right, but a target's hosts are not.
+// The read API for ledger values, used everywhere outside the reducer. Values of fleetd 0.1 and 0.2 are converted to
+// the per-app format, using their plans. If the plans are missing, images, phases and histories are still correct, but
+// the set of hosts that a target applies to is not.
 
 const NO_PLANS: PlanLookup = () => undefined
 const converted = new WeakMap<LedgerValue, AppLedger>()
@@ -89,7 +90,7 @@ export function phaseOfPlan(value: LedgerValue, id: Digest): App['phase'] | unde
   return undefined
 }
 
-/** The plans that hosts may need to follow the ledger. */
+/** Returns the ids of the plans that the ledger refers to, which hosts may need in order to act on it. */
 export function plansIn(value: LedgerValue): Digest[] {
   if (!isPerApp(value)) return generationsOf(value).map(({ plan }) => plan)
   const targets = value.apps.flatMap(({ target, before }) => [target, before]).filter(target => target !== null)

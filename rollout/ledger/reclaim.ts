@@ -28,7 +28,7 @@ export function trackAbsences(
   return new Map(gone.map(node => [node, before.get(node) ?? now]))
 }
 
-/** The hosts to reclaim, each with the tokens that it holds. */
+/** Returns the hosts that have been gone long enough to be reclaimed, each with the tokens of its permits. */
 export function dueForReclaim(
   absences: Absences,
   { permits }: Pick<Register, 'permits'>,

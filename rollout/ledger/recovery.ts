@@ -30,7 +30,7 @@ const SAFETY_GAP = { tokens: 1_000_000, generations: 100 }
 const APPS_BYTES = 96 * 1024
 /**
  * The number of eras from which a recovery picks one at random. Competing recoveries then get different eras, so a host
- * follows neither without its signed document.
+ * cannot move from one to the other without the signed recovery document.
  */
 const ERA_CHOICES = 10_000
 /** The range of the random `chance`. It picks the era, and an epoch within it that breaks ties between recoveries. */
@@ -153,6 +153,9 @@ export function findRecoveryDefect(
   return node ? `drops the write-off of node ${node}` : undefined
 }
 
-/** Whether a recovery loses the apps' placement, as one from an older fleetctl does. Every host would then run them. */
+/**
+ * Whether a recovery omits the apps' placement, as one from an older fleetctl does. Every host would then run every
+ * app.
+ */
 export const dropsPlacement = (first: LedgerValue, known: LedgerValue): boolean =>
   !isPerApp(first) && appsOf(known).some(({ placement }) => placement !== null)

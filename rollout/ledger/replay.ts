@@ -28,7 +28,7 @@ export function withOrderUsed<T extends Progress>(result: T, action: LedgerActio
   return { ...result, orders: [...(result.orders ?? []), signedAt].sort((a, b) => a - b).slice(-MAX_ORDERS) }
 }
 
-/** Refuses an operator command that has already taken effect or targets another generation, such as a retry. */
+/** Refuses an operator command that targets another generation, or is a retry of one that already took effect. */
 export function refuseIfStale({ generation, wave, phase }: Progress, action: LedgerAction): Refusal | undefined {
   if (!('meant' in action) || action.meant === undefined) return undefined
   const { meant } = action

@@ -64,7 +64,10 @@ export const rollbackImage = ({ previous, reversible }: Plan): Plan['previous'] 
 export const cannotRollBack = ({ reversible, version }: Plan): string =>
   reversible ? 'there is no previous image to roll back to' : `${version} is marked irreversible`
 
-/** Roster indexes of drained nodes. A drain can last weeks, so they are updated later instead (`isBehind`). */
+/**
+ * Returns the roster indexes of drained nodes. A drain can last weeks, so the rollout skips them and they catch up
+ * later (see `isBehind`).
+ */
 function drained({ permits }: RolloutState, plan: Plan): ReadonlySet<number> {
   return new Set(permits.flatMap(({ kind, node }) => (kind === 'drain' ? rosterIndex(plan, node) : [])))
 }
@@ -74,8 +77,8 @@ const isUnderWay = ({ permits }: RolloutState): boolean =>
   permits.some(({ kind, app }) => kind !== 'drain' && (kind !== 'reboot' || app === undefined))
 
 /**
- * Whether a node was skipped while drained and must still catch up with a finished rollout. It does not move forward
- * once the failure limit is reached.
+ * Whether a node was skipped while drained and must still catch up with a finished rollout or rollback. The node does
+ * not install the new image if the rollout has reached its failure limit.
  */
 export function isBehind(value: RolloutState, plan: Plan, index: number): boolean {
   if (index < 0 || hasBit(value.writtenOff, index)) return false
@@ -95,7 +98,8 @@ export function soakAfterStage(value: RolloutState, plan: Plan): number | undefi
 }
 
 /**
- * Whether a roster entry is finished. A failed canary is not: it triggers a rollback, unless an operator promotes it.
+ * Whether a rollout has finished with a roster entry. A failed canary does not count as finished: it triggers a
+ * rollback, unless an operator promotes the rollout.
  */
 function hasFinished(value: RolloutState, index: number): boolean {
   if (hasBit(value.ok, index) || hasBit(value.writtenOff, index)) return true

@@ -5,9 +5,9 @@ import { activePhase, stageEnd } from './stages.ts'
 import type { AppState, RolloutState } from './value.ts'
 
 /**
- * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. Soaks, local rollouts, a
- * running pre-deploy command and closed or recently closed maintenance windows do not count, so a rollout whose windows
- * are shorter than that never stalls.
+ * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. A rollout is never stalled if
+ * it is local, soaking or running its pre-deploy command, or if its maintenance windows are or recently were closed. So
+ * a rollout whose windows are shorter than this timeout never stalls.
  */
 export function stalled(value: RolloutState, plan: Plan, now: Millis): string | undefined {
   if (value.phase !== 'canary' && value.phase !== 'rolling' && value.phase !== 'reversing') return undefined

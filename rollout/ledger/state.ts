@@ -39,7 +39,7 @@ export interface Permit {
   readonly holder?: string | undefined
   /** The roster entry that the node stands in for, if not its own. */
   readonly seat?: NodeId | undefined
-  /** The app that is replaced. */
+  /** The app that the holder is updating. */
   readonly app?: string | undefined
   /**
    * The apps that a drain, reboot or system update takes down. If both `app` and `apps` are absent, all apps go down.
@@ -50,7 +50,7 @@ export interface Permit {
 /** The group-wide fields of a ledger, common to all formats. */
 export interface Register {
   readonly group: string
-  /** Incremented by every transition. Orders values that arrive by gossip. */
+  /** Incremented by every transition. Used to tell which of two gossiped values is newer. */
   readonly version: number
   /** Numbers the set of voters. Each epoch is a separate register that starts from the last value of the one before. */
   readonly epoch: number
@@ -169,7 +169,8 @@ export interface Terms {
   readonly reversible: boolean
   readonly isRestart: boolean
   /**
-   * The expiry of a local plan, or null. It outlasts the rollout, which can count as done before any host has updated.
+   * The expiry of a local plan, or null. It still applies after the rollout has ended, because a local rollout can
+   * count as done before any host has updated.
    */
   readonly expires: Millis | null
 }
@@ -212,7 +213,8 @@ export interface App extends Progress {
   /** The hosts that run the app, if its placement has `replicas`. While a replica moves, both its hosts are listed. */
   readonly assignment: readonly NodeId[] | null
   /**
-   * The hosts that the current plan assigns. Empty if the placement is unchanged, and null if it sets no `replicas`.
+   * The hosts to which the current plan assigns replicas. Empty if the plan keeps the placement, and null if its
+   * placement sets no `replicas`.
    */
   readonly incoming: readonly NodeId[] | null
   /** The app's placement before it was undeployed, so that a rollback does not start it on every host. */

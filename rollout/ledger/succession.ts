@@ -10,8 +10,8 @@ import {
 import { genesis } from './apply.ts'
 import type { LedgerValue } from './value.ts'
 
-// The fleet's founder is the only voter of every ledger that has not started yet, so it alone chooses their next voter.
-// A handover statement names that successor for all such ledgers at once.
+// The fleet's founder is the sole initial voter of every ledger that has not started yet, so it can choose a successor
+// by itself. One handover statement names that successor for all such ledgers.
 
 export type Handovers = readonly Statement<Handover>[]
 
@@ -31,7 +31,10 @@ export const firstVoter = (authority: Authority, chain: Handovers): NodeId | und
 /** The handover id that each member reports for one position in the chain. Null if it has none or did not answer. */
 type Witnesses = ReadonlyMap<NodeId, Digest | null>
 
-/** Whether members confirm a handover: at least two, and more than for any rival, or else the only member asked. */
+/**
+ * Whether other members confirm a handover. At least two must report it, and more than report any competing handover.
+ * If only one member was asked, its report is enough.
+ */
 function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses): boolean {
   const answers = [...witnesses].filter(([node]) => !revoked.has(node)).map(([, answer]) => answer)
   const count = (wanted: Digest): number => answers.filter(answer => answer === wanted).length

@@ -36,8 +36,8 @@ interface OperatorCommand extends Signed {
   readonly reason: string
   readonly now: Millis
   /**
-   * The generation and wave that the operator meant. A timed-out proposal is retried though it may have been committed,
-   * and the retry must not abort the next generation or promote twice.
+   * The generation and wave that the command targets. A proposal that times out is retried, though it may have
+   * committed. This field keeps the retry from aborting the next generation or promoting twice.
    */
   readonly meant?: { readonly generation: number; readonly wave: number } | undefined
 }
@@ -55,9 +55,12 @@ interface ForLayer {
   readonly failing?: true | undefined
 }
 
-/** The purpose of a permit request. The union has no tag, since fleetd 0.1 and 0.2 go by which fields are set. */
+/**
+ * The purpose of a permit request. The union has no discriminator, since fleetd 0.1 and 0.2 infer the purpose from the
+ * fields that are set.
+ */
 type Purpose =
-  /** The node's step in the rollout. With `renew`, fleetd 0.1 asks to reinstall a tainted slot between generations. */
+  /** The node takes its turn in a rollout. fleetd 0.1 sets `renew` to reinstall a tainted slot between rollouts. */
   | (ForLayer & Seated & { readonly renew?: true | undefined })
   /** The node converges to the target of this layer, or reinstalls its image. It need not be in the plan. */
   | (ForLayer & { readonly converge: string })
@@ -121,8 +124,8 @@ export type LedgerAction =
       readonly now: Millis
     }
   /**
-   * A node already runs the target image, so it needs no permit. It names the image and generation because the rollout
-   * may reverse or be replaced while the proposal is in flight.
+   * Reports that a node already runs the target image, and so needs no permit. The action names the image and
+   * generation, because the rollout may roll back or be superseded while the proposal is in flight.
    */
   | (Seated & {
       readonly type: 'already'
@@ -161,7 +164,7 @@ export type LedgerAction =
     }
   /** The node will run a job. Refused if that run was claimed before, or another is in progress. */
   | (OfRun & Seated & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })
-  /** Records the end of a job run. If the run's host is gone, a voter proposes this instead. */
+  /** Records the end of a job run. The run's host proposes it, or a voter if that host is gone. */
   | (OfRun & RunResult & { readonly type: 'finish' })
   /** Operator commands. */
   | ({ readonly type: 'pause' } & OperatorCommand)

@@ -22,7 +22,7 @@ export interface Electorate {
   readonly candidates: readonly VoterCandidate[]
   /** Whether the node has left, is leaving, or was written off or revoked. */
   readonly isGone: (node: NodeId) => boolean
-  /** How long a member has been unreachable or, if it is reachable, how long it has been reachable. */
+  /** How long ago the member last changed between reachable and unreachable, in either direction. */
   readonly absentMs: (node: NodeId) => number
   /** How long a voter may be unreachable before another member replaces it. */
   readonly replaceAfterMs: number
@@ -91,8 +91,8 @@ export function withGone(electorate: Electorate, nodes: readonly NodeId[]): Elec
 }
 
 /**
- * Chooses voters, excluding the live members that did not answer in time. They or this node may only be slow, so the
- * result is undefined if excluding them would shrink the set.
+ * Chooses voters, excluding the live members that did not answer in time. Returns undefined if excluding them would
+ * shrink the voter set, since the cause may be mere slowness on either side.
  */
 export function chooseWithoutSilent(
   choose: ChooseVoters,
@@ -120,8 +120,8 @@ export function votersAfterLeave(electorate: Electorate, leaver: NodeId): readon
 
 /**
  * Chooses the best voter set from the reachable voters and eligible members. If their number is even, an unreachable
- * voter that may return stays to make it odd, which costs no fault tolerance. An intermittent voter has no time limit
- * for returning, because it could never become a voter again.
+ * voter that may return is kept to make it odd, which costs no fault tolerance. An intermittent voter qualifies however
+ * long it has been away, because once dropped it could never become a voter again.
  */
 function bestVoters(electorate: Electorate): readonly NodeId[] {
   const { group, voters, candidates, isGone, absentMs, replaceAfterMs } = electorate

@@ -35,9 +35,9 @@ export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly Repli
 
 /**
  * Chooses the hosts that should run an app, given the current assignment. It minimizes moves, spreads replicas over
- * zones, and prefers hosts with few apps. An outgoing replica stays assigned until the others serve, or if no host can
- * take it. A `pinned` replica has data, and stays as long as its host matches. A host that lacks memory gets no new
- * replica, and its existing replica is moved.
+ * zones, and prefers hosts with few apps. A replica that must move keeps its old host until the other replicas serve,
+ * or for as long as no other host can take it. A `pinned` replica has data, and stays while its host matches the
+ * placement. A host that lacks memory gets no new replica, and its existing replica is moved.
  */
 export function assignReplicas(
   { replicas, pinned }: Wanted,

@@ -14,8 +14,9 @@ import type { HostCondition, ReplaceIntent } from './types.ts'
 
 /**
  * Delays that stagger permit requests. Nodes that can expect a free permit ask in roster order, `apart` ms after each
- * other. Later nodes ask only if the queue has not moved. Nodes far behind wait `OUT_OF_TURN_MS`, and together send one
- * request per `OUT_OF_TURN_SPACING_MS`. Each wait restarts when the queue moves, so requests keep to the voters' pace.
+ * other. Nodes behind them wait `each` ms per queue position. Nodes far behind wait at least `OUT_OF_TURN_MS`, and
+ * together send one request per `OUT_OF_TURN_SPACING_MS`. A wait restarts when the queue advances, so requests arrive
+ * no faster than the voters handle them.
  */
 const STAGGER_MS = { jitter: 30, apart: 20, each: 300 }
 /** How many nodes at the front of the queue ask for a permit at once, if the voters cannot batch requests. */
@@ -23,8 +24,8 @@ const QUEUE_FRONT = 4
 const OUT_OF_TURN_MS = 2_000
 const OUT_OF_TURN_SPACING_MS = 250
 /**
- * A node delays its fetch by this fraction of `minHealthy` for each batch ahead of it, up to a minute. The first nodes
- * then get their image and permits before the whole group competes for the seeders.
+ * A node delays its fetch by this fraction of `minHealthy` for every `maxUnavailable` nodes ahead of it, up to a
+ * minute. The first nodes then get their image and permits before the whole group competes for the seeders.
  */
 const HEAD_START = 1 / 4
 const MAX_HEAD_START_MS = 60_000
@@ -131,7 +132,10 @@ export function reconcile(m: ReplacementState, now: Millis): void {
   }
 }
 
-/** Reports that the node already runs the target. A program that is not healthy yet first gets the plan's deadline. */
+/**
+ * Reports that the node already runs the target. If the program is not healthy yet, first waits for it to become
+ * healthy, up to the plan's deadline.
+ */
 function reportAlready(m: ReplacementState, now: Millis, value: AppState, image: Digest): void {
   const { id, body } = m.plan!
   if (m.health.state === 'passing' || !isForward(activePhase(value))) becomeIdle(m)
@@ -248,7 +252,7 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     return
   }
   const wait = wanted.behind >= FAR ? outOfTurn(m) : staggerOf(m, wanted) + m.random.int(STAGGER_MS.jitter + 1)
-  // Spread out the requests of converging nodes at random: they have no queue order, and may be as many as the roster.
+  // Add a random delay for converging nodes: they have no queue order, and the whole roster may ask at once.
   const spread = wanted.converges ? m.random.int(STAGGER_MS.apart * (m.plan?.body.roster.length ?? 0) + 1) : 0
   const at = millis(now + wait + spread)
   if (m.stage.again === null || (wanted.behind < FAR && at < m.stage.again)) m.stage = { ...m.stage, again: at }
@@ -264,7 +268,8 @@ export function onPermitRefused(
 ): void {
   if (m.stage.at !== 'asking') return
   const moved = m.ledger !== null && m.stage.asked !== null && m.ledger.version > m.stage.asked
-  // Failed members use up budget without showing in the ledger. Spread the retries of nodes far back in the queue.
+  // Spread out the retries of nodes far back in the queue. A permit may keep looking free to all of them, because
+  // failed members use up budget without showing in the ledger.
   const isFar = m.stage.wanted.behind >= FAR
   const again =
     refusal === 'no-quorum' ? backoff(m, now) : millis(now + (isFar ? outOfTurn(m) : 1_000 + m.random.int(2_000)))

@@ -4,7 +4,7 @@ import { missedDeadline } from './cut-off.ts'
 import type { Crashes, ReplacementState } from './state.ts'
 import type { Exit, ReplaceIntent } from './types.ts'
 
-// Detects a crash loop and fails the update before its deadline, since the host is down meanwhile. The program may be
+// Detects a crash loop and fails the update early, so that the host is not down until the deadline. The program may be
 // waiting for a dependency, so it gets a grace period unless its command cannot be run at all. As at the deadline, the
 // image is blamed only after checking that the host has not lost its network (invariant I12).
 
@@ -18,7 +18,8 @@ export function onExit(m: ReplacementState, now: Millis, exit: Exit): void {
   const { stage } = m
   // Count only exits after an update: a revert or reinstall cannot roll back, and `not-started` is the host's fault.
   if (stage.at !== 'verifying' || stage.intent.kind !== 'replace' || exit.cause === 'not-started') return
-  // Skip system layers: outages early in a boot are ignored, so crashes caused by one would be blamed on the image.
+  // Skip system layers. Network outages during their boot are not counted, so crashes caused by such an outage would
+  // wrongly be blamed on the image.
   if (m.system !== null) return
   const elapsed = now - stage.flippedAt
   const crashes: Crashes = {

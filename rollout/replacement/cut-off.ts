@@ -38,7 +38,7 @@ export function missedDeadline(
   const cause = isUnconfirmed
     ? `the host's checks pass, but its peers did not confirm its health ${within}`
     : `the host was cut off from its peers, and not healthy ${within} (${detail})`
-  // For a system layer, whether to retry is decided only after the rollback, so the reason does not say.
+  // For a system layer, do not mention a retry: that is decided only after the rollback.
   if (m.system !== null) return { reason: cause, wasCutOff: true }
   const next = isLastAttempt(intent)
     ? `this was attempt ${MAX_STRIKES + 1}, and the host reconnected after each rollback; the image is not denied for future rollouts`
@@ -49,8 +49,8 @@ export function missedDeadline(
 export const isLastAttempt = ({ strikes = 0 }: ReplaceIntent): boolean => strikes >= MAX_STRIKES
 
 /**
- * Whether a layer's first image can be dropped in favour of its fallback, instead of being verified again. The launcher
- * would not wait for another verification, and a rollback by the launcher counts as a failure.
+ * Whether a layer's first image can be rolled back to the built-in fallback, instead of being verified again. Verifying
+ * again would outlast the launcher's timeout, and a rollback by the launcher counts as a failure.
  */
 export const canFallBack = ({ hasFallback }: ReplacementState, { from }: ReplaceIntent): boolean =>
   hasFallback && from === null

@@ -37,7 +37,8 @@ export type StayCause = 'on-target' | 'unselected' | 'rollout' | 'undecided' | '
 
 export type Desired =
   /**
-   * Switch images. `plan` authorizes it and sets pace, windows and barriers. `revert`: the current image was undone.
+   * Switch to `image`. `plan` authorizes the switch and sets its pace, windows and barriers. The kind is `revert` if
+   * the current image's rollout was rolled back.
    */
   | {
       readonly type: 'move'
@@ -89,8 +90,9 @@ function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan
 }
 
 /**
- * Whether a running rollout needs the app on a host outside its current placement. A placement change starts the new
- * hosts first. Otherwise, a host whose replica has moved is needed only until it has finished its update.
+ * Whether a running rollout needs the app on a host outside its current placement. If the plan changes the placement,
+ * it does, since the new hosts must start first. Otherwise the host's replica has moved away, and the app is needed
+ * there only until the host has finished its update.
  */
 function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
   const index = rosterIndex(plan, node)
@@ -119,8 +121,8 @@ function duringRollout({ now, value, host, current, failing }: DesiredInput, pla
 }
 
 /**
- * Returns the host to its original operating system if its image was the layer's first and was rolled back. There is no
- * target in that case, so the rolled-back plan authorizes the move.
+ * Returns the host to its original operating system if it runs the layer's first image and that rollout was rolled
+ * back. The layer has no target in that case, so the rolled-back plan authorizes the move.
  */
 function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | undefined {
   const past = value.history.findLast(({ image }) => image === current)
@@ -131,7 +133,8 @@ function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | u
 }
 
 /**
- * Decides for a host off the target, by the newest of: the plan that selects it, its image's rollback, and the hold.
+ * Decides what a host that does not run the target image should do. The newest of these wins: the plan that selects the
+ * host, the rollback of the host's current image, and the target's hold.
  */
 function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Target): Desired {
   const { plans, host, current } = input
@@ -194,8 +197,8 @@ export const isLeftOut = ({ scopes }: Target, host: HostLabels): boolean =>
   scopes.length > 0 && scopes.every(({ select }) => select !== null && !selects(host, select))
 
 /**
- * Returns the image that marks a host's position on a plan's upgrade path. An image whose rollout did not complete is
- * in no lineage, so its predecessor is used instead.
+ * Returns the image that marks a host's position on a plan's upgrade path. This is normally its current image. If that
+ * image's rollout never completed, no lineage lists it, so the image before it is used instead.
  */
 export function positionOf({ value, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
   if (lineage.some(({ image }) => image === current)) return current

@@ -28,7 +28,7 @@ export function reread(m: ReplacementState, now: Millis, intent: ReplaceIntent):
 export function onReread(m: ReplacementState, now: Millis, asked: Millis, value: LedgerValue | null): void {
   if (m.stage.at !== 'rereading') return
   const { intent, since } = m.stage
-  // Ignore a read from before the drain finished: the process may have been paused since, and the permit be gone.
+  // Ignore a read sent before the drain finished: the process may since have been suspended and lost its permit.
   if (asked < since) return
   if (value === null) {
     m.stage = { ...m.stage, again: backoff(m, now) }
@@ -40,7 +40,8 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
     return
   }
   const state = recordRead(m, value)
-  // The node was written off, or a recovery replaced its permit with one that it releases once back in service.
+  // The permit is gone: the node was written off, or a ledger recovery replaced the permit with a `recover` permit,
+  // which the node releases once back in service.
   if (heldPermit(m, value, intent) === undefined)
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
   const over = reasonToCancel(m, now, intent, state)

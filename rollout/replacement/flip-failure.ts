@@ -58,11 +58,12 @@ function onForwardFailed(
   if (why === 'failed') m.flipFailures += 1
   const isOverdue = resumedAt !== undefined && now - resumedAt >= intent.deadline
   if (why === 'refused' || m.flipFailures >= FLIP_ATTEMPTS || isOverdue) {
-    // Do not blame the image if the trial boot could not be set up, or if the command may be waiting for the network.
+    // Do not blame the image if the trial boot could not be set up, or if the switch command has not succeeded by the
+    // deadline, since the command may be waiting for the network.
     const isUnproven = m.system?.hasTrial === true || isOverdue
     return revert(m, isUnproven ? { ...intent, unproven: true } : intent, reason)
   }
-  // A command that failed halfway may have cut the host off, so its retries must not wait for a quorum.
+  // A switch command that failed halfway may have broken the network, so retry it without waiting for a quorum.
   const begun = why === 'failed' && m.system?.hasTrial === false ? { resumedAt: resumedAt ?? now } : {}
   m.stage = { ...stage, ...begun, again: why === 'busy' ? millis(now + POLL_MS.busy) : backoff(m, now) }
   setStatus(m, 'starting', reason)

@@ -10,7 +10,7 @@ import type { Consent } from './types.ts'
 
 // The conditions that a node waits for before it requests a permit, based on the last known ledger value.
 
-/** A node this many places beyond the free permits counts as far back in the queue. */
+/** A node counts as far back in the queue once this many permits must be freed before its turn. */
 export const FAR = 8
 
 export interface Gate {

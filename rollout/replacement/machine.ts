@@ -187,7 +187,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
   }
 }
 
-/** Releases the permit that a ledger recovery gave this node in case it was out of service. */
+/** Releases the `recover` permit, which a ledger recovery gives to every node that might be out of service. */
 function releaseRecoveryPermit(m: ReplacementState, permit: Permit): void {
   if (holdsNothing(m.stage.at)) release(m, permit, 'skipped', 'the node is in service after the ledger recovery')
 }
@@ -198,7 +198,8 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   m.plans = plans
   m.host = host ?? UNSELECTED
   m.seat = seat ?? m.node
-  // On a pause, end the backoff so that a resume retries at once. Drop an expired backoff: it did not cause the pause.
+  // When the rollout pauses, cut the current backoff short so that a resume retries at once. If the backoff has already
+  // expired, forget the failure, since it did not cause the pause.
   const wasPaused = m.ledger?.phase === 'paused'
   if (setLedger(m, value).phase === 'paused' && !wasPaused && m.setback !== null)
     m.setback = now < m.setback.until ? { ...m.setback, until: now } : null

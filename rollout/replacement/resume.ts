@@ -28,7 +28,8 @@ function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerV
   // A trial must end in a commit or a reboot, even if this host has lost its permit.
   if (intent.act === 'replace' && m.system?.hasTrial === true && hasBegun(m, intent)) return carryOn(m, now, intent)
   if (heldPermit(m, value, intent) === undefined) {
-    // The node was written off, or a recovery replaced its permit with one that it releases once back in service.
+    // The permit is gone: the node was written off, or a ledger recovery replaced the permit with a `recover` permit,
+    // which the node releases once back in service.
     if (intent.act === 'release') return released(m, now, intent)
     // Written off during a surge: the new host takes over if it becomes healthy before the deadline.
     if (m.surges && intent.failure === null && isFenced(value, m.node)) return verify(m, now, intent)
@@ -49,7 +50,7 @@ function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerV
 }
 
 function carryOn(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
-  // The node may still be out of service even if it is back on the previous image.
+  // Repeat the revert even if the node is back on the previous image, since it may still be out of service.
   if (intent.failure !== null) return revert(m, intent, intent.failure)
   const report = reportOn(m, intent)
   if (report?.state === 'failed')
@@ -65,6 +66,6 @@ export const hasBegun = (m: ReplacementState, intent: Intent): boolean =>
   !m.surges &&
   (intent.failure !== null || reportOn(m, intent) !== undefined || isDone(m, intent))
 
-/** Whether the flip has happened. A renewal keeps the same digest, so only the cleared taint shows that it is done. */
+/** Whether the flip has happened. A reinstall keeps the same digest, so it is done only once the taint is cleared. */
 const isDone = ({ current, mark }: ReplacementState, { from, to }: ReplaceIntent): boolean =>
   current === to && !(from === to && mark !== null)

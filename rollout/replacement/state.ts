@@ -93,7 +93,8 @@ export type Stage =
       /** The progress of the connectivity check that runs at the deadline or in a crash loop. */
       readonly contact?: 'asked' | 'checked'
       /**
-       * A local update missed its deadline offline and cannot roll back, so it waits for the network, maybe for months.
+       * Set if a local update missed its deadline while offline and cannot roll back. The layer then waits for the
+       * network, possibly for months.
        */
       readonly awaitsContact?: true
     }
@@ -184,8 +185,8 @@ export interface ReplacementState {
   strikes: { readonly plan: Digest; readonly count: number } | null
   isLeaving: boolean
   /**
-   * Whether a permit request is in flight, possibly for an earlier target. Only one is allowed at a time: after the
-   * first reply another layer may ask, and a second reply could then carry that layer's permit.
+   * Whether a permit request is in flight, possibly for an earlier target. A layer sends only one at a time. With two,
+   * another layer could ask after the first reply, and the second reply could then carry that layer's permit.
    */
   isAsking: boolean
   waitingFor: string

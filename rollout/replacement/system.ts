@@ -15,7 +15,8 @@ interface Seen {
 }
 
 /**
- * Returns a new system's health, which requires all previously healthy apps to pass. A removed app is null in `apps`.
+ * Returns a new system's health. It passes only if every app that was healthy before the update passes too. An app that
+ * has since been removed is null in `apps`, and is ignored.
  */
 export function systemHealth(own: Seen, apps: Readonly<Record<string, Seen | null>>, intent: Intent | null): Seen {
   if (own.health !== 'passing' || intent?.act !== 'replace') return own
@@ -70,7 +71,8 @@ export function reasonToGiveUp(m: ReplacementState, wanted: ReplacementTarget): 
 }
 
 /**
- * Returns the time from which network outages count. A system ignores the first half of the deadline, while it boots.
+ * Returns the time after which a network outage counts as the host being cut off. For a system layer, outages in the
+ * first half of the deadline are ignored, because the host is still booting.
  */
 export const outagesCountFrom = ({ system }: ReplacementState, flippedAt: Millis, deadline: number): Millis =>
   system === null ? flippedAt : millis(flippedAt + deadline / 2)

@@ -65,7 +65,7 @@ export type Move =
 export interface TargetInput extends DesiredInput {
   /** The node's roster entry: itself, or the host that it replaces or stands in for. */
   readonly seat: NodeId
-  /** Whether the layer runs app releases and so may be emptied. A layer from the host's configuration never is. */
+  /** Whether the layer runs app releases and so may be emptied. False for layers in the host's configuration. */
   readonly removable: boolean
   /** The group's newest plan. A reinstall uses its timings if the layer's own plans are no longer known. */
   readonly newestPlan?: Statement<Plan> | undefined
@@ -102,7 +102,8 @@ export function nextMove(input: TargetInput): Move {
 }
 
 /**
- * Decides how to stop an app that does not belong here. No permit is needed, as the host is not part of its capacity.
+ * Decides how to stop an app that does not belong on this host. No permit is needed, because the host no longer counts
+ * toward the app's capacity.
  */
 function stop(
   { now, value, plan, seat, current, consent }: Situation,
@@ -208,7 +209,10 @@ function converge(situation: Situation, { plan, kind, image }: Extract<Desired, 
   return replace(situation, { plan, kind, converges: true, ...to }, blocked)
 }
 
-/** In a legacy ledger, waits for another layer's rollout: a pause blocks all layers, a rollback only healthy ones. */
+/**
+ * In a legacy ledger, makes this layer wait for another layer's rollout. A paused rollout always blocks it. A rollback
+ * blocks it unless this layer is failing.
+ */
 const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | undefined =>
   blockedBy === undefined || (blockedBy.phase === 'reversing' && failing)
     ? undefined

@@ -99,7 +99,7 @@ export interface ReleaseIntent {
   readonly unproven?: true
   /** The layer must be emptied before the permit is released, so that its fallback runs again. */
   readonly fallsBack?: true
-  /** The updated count of boot attempts. It is persisted before this intent, and outlives it. */
+  /** The updated count of boot attempts. It is persisted before this intent, and kept after the intent is deleted. */
   readonly attempts?: Attempts
 }
 
@@ -233,7 +233,8 @@ export type ReplacementEffect =
   | { readonly type: 'undrain' }
   /**
    * Make this image's slot current and run it, or reply `flip-failed` if `actBy` has passed. A surging layer instead
-   * launches one host with the image, however often it is asked; `health` and `confirm` then refer to that host.
+   * launches a host with the image, only once even if the effect is repeated. `health` and `confirm` then refer to the
+   * new host.
    */
   | { readonly type: 'flip'; readonly image: Digest; readonly actBy: Millis | null }
   /** Withdraw the services, stop the program and leave the layer empty. Its data and logs stay. */

@@ -8,7 +8,7 @@ export function nextOnUpgradePath(
   { image, version, lineage }: Pick<Plan, 'image' | 'version' | 'lineage'>,
   current: Digest | null,
 ): { readonly image: Digest; readonly version: string } {
-  // A first install or a reinstall skips the barriers. The lineage may lack the current image, as after an abort.
+  // A first install or a reinstall skips the barriers, even if the lineage lacks the current image after an abort.
   if (current === null || current === INSTALLED_SYSTEM || current === image) return { image, version }
   // When returning to an earlier image, ignore the barriers that came after it.
   const end = lineage.findIndex(past => past.image === image)

@@ -54,16 +54,18 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return release(m, intent, 'skipped', 'a newer rollout started before this update was verified')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
-    // Suspect a system of breaking the network, except under a local permit, since such devices are often offline.
+    // If the host is cut off after a system update, suspect the new system. Devices with a local permit are exempt,
+    // since they are often offline anyway.
     const mayBeCutOffByIt =
       m.system !== null && !isLocalToken(intent.token) && missedDeadline(m, m.stage, now).wasCutOff
     const mustGoBack = m.system?.hasTrial === true || mayBeCutOffByIt
     if (intent.kind === 'replace' || isWrittenOff || mustGoBack) return onMissedDeadline(m, now, m.stage)
-    // A revert or reinstall cannot roll back. Outside a rollout, release the permit: a failing host uses budget anyway.
+    // A revert or reinstall has nothing to roll back to. Outside a rollout, release the permit, since a failing host
+    // counts against the budget even without one.
     if (intent.converges === true && !m.surges && m.health.state === 'failing')
       return release(m, intent, 'rolledback', `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
-    // Otherwise keep the permit until the node is healthy or a new plan
-    // starts, which may be the fix and needs its own permit.
+    // Otherwise keep the permit until the node is healthy or a new plan starts. That plan may be the fix, and needs its
+    // own permit.
     if (m.ledger !== null && m.ledger.plan !== intent.plan)
       return release(
         m,
@@ -92,7 +94,8 @@ function onMissedDeadline(m: ReplacementState, now: Millis, stage: Extract<Stage
     return
   }
   if (isLastAttempt(intent)) return revert(m, { ...intent, unproven: true }, reason)
-  // If the layer cannot roll back, keep the permit and keep verifying, or it would report the unverified image as done.
+  // If the layer cannot roll back, keep the permit and keep verifying. Once idle, the node would report its update as
+  // done although the image was never verified.
   const isCurrent = m.ledger === null || (m.ledger.plan === intent.plan && isForward(activePhase(m.ledger)))
   if (isCurrent && !canGoBack(m, intent) && !canFallBack(m, intent)) return keepVerifying(m, now, intent)
   revert(m, { ...intent, inconclusiveAt: now }, reason)
@@ -143,7 +146,10 @@ function judgeCrashLoop(m: ReplacementState, now: Millis, stage: Extract<Stage, 
     revert(m, stage.intent, failure)
 }
 
-/** Commits a trial boot before releasing the permit, so that a reset cannot report success from the old system. */
+/**
+ * Commits a trial boot before the permit is released. Otherwise a reset could return the host to the old system while
+ * the update is reported as successful.
+ */
 export function commit(m: ReplacementState, intent: ReplaceIntent): void {
   if (m.system?.hasTrial !== true) return succeed(m, intent)
   m.stage = { at: 'committing', intent, again: null }
@@ -182,7 +188,8 @@ export function revert(m: ReplacementState, intent: ReplaceIntent, failure: stri
     return release(m, failed, 'rolledback', `${failure}${note}`)
   }
   m.stage = { at: 'reverting', intent: failed, again: null }
-  // Keep the health if the running image does not change: the checks would not report the same state again.
+  // Reset the health only if the running image changes. Checks do not report an unchanged state again, so the health
+  // would otherwise stay unknown.
   if (m.surges || !isBack(m, failed)) m.health = { state: 'unknown', reason: 'no check has run since the rollback' }
   save(m, failed)
   setStatus(m, 'reverting', failure)

@@ -5,11 +5,14 @@ import { createOwners } from './owners.ts'
 import { segmentsOf } from './segments.ts'
 import type { SwarmPeer } from './types.ts'
 
-/** Candidates examined per pick. A random sample of the missing chunks is as good as all of them. */
+/** How many missing chunks are examined per pick. A random sample gives as good a pick as a full scan. */
 const SAMPLE_SIZE = 512
 /** A downloader that gains no chunk for this long is not relied on to fetch chunks for others. */
 const IDLE_MS = 3_000
-/** With at most this many bytes missing, downloaders take turns on each chunk. Earlier, random picks rarely collide. */
+/**
+ * Once at most this many bytes are missing, downloaders take turns requesting each chunk (see `isTurn`). Until then,
+ * they rarely pick the same chunk.
+ */
 const ENDING_BYTES = 2 * 1024 * 1024
 
 /** The priority of requesting a chunk now, best first. Within a rank, the rarest chunk wins. */
@@ -40,20 +43,21 @@ export interface ChunkRun {
 }
 
 /**
- * Picks the chunks to request from a peer: rarest first with random ties, as in BitTorrent (Legout et al., IMC 2006).
- * A seed is first asked for chunks that it has not sent yet, so that it sends everything once before anything twice
- * (super-seeding, BEP 16). Each segment has an owner among the downloaders, by rendezvous hash, to avoid duplicates.
+ * Picks the chunks to request from a peer: rarest first with random ties, as in BitTorrent (Legout et al., IMC 2006). A
+ * seed is first asked for chunks that it has not sent yet, so that it sends everything once before anything twice
+ * (super-seeding, BEP 16). To avoid duplicates, a rendezvous hash makes one downloader the owner of each segment.
  *
- * A chunk that is available in this zone is not requested from another. Otherwise the same hash elects one downloader
- * of the zone as its gateway and the others wait for it, so that each chunk crosses the zone border once. Likewise, a
- * host behind NAT takes from public hosts what they have or are fetching, which spares the other sites' uplinks.
+ * A chunk that is available in this zone is not requested from another zone. For any other chunk, the same hash elects
+ * one of the zone's downloaders (the gateway) to fetch it while the rest wait, so each chunk enters the zone only once.
+ * Likewise, a host behind NAT prefers public hosts for chunks that they have or are fetching, which spares the uplinks
+ * of other sites behind NAT.
  */
 export interface ChunkPicker {
   /** Recomputes the active downloaders, among which owners and gateways are elected. */
   regroup(now: Millis): void
   /**
-   * Picks the best chunk and extends it with equally good neighbours, up to `most` bytes. In bulk it takes whole
-   * segments, at least one. Undefined if there is nothing to request from this peer.
+   * Picks the best chunk and adds equally good adjacent chunks, up to `most` bytes. With `mode.inBulk`, picks one or
+   * more whole segments. Returns undefined if there is nothing to request from this peer.
    */
   next(peer: SwarmPeer, mode: PickMode, most: number): ChunkRun | undefined
   /** Whether a peer that is closer than this one has the chunk, or is expected to fetch it. */
@@ -77,12 +81,16 @@ export function createChunkPicker(init: {
 }): ChunkPicker {
   const { self, chunks, peers, asked, missing, availability, random } = init
   const { holds, complete } = availability
-  /** For each chunk sent to another downloader, when to stop waiting for that node, which may be gone. Otherwise 0. */
+  /**
+   * For each chunk that was sent to another downloader, the time at which to stop waiting for that downloader to offer
+   * it, in case it is gone. 0 for all other chunks.
+   */
   const awaited = new Float64Array(chunks.length)
   let time = 0
   let isEnding = false
   /**
-   * Whether to fetch in order. Turned off when another downloader appears, or the two would have nothing to exchange.
+   * Whether to fetch chunks in order. Turned off when another downloader appears, since two nodes that fetch in the
+   * same order have nothing to exchange.
    */
   let inOrder = init.inOrder
   let firstMissing = 0
@@ -101,9 +109,9 @@ export function createChunkPicker(init: {
     !peer.near && (isOfZone(index) || (peer.remote && isOfPublicPeer(index)))
 
   /**
-   * Whether it is this node's turn to request a chunk. Each holder serves one downloader at a time, so the holders
-   * double each round, which is optimal (Mundinger, Weber and Weiss, 2008). Otherwise all would ask the first holder
-   * while their own uplinks sat idle.
+   * Whether it is this node's turn to request a chunk. Each holder serves one downloader at a time, so the number of
+   * holders doubles each round, which is optimal (Mundinger, Weber and Weiss, 2008). Without turns, all downloaders
+   * would queue at the first holder while their own uplinks sat idle.
    */
   const isTurn = (index: number): boolean =>
     owners.isAmongFirst(index, availability.among[index]!, id => {
@@ -184,7 +192,8 @@ export function createChunkPicker(init: {
         if (complete(peer)) return
         inOrder = false
         if (now - peer.newsAt < IDLE_MS) active.push(id)
-        // A peer that gains only chunks that this node already has is evidently not fetching across zones.
+        // A peer can be a gateway only if it recently gained a chunk that this node lacked. Otherwise it is evidently
+        // not fetching from other zones.
         if (peer.near && now - peer.broughtAt < IDLE_MS) bringing.push(id)
       })
       owners.regroup(active)

@@ -7,11 +7,15 @@ const MIN_WINDOW_BYTES = 4 * 1024
 /** Once the window reaches this size without long delays, pacing is switched off. */
 const UNPACED_WINDOW_BYTES = 256 * 1024
 /**
- * Thresholds for trying a link without pacing, which saves round trips that are slow on busy hosts. The trial starts
- * when `bytes` arrive within about TARGET_DELAY_MS, and must reach `proof` bytes/ms within `samples` measurements.
+ * Thresholds for switching pacing off on trial, since its round trips are slow on busy hosts. The trial starts when
+ * `bytes` arrive within about TARGET_DELAY_MS. Pacing resumes unless the rate reaches `proof` bytes/ms within `samples`
+ * measurements.
  */
 const TRIAL = { bytes: 128 * 1024, samples: 4, proof: 750 } as const
-/** The target queueing delay, above the fastest delivery seen. Probes share the link and wait in the same queue. */
+/**
+ * The target queueing delay, measured relative to the fastest delivery seen. It is kept short because membership probes
+ * wait in the same queue.
+ */
 const TARGET_DELAY_MS = 250
 /**
  * Raises the target delay by `factor` times the median lateness of recent timers. Otherwise a CPU-starved host would
@@ -41,9 +45,9 @@ export interface CreditRequest<Id> {
  * Receiver-side congestion control: limits the bytes in flight from all senders so that they queue for at most
  * TARGET_DELAY_MS. A longer queue delays probes and handshakes by seconds, and starves senders until they seem dead.
  *
- * As in LEDBAT (RFC 6817) the signal is delay, and Little's law gives the rate. A fast link is recognised after
- * 128 KiB, and pacing stops. The window grows by half per round trip, where TCP's doubles, because a traffic shaper's
- * initial burst samples fast and the overshoot must stay small when it ends.
+ * As in LEDBAT (RFC 6817) the congestion signal is delay, and Little's law gives the rate. A fast link is recognised
+ * after 128 KiB, and pacing stops. The window grows by half per round trip instead of doubling as in TCP: a traffic
+ * shaper's initial burst makes a link look fast, and slower growth limits the overshoot when the burst ends.
  */
 export interface CongestionControl<Id> {
   /** Whether pacing is off, so that senders need no credit. */

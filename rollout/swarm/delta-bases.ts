@@ -10,8 +10,8 @@ const MAX_BASE_BYTES = 2 * CHUNK.max
 export type DeltaBases = (index: number) => readonly ChunkRef[]
 
 /**
- * Finds delta bases for an image's new chunks, in the one of `others` that shares the most bytes with it. If none
- * shares any, there are no bases. Pure.
+ * Finds delta bases for an image's new chunks. The bases come from whichever image in `others` shares the most bytes
+ * with this one. If no image shares any, there are no bases. Pure.
  */
 export function createDeltaBases(chunks: readonly ChunkRef[], others: readonly (readonly ChunkRef[])[]): DeltaBases {
   const wanted = new Set(chunks.map(({ digest }) => digest))

@@ -3,12 +3,16 @@ import type { ChunkRun } from './chunk-picker.ts'
 import type { SwarmEffect, SwarmPeer } from './types.ts'
 
 /**
- * The largest request window per peer. Chunks waiting for the disk count against it, so it exceeds the write buffer.
+ * The largest request window per peer. It must exceed the disk write buffer, because chunks that are waiting to be
+ * written still count against the window.
  */
 export const MAX_WINDOW_BYTES = 16 * 1024 * 1024
 /** The smallest request window, also used until a peer's rate is known. */
 export const MIN_WINDOW_BYTES = 96 * 1024
-/** A peer's window covers one round trip plus this time. More would only queue there while other peers are idle. */
+/**
+ * A peer's window holds the data that it can send in one round trip plus this time. Further requests would only queue
+ * at that peer while others are idle.
+ */
 const PIPELINE_MS = 150
 
 /** The outstanding requests of one download, by peer and by chunk. */

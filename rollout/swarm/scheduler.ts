@@ -6,8 +6,9 @@ import { MAX_WINDOW_BYTES, type Requests } from './requests.ts'
 import type { SwarmInit, SwarmPeer } from './types.ts'
 
 /**
- * A seed's window is doubled while more than this many windows per peer are missing, so that its unique chunks spread
- * sooner. Near the end, a long queue at the seed would delay the other downloaders.
+ * A seed's request window is doubled early in a download, so that chunks that only the seed has spread sooner. The
+ * boost ends when the missing bytes fall to this many windows per peer, because near the end a long queue at the seed
+ * would delay the other downloaders.
  */
 const SEED_BOOST_WINDOWS = 8
 /** The seed's window is not doubled at the very start, when it would delay other downloaders' handshakes. */
@@ -24,11 +25,12 @@ const MIN_SOURCES = 3
 /** The half-life of the count of recently received bytes. */
 const HALF_LIFE_MS = 1_000
 /**
- * The count of recently received bytes (about 12 Mbit/s) at which whole segments are requested. That saves CPU, but on
- * a slower link each segment takes seconds per hop, and a downloader never makes up that delay.
+ * Whole segments are requested once the count of recently received bytes reaches this value (about 12 Mbit/s). That
+ * saves CPU. On a slower link, a segment would take seconds to pass from one peer to the next, and the download would
+ * never make up that delay.
  */
 const BULK_BYTES = 2 * 1024 * 1024
-/** How long a download may request whole segments before it must have reached the rate of BULK_BYTES. */
+/** On a fast link, a new download requests whole segments for this long even without having reached BULK_BYTES. */
 const BULK_TRIAL_MS = 3_000
 /** Requests to a peer that has been silent this long no longer count against the total limit. */
 const SILENT_MS = 2_000
@@ -37,7 +39,8 @@ const SILENT_MS = 2_000
  */
 const OVERDUE_MS = 30_000
 /**
- * The maximum size of a run of chunks, and the minimum request in a large window. A request costs a chunk's CPU time.
+ * The maximum size of a run of chunks. A large window must also have this much room before more is requested, because
+ * each request costs about as much CPU time as a chunk.
  */
 const BATCH_BYTES = 1024 * 1024
 /** How long an idle node waits for another downloader to fetch a chunk before it asks the seed directly. */
@@ -164,7 +167,7 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
     received(now, peer, index) {
       lastChunkAt = now
       if (peer === undefined) return
-      // A chunk that took longer than the half-life counts only in part as recent.
+      // If a chunk took longer than the half-life to arrive, count only a proportional share of its bytes as recent.
       const share = Math.min(1, HALF_LIFE_MS / Math.max(1, now - (peer.asked.get(index)?.at ?? now)))
       recent = { bytes: recentBytesAt(now) + chunks[index]!.length * share, at: now }
     },

@@ -1,14 +1,17 @@
 import type { ChunkRef } from '../../protocol/index.ts'
 
-/** The target number of segments, chosen like BitTorrent's piece count: each hop adds one segment's transfer time. */
+/**
+ * The target number of segments per image, similar to BitTorrent's piece count. Segments must be small, because each
+ * peer that relays an image adds one segment's transfer time.
+ */
 const TARGET_SEGMENTS = 256
-/** The largest segment. With its record heads, it still fits one frame. */
+/** The maximum size of a segment, chosen so that it fits in one frame together with its chunks' record headers. */
 const MAX_SEGMENT_BYTES = 500 * 1024
 
 /**
- * Groups consecutive chunks into segments that are requested together. All downloaders cut at the same positions, so a
- * segment stays whole from hop to hop instead of fragmenting into single chunks. Segments are not on the wire: a peer
- * that cuts differently only causes more messages and elects different zone gateways.
+ * Groups consecutive chunks into segments that are requested together. All downloaders use the same boundaries, so a
+ * segment passes whole from peer to peer instead of fragmenting into single chunks. Segments are not part of the wire
+ * protocol: a peer with different boundaries only causes more messages and elects different zone gateways.
  */
 export interface ImageSegments {
   /** For each chunk, the index of the first chunk of its segment. */

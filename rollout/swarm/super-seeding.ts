@@ -15,13 +15,16 @@ export interface Downloader {
 export interface SuperSeedAnswer {
   readonly granted: readonly number[]
   /**
-   * The declined chunks. With `firstCopy`, also up to MAX_REPORTED others that went to other peers and are not reported
-   * yet.
+   * The requested chunks that were declined. With `firstCopy`, it also lists up to MAX_REPORTED unrequested chunks that
+   * were sent to other peers and not yet reported to this downloader.
    */
   readonly given: readonly number[]
 }
 
-/** Limit on the unrequested chunks reported per answer: about 50 kB, a twelfth of their size in the index. */
+/**
+ * The maximum number of unrequested chunks listed in one answer. The list then takes about 50 kB, a twelfth of what the
+ * same chunks take in the image's index.
+ */
 const MAX_REPORTED = 16_384
 
 export function createSuperSeeder(chunks: number): SuperSeeder {

@@ -108,7 +108,7 @@ test.each([
   ['input', withHost({ state: z.enum(['up']).nullable() }), '.hosts[].state lost the value "down"'],
   ['input', withHost({ zone: z.string() }), '.hosts[].zone is now required'],
 ] as const)(
-  'the comparison of %s schemas between releases reports only breaking changes (%#)',
+  'breakingChanges reports only the incompatible changes to an %s schema (%#)',
   (direction, next, expected) => {
     const changes = breakingChanges(z.toJSONSchema(OLD) as Schema, z.toJSONSchema(next) as Schema, direction, '')
     expect(changes.at(-1)).toBe(expected)

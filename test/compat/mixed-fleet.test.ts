@@ -166,7 +166,7 @@ test('deploys and restarts a release on the new host only, with old daemons as v
   expect(await ctl.run('deploy', writeRelease(box, 'worker', { select: { fleetd: 'new' } }))).toMatchObject({ code: 0 })
   expect(await ctl.run('restart', 'worker', '--min-healthy', '100ms')).toMatchObject({ code: 0 })
 
-  // Restart the old daemon to check that it stored nothing about the release that would prevent it from starting.
+  // Restart the old daemon, to check that it can still start with whatever state it stored during the deploy.
   oldDaemon = await oldDaemon.restart()
   const old = ctlOf('old', 'old')
   await membersThat(old, 3, serves('v3'))

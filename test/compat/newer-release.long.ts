@@ -85,7 +85,8 @@ test("preserves a newer release's unknown fields and rejects its unknown critica
     async () => (await ctl.json<LedgerView>('ledger', 'show', 'web')).voters.length === 3,
   )
 
-  // Start a plan with an unknown field through a current daemon. Its ledger write must keep the newer `quota` field.
+  // Start a plan with an unknown field through a current daemon. When that daemon writes the ledger, it must keep the
+  // `quota` field that the newer daemon added.
   const plan = await asNewer(PLAN, rolloutOf('v2'), body => ({ ...body, pace: 3 }))
   await ctl.json('rollout', 'approve', plan.file)
   await allRun('v2')

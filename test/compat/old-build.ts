@@ -29,7 +29,7 @@ function releaseAt(version: string, commit: string): OldRelease {
 export const V0_1: OldRelease = releaseAt('0.1', '36cb64e9d40ee1c0e9040ba31695034d7f129636')
 export const V0_2: OldRelease = releaseAt('0.2', 'b4a3b74ff3e665f077238a871ea65544b690fc83')
 
-// "Old" without a version means 0.1, the last release before `fleetctl deploy`.
+// The OLD_* constants refer to 0.1, the last release without `fleetctl deploy`.
 export const OLD_COMMIT: string = V0_1.commit
 export const OLD_ROOT: string = V0_1.root
 export const OLD_FLEETD: string = V0_1.fleetd

@@ -8,7 +8,8 @@ import { type Daemon, FLEETCTL, type Sandbox, sandbox } from '../support/daemons
 import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 import { isAlive, membersThat, type Operator, operator } from './support.ts'
 
-// Version 0.2 does not support preDeploy. These tests check that it cannot start a rollout that would skip the command.
+// Version 0.2 does not support preDeploy. These tests check that neither fleetctl 0.2 nor fleetd 0.2 can start a
+// rollout that would skip a release's preDeploy command.
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 

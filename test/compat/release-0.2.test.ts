@@ -41,8 +41,8 @@ const runs =
     status === 'alive' && layers.some(layer => layer.version === `shop:${version}` && layer.state === 'running')
 
 /**
- * Writes a project and returns the arguments to deploy it. It has a .env file, which fleetctl 0.2 includes in the
- * image.
+ * Writes a project and returns the arguments to deploy it. The project has a .env file, which fleetctl 0.2 includes in
+ * the image.
  */
 function deployOf(version: string): string[] {
   const run = { command: COMMAND, secrets: ['DATABASE_URL'], stopTimeout: '1s' }

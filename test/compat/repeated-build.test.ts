@@ -10,7 +10,7 @@ import { appLayer, buildApp, operator, rolloutOf, startsOn, writeApp } from './s
 
 const MTIME_SECONDS = 1_700_000_000
 
-/** Functions that write source trees which fleetctl 0.1 and later versions pack into different images. */
+/** Each function writes a source tree for which fleetctl 0.1 builds a different image than later versions do. */
 const TREES: Readonly<Record<string, (directory: string) => void>> = {
   key: directory => copyFileSync(box.operatorKey, join(directory, 'operator.key')),
   bytecode(directory) {

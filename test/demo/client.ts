@@ -6,7 +6,7 @@ export interface Tally {
   firstFailures: number
   /** Requests whose retries also failed: the errors that a user would have seen. */
   failed: number
-  /** The largest number of hosts that were unhealthy in a single check. */
+  /** The largest number of hosts that were unhealthy in the same poll. */
   maxDown: number
   /** The number of responses with each body, such as `v1`. */
   readonly answers: Map<string, number>
@@ -37,7 +37,7 @@ export const answersOf = (ports: readonly number[]): Promise<string[]> =>
 
 /**
  * Sends requests round-robin, like a load balancer. A failed request is retried on the next `mayBeDown` hosts in
- * parallel, since any of them may be down but not all. Also polls every host to measure how many are down at once.
+ * parallel, of which at least one should be up. Also polls every host to measure how many are down at once.
  */
 export function startClient(
   ports: readonly number[],

@@ -192,7 +192,8 @@ async function story(): Promise<void> {
  */
 async function killNextHolder(daemons: readonly Daemon[]): Promise<{ daemon: Daemon; token: number }> {
   const offsets = daemons.map(daemon => daemon.log().length)
-  // Wait for disrupt-begin: a daemon killed before it stores its permit would release it and request a new one.
+  // Wait for the disrupt-begin event, by which time the permit is on disk. A daemon killed earlier would release its
+  // permit after restarting and request a new one.
   const holders = () =>
     daemons.flatMap((daemon, at) => {
       const begun = /"token":(\d+),"event":"disrupt-begin"/.exec(daemon.log().slice(offsets[at]))

@@ -127,7 +127,7 @@ function known(computers: ReadonlyMap<string, Computer>, name: string): Computer
   return found
 }
 
-/** Runs a command. If the document shows its output, retries until that matches, because state takes time to spread. */
+/** Runs a command. Reruns it until it prints the documented output, if any, because changes take time to spread. */
 async function type(computer: Computer, { line, prints, code }: Step, seconds: number): Promise<string> {
   let saw = { code: -1, output: '' }
   const once = async (): Promise<boolean> => {

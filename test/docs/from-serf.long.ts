@@ -7,7 +7,7 @@ import { NAMESPACES } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { follow } from './follow.ts'
 
-// Runs docs/guides/from-serf.md on three hosts with real Serf agents, and fires a user event after each of its commands.
+// Runs docs/guides/from-serf.md on three hosts with real Serf agents, and fires a user event after each command.
 
 const GUIDE = readFileSync(resolve(import.meta.dirname, '../../docs/guides/from-serf.md'), 'utf8')
 const NAMES = ['alpha', 'beta', 'gamma']

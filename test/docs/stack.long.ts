@@ -46,7 +46,7 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
     expect(Number(orders)).toBeGreaterThan(1_000)
   })
 
-  test('preDeploy ran once for each deploy, and not in the rollback', async () => {
+  test('preDeploy ran once for each deploy, and did not run for the rollback', async () => {
     const read = (name: string) =>
       type('cat /var/lib/fleetd/layers/web/jobs/preDeploy.log 2>&- || :', hosts.computers.get(name))
     const production = (await read('prod1')) + (await read('prod2'))

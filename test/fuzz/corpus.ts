@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync
 import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, 'corpus')
-/** The size limit for a corpus input stored in the repository. Each target's seeds cover the larger worst cases. */
+/** The size limit for a corpus input stored in the repository. Larger worst cases come from a target's `seeds`. */
 const MAX_BYTES = 4 * 1024
 const FINDING = 'found-'
 

@@ -11,7 +11,7 @@ const BATCH = 256
 const WARM_UP = 5_000
 /** Allowed heap growth per run: enough for the fuzzer's own state, but not for a per-input leak. */
 const GROWTH = 24 * 1024 * 1024
-/** The maximum number of distinct rejection messages tracked. A decoder that quotes its input has endless variants. */
+/** Caps the distinct rejection messages tracked, because a decoder that quotes its input can produce any number. */
 const MAX_KINDS = 100
 
 export interface Finding {
@@ -54,8 +54,8 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
   let taken = 0
   let slowest = 0
   /**
-   * Inputs slower than this many milliseconds are timed again with coverage off. The threshold decays, so that the
-   * slowest input below the stall limit is also found.
+   * Inputs slower than this many milliseconds are timed again with coverage off. The threshold falls after each batch,
+   * so that the slowest input is measured even if it stays below STALL.
    */
   let bar = 1
   let before: number | undefined
@@ -113,7 +113,8 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
         coverage.count(fresh)
         pool.push(input)
       }
-      // Record coverage that depends on earlier inputs too, or it would count as new in every batch.
+      // Also record the whole batch's coverage. Code that runs only after certain earlier inputs may be missed by the
+      // reruns above, and would then count as new in every batch.
       coverage.count(reached)
     }
     bar *= 0.999

@@ -66,7 +66,7 @@ function scramble(random: Random, bytes: Uint8Array, others: readonly Uint8Array
         copy.subarray(at),
       )
     default: {
-      // Insert a msgpack header whose 1-, 2- or 4-byte length has no matching data.
+      // Insert a msgpack header whose 1-, 2- or 4-byte length field claims data that is not there.
       const tag = random.pick([0xc4, 0xc5, 0xc6, 0xd9, 0xda, 0xdb, 0xdc, 0xdd, 0xde, 0xdf, 0xc7, 0xd4, 0xc1])!
       return join(copy.subarray(0, at), Uint8Array.of(tag, 0xff, 0xff, 0xff, 0xff), copy.subarray(until))
     }

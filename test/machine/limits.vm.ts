@@ -10,7 +10,8 @@ const DATA = '/var/lib/fleetd/data/hog'
 const POLL = { timeout: 600_000, interval: 2_000 }
 
 /**
- * A Perl program that allocates 200 MB if the file `eat` exists in its data directory, and busy-loops if `spin` does.
+ * A Perl program that is controlled by files in its data directory: it allocates 200 MB if `eat` exists, and busy-loops
+ * if `spin` exists.
  */
 const HOG = `
 chdir $ENV{FLEET_DATA};
@@ -27,7 +28,7 @@ let vm: Vm
 beforeAll(async () => {
   lab = await openLab()
   vm = await lab.boot('m1')
-  // Enable the systemd sandbox, which the example disables. New installations have it, and it makes cgroups read-only.
+  // Enable the systemd sandbox, which makes cgroups read-only. The example disables it, but new installations use it.
   // The sandbox also hides the disks, so remove the example's machine layer from the configuration.
   await vm.run(`set -e
     printf 'group: ${GROUP}\\nlogFormat: pretty\\n' >/run/fleetd.yaml

@@ -21,8 +21,8 @@ export const EXAMPLE = join(ROOT, 'examples/machine')
 const TEST_OVERLAY = join(import.meta.dirname, 'overlay')
 const CACHE = resolve(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'fleetd-test/machine')
 /**
- * How long an unused system image stays cached; longer than any test runs. Each image takes nearly 1 GB, and any change
- * to fleetd makes it obsolete.
+ * How long an unused system image stays cached. This is longer than any test runs, but still short, because each image
+ * takes nearly 1 GB and any change to fleetd makes it obsolete.
  */
 const KEEP_UNUSED_MS = 60 * 60_000
 

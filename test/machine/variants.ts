@@ -23,8 +23,8 @@ export function writeVariant(from: string, to: string, changes: Changes): void {
 }
 
 /**
- * Applies `changes` to a file system image, given in debugfs syntax such as `disk.img?offset=N`. Written files are made
- * executable.
+ * Applies `changes` to the image `fileSystem`, which is a path in debugfs syntax such as `disk.img?offset=N`. Written
+ * files are made executable.
  */
 export function changeFiles(fileSystem: string, changes: Changes, scratch: string): void {
   const source = join(scratch, 'changed-file')
@@ -41,7 +41,7 @@ export function changeFiles(fileSystem: string, changes: Changes, scratch: strin
   }
 }
 
-/** Runs a debugfs request and returns stderr without the version line. The exit code is 0 even on errors. */
+/** Runs a debugfs request and returns stderr without the version line, because debugfs exits with 0 even on errors. */
 function debugfs(fileSystem: string, request: string): string {
   const { stderr } = spawnSync('debugfs', ['-w', '-R', request, fileSystem], { encoding: 'utf8' })
   return stderr.split('\n').slice(1).join('\n').trim()

@@ -4,7 +4,7 @@ import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 // Tests false claims that a compromised member makes about other members.
 
 test.each(['suspicion', 'dismissal'] as const)(
-  'ignores a %s of a nonexistent incarnation and still refutes a real suspicion',
+  'ignores a %s of an incarnation that it never had, and still refutes a valid suspicion',
   kind => {
     const one = bench()
     const liar = nodeNumber(1)

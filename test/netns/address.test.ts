@@ -55,7 +55,7 @@ describe.skipIf(lacks(...NAMESPACES))('host address changes', () => {
     await allKnow('n2', '10.77.0.103')
   }, 120_000)
 
-  test('a restarted daemon behind a firewall dials its only live peer at the new address', async () => {
+  test("a daemon restarted behind a firewall dials its only live peer at that peer's new address", async () => {
     const [caller, ...others] = daemons as [Daemon, ...Daemon[]]
     hosts[0]!.drop('tcp dport 7946')
     for (const daemon of [caller, others[0]!, others[1]!]) {

@@ -77,12 +77,12 @@ describe.skipIf(lacks(...NAMESPACES))('hosts with container bridges', () => {
     expect(await addressesAt(first, 'n1')).toContain(multiaddr(addressOf(1)))
   }, 120_000)
 
-  test('--interface rejects an unknown name with the valid choices, and waits for a late address', async () => {
+  test('--interface lists the valid names if given an unknown one, and waits for an interface to get an address', async () => {
     const host = hostAt(world, lan, 0, host => host.plug(world.lan(), 'wg0', []))
     const [program, ...args] = [...host.within, FLEETD, '--data-dir', join(box.dir, 'typo'), '--interface', 'eth7']
     const refused = spawnSync(program!, args, { encoding: 'utf8', timeout: 60_000 })
     expect(refused.stderr).toContain('set --interface to one of eth0, lo, wg0')
-    // The interface may appear later, so the exit code must not be 2, after which systemd does not restart fleetd.
+    // systemd must restart fleetd, because the interface may appear later. Exit code 2 would prevent that restart.
     expect(refused.status).toBe(8)
 
     const daemon = await box.start({ ...on(host), init: true, within: [...host.within, 'env', 'FLEETD_INTERFACE=wg0'] })

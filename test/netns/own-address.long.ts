@@ -41,7 +41,7 @@ describe.skipIf(lacks(...NAMESPACES))('hosts that share the address 172.17.0.1',
       await allSee(observers, { n0: 'alive', n1: 'alive', n2: 'alive', n3: 'failed' })
       for (const { stdout } of await Promise.all(observers.map(observer => observer.ctl('doctor'))))
         expect(stdout).toContain('n3 has failed: the host is up, but fleetd is not running')
-      // The failure detector takes a refused dial as proof of a crash.
+      // Check that the dials were refused, because the failure detector takes a refusal as proof of a crash.
       for (const observer of observers.slice(0, 2)) expect(observer.log()).toContain('"failure":"refused"')
     },
     BUILD_TIMEOUT_MS,

@@ -50,7 +50,8 @@ describe.skipIf(lacks(...NAMESPACES))('network faults among four hosts', () => {
     for (const [mine, theirs] of [halves, [...halves].reverse()] as const)
       for (const index of mine!) hosts[index]!.deafTo(...theirs!.map(addressOf))
     await passed(seconds)
-    // Without FULL, the partition lasts long enough for members to be suspected, but not always to be marked failed.
+    // In a short test run, the partition lasts long enough for members to be suspected, but not always to be marked
+    // failed.
     const lost = FULL ? ['failed'] : ['failed', 'suspect']
     for (const half of halves)
       await allSee(

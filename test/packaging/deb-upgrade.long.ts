@@ -110,7 +110,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { tim
     expect(debian.run('find', '/var/lib/fleetd', '-user', 'fleetd')).toBe('')
   })
 
-  test('keeps the unprivileged mode when 0.1 was removed but not purged', () => {
+  test('installing the package keeps the unprivileged mode if 0.1 was removed but not purged', () => {
     debian.run('dpkg', '-P', 'fleetd')
     installOld()
     debian.run('dpkg', '-r', 'fleetd')

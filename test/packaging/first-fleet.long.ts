@@ -46,7 +46,8 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new fleet on bare Debian hosts', () =
     makeDeb({ version, architecture: ownArchitecture(), out: checkout(out) })
 
   /**
-   * Runs a command on the laptop. It is offline, so builds and downloads run on the test host and write to its disk.
+   * Runs a command on the laptop. The laptop is offline, so builds and downloads run on the test host instead, and
+   * write to the laptop's disk.
    */
   async function type(command: string) {
     if (command === 'npm run package:deb') return packageOf(MANIFEST.version, 'packages')

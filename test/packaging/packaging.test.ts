@@ -47,7 +47,7 @@ test.skipIf(lacks('groff'))('groff renders the man pages without warnings', () =
 })
 
 test.skipIf(lacks('systemd-analyze'))(
-  "the unit's systemd-analyze exposure is below 3, and above 3 without its hardening",
+  "the unit's systemd-analyze exposure score is below 3 with its hardening, and above 3 without it",
   () => {
     const dir = mkdtempSync(join(tmpdir(), 'fleetd-unit-'))
     const exposure = (unit: string): number => {

@@ -54,7 +54,8 @@ const examplesIn = (page: string): string[] => [
   ...[...page.matchAll(/\.yaml <<'(\w+)'\n(.*?)^\1$/gms)].map(([, , body]) => body!),
 ]
 
-// Skip examples that the parsers reject: those show other file types. test/docs checks that the rest are valid.
+// Skip the examples that the parsers reject, which are other kinds of YAML file. The tests in test/docs check that
+// every deploy.yaml and fleetd.yaml example is valid.
 test('the schemas accept every example in the manual that the parsers accept', async () => {
   const examples = ['README.md', ...filesIn('docs', '.md')].map(read).flatMap(examplesIn)
   let accepted = 0

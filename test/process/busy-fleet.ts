@@ -5,7 +5,7 @@ import type { EvidenceList, MembersResult, RolloutStatusView } from '../../proto
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-/** Six real daemons with state for every fleetctl view: long names, an active rollout, a hotfix and a failed host. */
+/** Six real daemons with data for each fleetctl view: long names, an active rollout, a hotfix and a failed host. */
 export interface BusyFleet {
   readonly box: Sandbox
   readonly first: Daemon

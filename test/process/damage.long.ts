@@ -170,7 +170,7 @@ describe("damage to a voter's data directory", () => {
   })
 
   test.each(WAYS)(
-    'recovers all local state when every file but the key and the backup copies is %s',
+    'recovers all local state when every file is %s, except the node key and the backup copies',
     SLOW,
     async (_, how) => {
       const pid = await bodyAt(1, port, '/pid')
@@ -282,20 +282,24 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('resource exhaustion', () => 
   test.each([
     ['full', fill, () => rmSync(join(disk, 'filler'))],
     ['read-only', remount('ro'), remount('rw')],
-  ])('starts the app on a %s disk, and adopts it once the disk is writable', SLOW, async (state, harm, repair) => {
-    await run(victim, 'shutdown')
-    await victim.exited()
-    await expect(bodyAt(0, port)).rejects.toThrow()
-    harm()
-    const starting = victim.restart()
-    await serves(0)
-    const pid = await bodyAt(0, port, '/pid')
-    repair()
-    victim = await starting
-    expect(victim.log()).toMatch(new RegExp(`is ${state};.*only runs the installed programs`))
-    expect(victim.log()).toContain('adopted the program')
-    expect(await bodyAt(0, port, '/pid')).toBe(pid)
-  })
+  ])(
+    'starts the app on a %s disk, and adopts the running app once the disk is writable',
+    SLOW,
+    async (state, harm, repair) => {
+      await run(victim, 'shutdown')
+      await victim.exited()
+      await expect(bodyAt(0, port)).rejects.toThrow()
+      harm()
+      const starting = victim.restart()
+      await serves(0)
+      const pid = await bodyAt(0, port, '/pid')
+      repair()
+      victim = await starting
+      expect(victim.log()).toMatch(new RegExp(`is ${state};.*only runs the installed programs`))
+      expect(victim.log()).toContain('adopted the program')
+      expect(await bodyAt(0, port, '/pid')).toBe(pid)
+    },
+  )
 
   test('answers fleetctl while a client leaks connections', SLOW, async () => {
     const leaked: Socket[] = []

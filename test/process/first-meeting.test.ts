@@ -3,7 +3,7 @@ import { sandbox } from '../support/daemons.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 
-test('a host restarted before its first contact still joins the peers in its token', async () => {
+test('a host that restarts before reaching any peer still joins the peers listed in its invite token', async () => {
   const box = await sandbox()
   try {
     const port = await freePort()

@@ -32,7 +32,7 @@ afterAll(() => box?.close())
 const build = (path: string, version: string): string[] => ['image', 'build', path, '--name', 'a', '--version', version]
 const manifestFor = (fields: Partial<Manifest>): Manifest => manifestOf([], fields)
 
-test('an upload sends only missing chunks, and yields the same digest as a build by path', async () => {
+test('an upload sends only missing chunks, and gives the same digest as a build from a path on the host', async () => {
   const dir = workspace('head -c 9000000 /dev/urandom > big; echo key > key; chmod 600 key')
   const built = await first.json<Built>(...build(dir, 'v1'))
   expect(built.newChunks).toBe(built.chunks)
@@ -80,7 +80,7 @@ test('rejects an image that exceeds the quota without evicting other images', as
   expect(await first.json('image', 'list')).toEqual(before)
 })
 
-test('fails an upload and names the file if it changes after it was scanned', async () => {
+test('an upload fails and names the file if a file changes after it was scanned', async () => {
   const dir = workspace('echo one > file')
   const measured = await measure(context, await openSource(dir, {}, signal))
   sh(dir, 'echo other > file')

@@ -97,7 +97,7 @@ describe('ignored or adjusted input', () => {
     expect(await daemon.ctl(...line.split(' '))).toMatchObject({ code: 0, stderr: '' })
   })
 
-  test('prints an error as a single document with --format json', async () => {
+  test('with --format json, prints an error and its warnings as a single JSON document', async () => {
     const { stderr } = await daemon.ctl('--format', 'json', 'rtt', 'nobody', '--timeout', '1m', '--timeout', '2m')
     expect(JSON.parse(stderr)).toMatchObject({
       error: { code: 'not-found' },

@@ -48,7 +48,7 @@ const verify = async (...args: string[]): Promise<{ code: number; logs: AuditVer
 const folderOf = (daemon: Daemon): string => join(daemon.dir, 'audit')
 const newest = (daemon: Daemon): string => join(folderOf(daemon), readdirSync(folderOf(daemon)).sort().at(-1)!)
 
-/** Returns the highest sequence number among the signed heads of `node`'s audit log that its peers store. */
+/** Returns the sequence number of the newest signed head (checkpoint) of `node`'s audit log that its peers store. */
 async function keptHead(node: string): Promise<number> {
   const { stdout } = await daemons[0]!.ctl('audit', 'export', node)
   const { fleet, heads } = JSON.parse(stdout.slice(0, stdout.indexOf('\n'))) as AuditPage
@@ -129,7 +129,7 @@ describe('the audit log', () => {
     expect(shop.disruptions()).toEqual([])
   }, 180_000)
 
-  test('verifies every log against the heads that peers store, and detects an edited export', async () => {
+  test('verifies every log against the signed log heads stored on peers, and detects an edited export', async () => {
     await eventually('every log to be known to others', async () => {
       const { code, logs } = await verify()
       return code === 0 && logs.length === NAMES.length && logs.every(log => log.witnesses >= 3 && log.heads >= 1)
@@ -170,7 +170,7 @@ describe('the audit log', () => {
     expect((await verify('n2')).logs[0]).toMatchObject({ name: 'n2', problems: [] })
   }, 60_000)
 
-  test('detects truncation from the heads that peers store, even after new entries are appended', async () => {
+  test('uses the signed log heads stored on peers to detect truncation, even after new entries are appended', async () => {
     const n3 = daemons[3]!
     const last = (await audit(n3)).entries.at(-1)!.seq
     await eventually('others to keep its end', async () => (await keptHead('n3')) >= last)

@@ -20,7 +20,8 @@ test('an offline device applies a plan from a bundle, and the group converges wh
   await at.inPort()
   await at.reaches(at.shore, 'done')
   await at.shows(at.shore, 'nav:v1')
-  // Poll, because on a busy machine `ship` may briefly mark the voter `shore` as failed and report its local status.
+  // Poll, because on a busy machine `ship` may briefly mark the voter `shore` as failed, and then report its own view
+  // of the rollout instead of the ledger's.
   await eventually(
     'both to say the same',
     async () => isDeepStrictEqual(await at.status(at.ship), await at.status(at.shore)),

@@ -93,7 +93,7 @@ test('text output lists each ack and response, followed by the totals', async ()
   ])
 })
 
-test("monitor streams queries, member changes and log lines below the daemon's log level", async () => {
+test("monitor streams queries, member changes and log lines, including lines below the daemon's log level", async () => {
   const child = spawn(process.execPath, [
     ...[FLEETCTL, '--api', `unix:${daemons[4]!.socket}`, '--format', 'json'],
     ...['monitor', '--log-level', 'trace'],
@@ -129,7 +129,7 @@ test('force-leave rejects a live node, and lets any member remove or prune a fai
   expect(alive.stderr).toContain('n4 is alive; run "fleetctl leave" on it')
 
   expect((await asked.ctl('reachability')).code).toBe(0)
-  // A frozen daemon is still listed as alive for a moment, which reachability must detect.
+  // A frozen daemon is still listed as alive for a moment. `fleetctl reachability` must report it as missing.
   victim.kill('SIGSTOP')
   const missing = await asked.ctl('reachability', '--timeout', '1500ms')
   expect(missing.code).toBe(1)

@@ -155,7 +155,7 @@ test('returns a 401 problem document for a missing or wrong token', async () => 
     problem: { code: 'unauthenticated', detail: expect.stringContaining('the token is wrong') },
   })
   expect(await ask('/v1/info', { authorization: `Basic ${TOKEN}` })).toMatchObject({ status: 401 })
-  // The body exceeds every route's limit, so a 401 shows that it was not read.
+  // The body exceeds every route's size limit, so a 401 rather than a 413 shows that the body was not read.
   expect(await ask('/v1/tags', {}, 'x'.repeat(100_000))).toMatchObject({ status: 401 })
   expect(await ask('/v1/info', bearer(TOKEN))).toMatchObject({ status: 200, problem: { id: info.id } })
 

@@ -60,7 +60,7 @@ const available = async (): Promise<string[]> =>
     .filter(each => each.available)
     .map(each => each.nodeName)
 
-test('a drain holds its permit across restarts, and rollouts skip the host until it is undrained', async () => {
+test('a drained host keeps its permit across restarts, and rollouts skip it until it is undrained', async () => {
   expect(await node('drain', 'n2', '--reason', 'new disk')).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/n2 is drained; put it back into service/),

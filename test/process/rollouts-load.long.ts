@@ -79,7 +79,7 @@ test('an undo at 200 requests per second fails no request if clients retry once'
   expect(retried).toBeGreaterThan(0)
 }, 120_000)
 
-test('a canary that fails is undone within 10 s of its health deadline, and no other node is touched', async () => {
+test('a failing canary is rolled back within 10 s of its health deadline, and no other node is touched', async () => {
   const before = daemons.map(program)
   expect(await start('v3', '--strategy', 'canary', '--detach')).toMatchObject({ code: 0 })
   const undone = await reaches('rolled-back')

@@ -23,7 +23,7 @@ import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { disruptions } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 
-// Invalid plans, submitted to every node and also broadcast by a rogue member.
+// Tests that nodes reject invalid plans, both when submitted to their API and when broadcast by a rogue member.
 
 let box: Sandbox
 /** The unmodified daemons: three in group web and one in group db. */
@@ -125,7 +125,10 @@ const changed = (bytes: Uint8Array): Uint8Array => {
   other[Buffer.from(bytes).indexOf('shop:v1')]! ^= 1
   return other
 }
-/** Label, plan, HTTP status, reason, and whether a node outside the group can detect the fault. */
+/**
+ * Each case has a label, a plan, the expected HTTP status and error, and whether a node outside the plan's group can
+ * detect that the plan is invalid.
+ */
 const CASES: readonly [string, () => Uint8Array, number, RegExp, boolean][] = [
   ['forged', () => signed({}, generateKeyPair()), 403, /not signed by an operator/, true],
   ['tampered with', () => changed(signed({})), 403, /does not verify/, true],

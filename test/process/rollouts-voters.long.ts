@@ -148,7 +148,7 @@ describe('permanent loss of three of five voters', () => {
     all.daemons.get('n2')!.ctl('--timeout', '60s', 'ledger', 'recover', 'web', '--reason', 'the rack burnt', ...args)
   const named = (): string[] => gone.flatMap(name => ['--lost', name])
 
-  test('rejects a recovery while a quorum responds, or unless every lost voter is listed', async () => {
+  test('rejects a ledger recovery if a quorum still responds, or if --lost omits a lost voter', async () => {
     const whole = await recover('--lost', 'n1')
     expect(whole).toMatchObject({ code: 5, stderr: expect.stringMatching(/5 of the 5 voters .* is not lost/) })
     for (const name of gone) await all.lose(name)
@@ -226,7 +226,7 @@ test('a group created after the founder is lost needs a ledger recovery before i
       return members.length === 2
     })
     expect(await n1.ctl('ledger', 'show', 'db')).toMatchObject({ code: 7 })
-    // Use the ID: since their restart, the survivors do not know the founder's name.
+    // Pass the founder's node ID, because the survivors forgot its name when they restarted.
     const done = await n1.ctl('--timeout', '60s', 'ledger', 'recover', 'db', '--lost', id, '--reason', 'it is gone')
     expect(done.code, done.stderr).toBe(0)
     const started = await n1.ctl(

@@ -144,7 +144,7 @@ describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', { timeo
     })
   })
 
-  test('join -replay runs the handlers for past user events, once', async () => {
+  test('join -replay runs the handlers once for each past user event, even if the join is repeated', async () => {
     const names = await same(async side => {
       const joins = [await side.on('b', 'join', '-replay', side.target)]
       await ran(side, 'b', 'user', userEvent('two words'))

@@ -15,11 +15,11 @@ export interface Shops {
   sickness(name: string): string
   /** Runs `rollout start` for this version of the `shop` image. */
   start(version: string, ...flags: string[]): Promise<CtlResult>
-  /** Like `start`, but detached. It must succeed. */
+  /** Like `start`, but passes --detach and asserts that the command succeeds. */
   started(version: string, ...flags: string[]): Promise<void>
   status(): Promise<RolloutStatusView>
   reaches(phase: RolloutStatusView['phase']): Promise<RolloutStatusView>
-  /** Runs a `rollout` subcommand on the group. It must succeed. */
+  /** Runs a `rollout` subcommand on the group, and asserts that it succeeds. */
   verb(...args: string[]): Promise<void>
   explain(name: string): Promise<string>
   /** The disruptions that the daemons have logged since `forget`. */

@@ -109,7 +109,7 @@ test('shutdown deregisters services, drains and stops the program; the next star
   expect(journal()).toEqual(['drain', 'stop', 'start', 'undrain'])
 }, 60_000)
 
-test('FleetLock allows a reboot once the host is drained, and refuses it if the hook fails', async () => {
+test('FleetLock allows a reboot once the host is drained, and refuses the reboot if the drain hook fails', async () => {
   forget()
   set('no-drain')
   expect(await fleetLock('pre-reboot')).toMatchObject({ status: 409, text: expect.stringMatching(/drain: exit 1/) })

@@ -54,7 +54,7 @@ test(
 )
 
 test(
-  'an unused ledger survives a restart and the replacement of all hosts; a new host finds it',
+  'a new host finds an unused ledger after all other hosts have been replaced and then restarted',
   async () => {
     let hosts = await box.fleet(3, () => QUICK)
     await votersBecome(hosts[0]!, hosts)
@@ -89,7 +89,7 @@ test(
 )
 
 test(
-  'a host that joins after quorum loss reports the loss on the first line, with a recovery command',
+  'status commands on a host that joins after quorum loss report the loss first, and show how to recover',
   async () => {
     const hosts = await box.fleet(3, () => HOST)
     await votersBecome(hosts[2]!, 3)
@@ -117,7 +117,7 @@ test(
 )
 
 test(
-  'among fleetd 0.1 voters, a current daemon replaces a failed voter and hands over its vote on leave',
+  'a current daemon among fleetd 0.1 voters replaces a failed voter, and hands over its vote when it leaves',
   async () => {
     await buildOldRelease()
     const old = { ...HOST, program: OLD_FLEETD }

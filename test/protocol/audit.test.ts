@@ -120,7 +120,7 @@ describe('an audit log', () => {
     expect(examine([...lines.slice(2), said.line], heads)).toMatchObject({ first: 3, last: 5, problems: [] })
   })
 
-  it('detects a truncated log by comparing it with stored heads', () => {
+  it('detects a truncated log by comparing it with stored hashes of its entries', () => {
     fc.assert(
       fc.property(log(2), fc.nat(), ({ lines, heads }, cut) => {
         const left = 1 + (cut % (lines.length - 1))
@@ -130,7 +130,7 @@ describe('an audit log', () => {
     )
   })
 
-  it('detects a rewritten and rehashed entry by comparing the log with a stored head', () => {
+  it('detects a rewritten and rehashed entry by comparing the log with a previously stored hash', () => {
     fc.assert(
       fc.property(fc.array(what, { minLength: 2, maxLength: 8 }), fc.nat(), fc.nat(), (whats, place, kept) => {
         const { heads } = logOf(whats)

@@ -8,7 +8,10 @@ const noise = (bytes: number): Buffer =>
   createCipheriv('aes-128-ctr', Buffer.alloc(16), Buffer.alloc(16)).update(Buffer.alloc(bytes))
 const CONTENT = Buffer.concat([noise(1_500_000), Buffer.alloc(700_000), noise(300_000)])
 
-/** Returns the chunk lengths and the overall digest. The source overwrites each buffer after yielding it. */
+/**
+ * Splits `content` into chunks, and returns their lengths and the overall digest. The content arrives in buffers of the
+ * given `sizes`, each of which is overwritten once the chunker has read it.
+ */
 async function cutUp(content: Buffer, sizes: readonly number[]): Promise<{ lengths: number[]; digest: string }> {
   async function* pieces(): AsyncGenerator<Uint8Array> {
     for (let at = 0, turn = 0; at < content.byteLength; turn++) {

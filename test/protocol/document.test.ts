@@ -17,7 +17,7 @@ const home = fleet()
 const revocation = sign(REVOCATION, home.id, NOW, { node: node(home).id, reason: 'stolen' }, [home.operator])
 const document = encodeDocument('revocation', revocation.bytes)
 
-test('a document round-trips and has the ID of its statement', () => {
+test('a document round-trips, and has the same ID as the signed statement inside it', () => {
   expect(decodeDocument(document)).toMatchObject({ kind: 'revocation' })
   expect(Buffer.compare(decodeDocument(document).statement, revocation.bytes)).toBe(0)
   expect(documentId(document)).toBe(revocation.id)
@@ -48,7 +48,7 @@ test.each([
   ['an invalid kind', encode(['\u001b[2J', revocation.bytes])],
   ['an extra element', encode(['revocation', revocation.bytes, 1])],
   ['a string as its statement', encode(['revocation', 'text'])],
-])('rejects a document with %s and uses its digest as the ID', (_, bytes) => {
+])('rejects a document with %s, and falls back to the digest of its bytes as its ID', (_, bytes) => {
   expect(thrown(() => decodeDocument(bytes))).toEqual(refusal('corrupt'))
   expect(documentId(bytes)).toBe(sha256(bytes))
 })

@@ -4,7 +4,7 @@ import { applyIndexDelta, encodeIndex, encodeIndexDelta, maxIndexDeltaBytes, sha
 
 const refsOf = (ids: readonly number[]) => ids.map(id => ({ digest: sha256(Buffer.from(`${id}`)), length: id + 1 }))
 
-test('round-trips any chunk index through a delta within the size limit', () => {
+test('any chunk index round-trips through a delta, and the delta stays within its size limit', () => {
   const index = fc.array(fc.nat(12), { maxLength: 30 }).map(refsOf)
   fc.assert(
     fc.property(index, index, (next, base) => {

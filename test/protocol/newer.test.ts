@@ -131,7 +131,7 @@ describe('unknown enum values from a newer member', () => {
     expect(reopened(VITALS, report('degraded', 'overdue'))).toEqual(report('unknown', 'unknown'))
   })
 
-  test("treats a suspicion's unknown evidence type as silence", () => {
+  test('treats an unknown evidence type in a suspicion as "silence" (no reply to probes)', () => {
     const body = { subject: host.id, epoch: 1, seq: 1, evidence: 'power-off', since: NOW }
     expect(reopened(SUSPICION, body).evidence).toBe('silence')
   })

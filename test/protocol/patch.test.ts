@@ -7,7 +7,7 @@ import { bytesNamed } from '../support/bytes.ts'
 const salt = Buffer.alloc(SALT_BYTES, 7)
 const like = (old: Uint8Array) => ({ pieces: piecesOf(old), names: namesOf(salt, piecesOf(old)) })
 
-test('piece boundaries match the golden values', () => {
+test('splits a chunk into patch pieces at the same boundaries as the golden values', () => {
   const bytes = bytesNamed('piece', 8_192)
   expect(piecesOf(bytes).map(({ byteLength }) => byteLength)).toEqual([2082, 1030, 2017, 866, 964, 1233])
 })

@@ -272,7 +272,7 @@ export function check(logs: readonly Log[], outside: ReadonlyMap<string, Stateme
   const broken: string[] = []
   for (const { node, items, excused } of logs) {
     const who = node.slice(-4)
-    /** The sequence number up to which each author's events are settled. */
+    /** For each author, the sequence number up to which its events have been delivered or skipped. */
     const floors = new Map<NodeId, number>()
     const delivered = new Set<string>()
     /** Predecessors that were still missing when a later event was delivered. */

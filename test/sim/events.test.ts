@@ -23,7 +23,8 @@ test('delivers every event exactly once and in order despite network faults and 
       expect(run.broken).toEqual([])
       expect(lost(run)).toBe(0)
     }),
-    // Regression seed: the founding node loses its founder state, so all nodes wait 30 s for an established peer.
+    // Regression seed: the founding node forgets that it is the founder, so every node considers itself new and waits
+    // 30 s for a peer that is not.
     { numRuns: 25, examples: [[173102728]] },
   )
 }, 120_000)
@@ -34,7 +35,7 @@ test('reports events evicted during a long partition as lost, and delivers the r
     fc.property(fc.integer({ min: 1, max: 2 ** 30 }), seed => {
       const run = runEvents({ ...ROUGH, seed, cuts: 4, cutLength: 30_000, bounds: { count: 12, bytes: 8_192 } })
       gone += lost(run)
-      // If every buffer has evicted an author's last events, no node can detect the gap.
+      // Ignore events that never came: once every node has evicted an author's last events, none can detect the gap.
       expect(run.broken.filter(sentence => !sentence.endsWith('never came'))).toEqual([])
     }),
     { numRuns: 25 },

@@ -6,7 +6,7 @@ vi.setConfig({ testTimeout: 600_000 })
 
 const SEQUELS = [undefined, 'undo', 'fallback'] as const
 
-/** Yields schedules that replace each step of the first machine in turn with a reset or a daemon kill. */
+/** Yields schedules with one fault each: a reset or a daemon kill, at each step of the first machine in turn. */
 function* atEveryStep(planted?: Schedule['planted']): Generator<Schedule> {
   for (const behaviour of BEHAVIOURS.toReversed())
     for (const sequel of behaviour === 'good' ? SEQUELS : [undefined]) {

@@ -62,15 +62,18 @@ test.each([10, 60])('the checker detects diverging views among %i members if som
   expect(() => agree(world)).toThrow(/seed 1: not of one view after/)
 })
 
-test.each([10, 60])('the checker detects a resurrected pruned member if %i members accept forged records', nodes => {
-  const world = fleet(nodes, { fault: 'believes-forgeries', vitals: 'never' })
-  const [victim] = world.hosts.slice(5) as [Host]
-  world.crash(victim)
-  world.until('failed', everywhere(world, victim, 'failed'), 60_000)
-  world.dismiss(world.hosts[2]!, victim, true)
-  world.run(30_000)
-  expect(world.violations.some(sentence => sentence.startsWith('M3: '))).toBe(true)
-})
+test.each([10, 60])(
+  'the checker detects a pruned member that reappears in a fleet of %i that accepts forged records',
+  nodes => {
+    const world = fleet(nodes, { fault: 'believes-forgeries', vitals: 'never' })
+    const [victim] = world.hosts.slice(5) as [Host]
+    world.crash(victim)
+    world.until('failed', everywhere(world, victim, 'failed'), 60_000)
+    world.dismiss(world.hosts[2]!, victim, true)
+    world.run(30_000)
+    expect(world.violations.some(sentence => sentence.startsWith('M3: '))).toBe(true)
+  },
+)
 
 test('the checker detects a lasting split if nodes never redial failed members', () => {
   const world = fleet(10, { fault: 'forgets-the-dead' })
@@ -105,7 +108,7 @@ const split = (world: World): void => {
   world.until('split', () => gone(sides[0], sides[1]) && gone(sides[1], sides[0]), 300_000)
 }
 
-test('after a partition heals, stale gossip marks no member as failed on its own side of the partition', () => {
+test('after a partition heals, stale gossip makes no node mark a member from its own side as failed', () => {
   for (let seed = 1; seed <= 3; seed++) {
     const wronged: string[] = []
     let healed = false

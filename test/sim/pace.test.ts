@@ -26,8 +26,8 @@ interface Run {
 const CHUNK = 80_000
 
 /**
- * Downloads `total` bytes in chunks from four senders, of which `mute` accept a request and never answer. `packed` is
- * the compression ratio. A sender gets no request for a second after it has sent a compressed chunk.
+ * Downloads `total` bytes in chunks from four senders. `mute` is the number of senders that never answer a request, and
+ * `packed` is the compression ratio. After sending a compressed chunk, a sender gets no request for one second.
  */
 function run(
   pace: CongestionControl<number>,
@@ -64,7 +64,7 @@ function run(
     allowed: 0,
   }))
 
-  /** Enqueues the bytes as packets. */
+  /** Splits the sender's bytes into packets, and queues them on the link. */
   const send = (sender: (typeof senders)[number], bytes: number): void => {
     const sent = Math.min(bytes, sender.unsent)
     sender.unsent -= sent

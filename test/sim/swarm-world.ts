@@ -39,7 +39,7 @@ export interface SwarmResult {
   readonly finished: readonly number[]
   /** Bytes that the seed sent. */
   readonly uploaded: number
-  /** When the receivers collectively held every chunk, in milliseconds. */
+  /** The time in milliseconds by which every chunk had reached at least one receiver. */
   readonly spread: number
   /** Duplicate bytes received. */
   readonly twice: number

@@ -9,7 +9,7 @@ test.each([
   { receivers: 8, mib: 64 },
   { receivers: 16, mib: 32 },
 ])(
-  'distributes $mib MiB to $receivers receivers in near-optimal time, seeding about one copy',
+  'distributes $mib MiB to $receivers receivers in near-optimal time, and the seed uploads about one copy',
   ({ receivers, mib }) => {
     const size = mib * 2 ** 20
     const chunks = someChunks(receivers, size)
@@ -35,7 +35,7 @@ test.each([
 test.each([
   ['in one zone', () => 0],
   ['across a zone boundary', (peer: number) => Math.sign(peer)],
-])('messages average at least three chunks %s', (_, zoneOf) => {
+])('messages carry at least three chunks on average %s', (_, zoneOf) => {
   const chunks = someChunks(1, 64 * 2 ** 20)
   const { runs } = runSwarm({ seed: 1, receivers: 8, chunks, rate: RATE, latency: 1, tellEvery: 100, zoneOf })
   expect((8 * chunks.length) / runs).toBeGreaterThanOrEqual(3)
@@ -62,7 +62,8 @@ test('a receiver on a 40 times slower link at most doubles the download time of 
       ...{ seed, receivers: 4, chunks: someChunks(4, size), rate: RATE, lastRate: RATE / 40 },
       ...{ latency: 1, tellEvery: 100 },
     })
-    // Other peers supply the chunks that the slow receiver holds or has requested.
+    // The fast receivers need not wait for the slow one, because other peers supply the chunks that it has or
+    // requested.
     expect((finished[2]! / size) * RATE).toBeLessThanOrEqual(2)
   }
 })

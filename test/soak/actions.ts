@@ -6,8 +6,8 @@ export interface Action {
   readonly name: string
   readonly weight: number
   /**
-   * Performs the action, without checking its speed. Returns false if it is not possible now, and rejects if a daemon
-   * refuses it.
+   * Performs the action, without checking how long it takes. Returns false if the action is not possible now, and
+   * rejects if a daemon refuses it.
    */
   run(fleet: Fleet, serial: number): Promise<boolean>
 }

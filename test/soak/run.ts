@@ -1,7 +1,7 @@
 // Soak test: `npm run soak -- [--daemons 20] [--minutes 30] [--every 5] [--seed N]`.
 // Runs random events, queries, tag changes, restarts, kills and partitions. The faults pause every `--every` minutes.
-// All daemons must then agree on the members and have every event, and no process may have grown since its warm-up.
-// Prints the violations and exits with 1 if there are any. Add new actions to actions.ts.
+// All daemons must then agree on the members and have every event, and no daemon's resource usage may have grown since
+// its warm-up. Prints the violations and exits with 1 if there are any. Add new actions to actions.ts.
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { seededRandom } from '../../protocol/index.ts'
@@ -13,8 +13,8 @@ import { gaugesOf } from './gauges.ts'
 import { faultsOf, growths, type Life, mib, minutes as minutesOf, type Sample } from './growth.ts'
 
 /**
- * One in this many daemons is never stopped. After a third of the run, a second set of the same size is exempted too,
- * to measure the resource growth of restarted daemons.
+ * One in this many daemons is never stopped. After a third of the run, the same number of other daemons stop being
+ * killed or restarted, so that resource growth after a restart can be measured too.
  */
 const SPARED = 4
 /** The maximum delay between actions, in milliseconds. */

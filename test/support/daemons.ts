@@ -112,7 +112,7 @@ export async function sandbox(): Promise<Sandbox> {
     ]
     const logFile = join(dir, `${options.name}.log`)
     const [program = FLEETD, ...behind] = [...(options.within ?? []), options.program ?? FLEETD, ...args]
-    // A timed-out test hook keeps running after cleanup, and any daemon that it started then would leak.
+    // Refuse to start after cleanup: a timed-out test hook keeps running, and would leak the daemons that it starts.
     if (isClosed) throw new Error(`cannot start ${options.name}: the sandbox is closed`)
     const child = spawn(program, behind, {
       stdio: ['ignore', 'pipe', 'pipe'],

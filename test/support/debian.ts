@@ -44,7 +44,10 @@ export interface Debian {
   close(): Promise<void>
 }
 
-/** Installs and boots a fresh Debian. The first call on a machine downloads for minutes; later calls use a copy. */
+/**
+ * Installs and boots a fresh Debian. The first call on a machine takes minutes to download it; later calls use a cached
+ * copy.
+ */
 export async function bootDebian(): Promise<Debian> {
   const base = installed()
   const root = mkdtempSync(join(tmpdir(), 'fleetd-debian-'))

@@ -1,6 +1,6 @@
 import type { Daemon } from './daemons.ts'
 
-/** A voluntary disruption, as the node's daemon logged it: from the drain until it began to release its permit. */
+/** A voluntary disruption from a daemon's log. It lasts from the drain until the node starts to release its permit. */
 export interface Disruption {
   readonly name: string
   readonly token: number

@@ -26,7 +26,10 @@ export function unmet(...needs: readonly Need[]): string | undefined {
   return names.length === 0 ? undefined : names.join(', ')
 }
 
-/** Returns true and warns if a prerequisite is missing, for use in `skipIf`. Throws in CI, so no test is skipped. */
+/**
+ * Returns true and warns if a prerequisite is missing, for use in `skipIf`. In CI it throws instead, so that CI never
+ * skips a test.
+ */
 export function lacks(...needs: readonly Need[]): boolean {
   const missing = unmet(...needs)
   if (missing === undefined) return false

@@ -21,7 +21,7 @@ async function listen(port: number): Promise<Server | undefined> {
 
 async function* reservedPorts(): AsyncGenerator<number, void> {
   for (let tried = 0; tried < BLOCKS; tried++) {
-    // Choose the first block by PID, because a recently freed block may still have connections in TIME_WAIT.
+    // Start at a block chosen by PID, to avoid reusing a recently freed block that may have connections in TIME_WAIT.
     const first = FIRST_PORT + ((process.pid + tried) % BLOCKS) * BLOCK_SIZE
     const lock = await listen(first)
     if (lock === undefined) continue

@@ -61,7 +61,7 @@ export class PretendDisk {
     return JSON.parse(readFileSync(this.path(slot), 'utf8'))
   }
 
-  /** Simulates a GRUB-style boot: uses the slot named in the file `next` once, or else the slot in `default`. */
+  /** Simulates a GRUB-style boot. The file `next` names a slot for one boot only; without it, `default` is used. */
   bootByVariables(): { slot: Slot; options: string } {
     const slot = readFileSync(this.path(existsSync(this.path('next')) ? 'next' : 'default'), 'utf8').trim() as Slot
     rmSync(this.path('next'), { force: true })

@@ -26,7 +26,7 @@ export function storedChunks(dataDir: string): { good: number; names: Set<string
   return { good, names: new Set(lengths.keys()), wrong }
 }
 
-/** Flips a bit on disk in the chunk with this digest, or in any chunk. Returns the chunk's digest. */
+/** Flips a bit on disk in the chunk with the digest `wanted`, or by default in any chunk. Returns its digest. */
 export function rotChunk(dataDir: string, wanted?: string): string {
   for (const name of readdirSync(join(dataDir, 'packs'))) {
     const path = join(dataDir, 'packs', name)

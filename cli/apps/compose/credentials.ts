@@ -1,7 +1,7 @@
 // Recognizes credentials, and replaces each with a marker, so that no later step can write or print its value.
 import { parseBoolean } from '../../../protocol/input/text.ts'
 
-/** Matches a credential's placeholder: its index between two NULs. Input with a NUL is rejected, so none can clash. */
+/** Matches a marker: a credential's index between two NULs. Input cannot imitate one, because NULs are rejected. */
 export const MARKER: RegExp = /\0(\d+)\0/g
 /** The separator that joins a command's arguments into one string for pattern matching. `\s` matches it. */
 export const WORD_BREAK = '\u2028'

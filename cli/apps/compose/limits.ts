@@ -3,7 +3,10 @@ import { LIMITS } from '../../../protocol/index.ts'
 import type { Field } from './field.ts'
 import type { Service } from './service.ts'
 
-/** Converts a memory size such as `512mb` to `512M`. Compose reads both as binary units, but fleetd only `512M`. */
+/**
+ * Converts a memory size such as `512mb` to `512M`. Compose reads both as 512 MiB, but fleetd would read `mb` as a
+ * decimal unit.
+ */
 function memoryOf(field: Field): string | undefined {
   const [, count, unit = ''] = /^(\d+(?:\.\d+)?) ?([kmgt]?)i?b?$/i.exec(field.text()) ?? []
   if (count === undefined) return field.text() === '-1' ? undefined : field.drop('expected a size, such as 512M')

@@ -12,7 +12,10 @@ const HOST_VARIABLE = /(HOST|HOSTNAME|SERVER|ADDR|ADDRESS|ADDRESSE|ENDPOINT|UPST
 const OTHER_VARIABLE = /(USER|NAME|DB|DATABASE|DRIVER|CONNECTION|CLIENT|DIALECT|ENGINE|TYPE|ADAPTER|VENDOR)$/i
 const BEFORE_URL_HOST = /([a-z][a-z0-9+.-]*):\/\/(?:[^\s/]*@)?(?:[^\s/@]*,)?$/i
 const BEFORE_HOST = /(?:(?:host|hostname|server|addr|address|data source)=(?:tcp:)?|\s(?:-h|--[\w-]*host)\s)$/i
-/** Matches the text after a name that is not a host name, but a URL's scheme or user, or part of an email address. */
+/**
+ * Matches text that, when it follows a service name, shows that the name is not used as a host name. The name is then a
+ * URL's scheme or user, or part of an email address.
+ */
 const AFTER_OTHER = /^(?:[\w+:]*:\/\/|[^\s/,]*@)/
 
 export const dnsName = ({ label }: Service): string => `${label}.service.\${FLEET_GROUP}.fleet`
@@ -169,7 +172,8 @@ function addPort(services: readonly Service[], to: Service, inside: number, mayD
       `${rival.name} also uses host port ${port}; change one service's port, or give the services different placement.hosts`,
     )
   const added = { address: OWN_ADDRESS, published: `${port}`, target: `${inside}` }
-  // Replace any loopback mapping of this port. On an offline host FLEET_ADDRESS is loopback, and both would collide.
+  // Replace any loopback mapping of this port. On an offline host FLEET_ADDRESS is the loopback address, so the old and
+  // new mappings would collide.
   const local = to.ports.findIndex(each => isLoopback(each) && each.published === added.published && !each.protocol)
   if (local >= 0)
     to.field.review(

@@ -3,7 +3,7 @@ import { secretName } from '../../../protocol/index.ts'
 import { type Credential, type Credentials, isMarker } from './credentials.ts'
 import type { Service } from './service.ts'
 
-/** Matches variables that hold names. Their values are not secrets, even if they equal a weak password. */
+/** Matches variables such as DB_USER that hold names. A name is not a secret, even if it equals a weak password. */
 const NAME_VARIABLE = /(USER|NAME|DB|DATABASE)$/i
 
 export class Secrets {

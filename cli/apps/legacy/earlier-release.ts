@@ -21,7 +21,8 @@ export async function deployedEarlier(
   manifest: Manifest,
   namesakes: readonly Namesake[],
 ): Promise<{ manifest: Manifest; measured: Measured } | undefined> {
-  // Avoid rereading the source unless an existing image has different content, which 0.2's packing could explain.
+  // Reread the source only if an existing image's content differs. The cause may be that 0.2 packed the same files
+  // differently.
   if (namesakes.every(({ hasOtherFiles }) => !hasOtherFiles)) return undefined
   if (!(await isTree(file))) return undefined
   const earlier = await findEarlierImage({

@@ -4,8 +4,9 @@ import { giveOrder } from '../../rollouts/order.ts'
 import type { Signer } from '../../trust/signer.ts'
 
 /**
- * Aborts an app's first rollout if it has failed and paused, and returns whether it did. The voters end such a rollout
- * themselves, unless the ledger has the format of 0.1 and 0.2, or an older fleetctl signed the plan.
+ * Aborts an app's first rollout if it has failed and paused. Returns true if it was aborted. The voters normally end
+ * such a rollout themselves, but not if the ledger is in the fleetd 0.1/0.2 format or an older fleetctl signed the
+ * plan.
  */
 export async function endFailedFirstRollout(
   context: Context,

@@ -42,7 +42,10 @@ function isPatternFor(word: string, name: string): boolean {
   return rest.length === 0 ? start === name : name.startsWith(start) && name.endsWith(rest.at(-1)!)
 }
 
-/** Finds a word that names a file, directory, Java class or Python module in the package. Falls back to a `.`. */
+/**
+ * Finds a word that names a file, directory, Java class or Python module in the package. If there is none, looks for
+ * `.` or `./`, which refers to the unpacked package as a whole.
+ */
 function memberUsed(words: readonly string[], members: readonly string[]): string | undefined {
   const isMember = (word: string): boolean => {
     const path = word.replace(/\/\*?$/, '')

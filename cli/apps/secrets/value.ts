@@ -64,7 +64,10 @@ function decodeText(bytes: Uint8Array, isRaw: boolean): string {
   }
 }
 
-/** Reads the --from-file file. Errors omit the path, which is the secret itself after `--from-file "$(cat key)"`. */
+/**
+ * Reads the file given to --from-file. Errors omit the path, because a user who mistakenly writes `--from-file "$(cat
+ * key)"` passes the secret itself as the path.
+ */
 async function readFile(path: string, signal: AbortSignal): Promise<Buffer | undefined> {
   try {
     return await readUpTo(path, MAX_INPUT_BYTES, signal)

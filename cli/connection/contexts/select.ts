@@ -31,10 +31,12 @@ export function select(options: SelectOptions, variables: NodeJS.ProcessEnv): Se
   const env = options.context === undefined || options.api !== undefined ? variables : withoutApi(variables)
   const address = options.api ?? env.FLEETCTL_API
   const named = options.context ?? (env.FLEETCTL_CONTEXT || undefined)
-  // FLEETD_DATA_DIR overrides the current context, so that the systemd unit, which sets it, reaches its own daemon.
+  // FLEETD_DATA_DIR overrides the current context. fleetd's systemd unit sets that variable, and the unit's fleetctl
+  // commands must reach the local daemon.
   const usesCurrent = address === undefined && env.FLEETD_DATA_DIR === undefined
   const context = contextOf(named, usesCurrent, env)
-  // An explicit address disables the context's connection settings, so its token is never sent to another daemon.
+  // With an explicit address, ignore the context's connection settings, so that the context's token is never sent to
+  // another daemon.
   const saved = address === undefined ? context : undefined
   const endpoint = {
     address: address ?? saved?.api ?? localAddress(env),

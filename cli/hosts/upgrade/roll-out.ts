@@ -46,8 +46,8 @@ export async function upgradeGroup(
 }
 
 /**
- * Returns whether the group's first upgrade has failed, and aborts it unless a voter already did. Having no image to
- * roll back to, it would stay paused and block the next upgrade.
+ * Returns whether the group's first upgrade has failed, and aborts that rollout unless a voter already did. A first
+ * upgrade has no image to roll back to, so it would otherwise stay paused and block the next upgrade.
  */
 async function abortFailedFirstUpgrade(context: Context, signer: Signer, group: string): Promise<boolean> {
   const params = { group }

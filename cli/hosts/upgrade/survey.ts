@@ -25,8 +25,8 @@ export function hasOtherArchitecture({ features }: Host, { architecture }: Targe
 }
 
 /**
- * Whether the host can upgrade fleetd through an agent layer. Version 0.1 does not advertise this, so check whether its
- * layer of that name runs a fleetd image.
+ * Whether the host can upgrade fleetd through an agent layer. fleetd 0.1 does not advertise this feature, so for such a
+ * host, check whether the layer named AGENT_LAYER runs a fleetd image.
  */
 const hasAgentLayer = (host: Host): boolean =>
   host.features?.includes('releases') === true

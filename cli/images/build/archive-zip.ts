@@ -62,7 +62,8 @@ async function addMember(zip: ZipFile, member: Entry, { listing, spool, signal }
   const content = contentOf(zip, member, name, signal)
   if (type === S_IFREG) {
     listing.expectFile(name, member.uncompressedSize)
-    // Without a Unix timestamp, a zip has local time in an unknown zone. UTC gives every builder the same digest.
+    // Without a Unix timestamp, a zip stores local time in an unknown zone. Assume UTC, so that the image's digest does
+    // not depend on this machine's time zone.
     const mtimeSeconds = Math.floor(member.getLastModDate({ timezone: 'UTC' }).getTime() / 1000) || 0
     return listing.add(name, { type: 'file', mode, mtimeSeconds, ...(await spool.append(content)) })
   }
@@ -72,7 +73,10 @@ async function addMember(zip: ZipFile, member: Entry, { listing, spool, signal }
   listing.add(name, { type: 'symlink', target: target.toString() })
 }
 
-/** Decodes an entry's name. Assumes UTF-8, since many archivers omit that flag, and converts Windows backslashes. */
+/**
+ * Decodes an entry's name, and converts Windows backslashes. Assumes UTF-8 even if the entry's UTF-8 flag is not set,
+ * because many archivers omit the flag.
+ */
 function nameOf({ fileNameRaw, extraFields, generalPurposeBitFlag }: Entry, isUnix: boolean): string {
   const name = extraFields.some(({ id }) => id === UNICODE_PATH_FIELD)
     ? yauzl.getFileNameLowLevel(generalPurposeBitFlag, fileNameRaw, extraFields, true)

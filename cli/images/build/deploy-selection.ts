@@ -2,7 +2,10 @@ import { type PathSelection, Warnings } from '../../../protocol/tree/index.ts'
 import { matcherOf, namedBy, selectionOf } from './selection.ts'
 
 const TEMPLATE = /\.(example|sample|template|dist)$/
-/** Matches top-level .env files and directories. Nested `.env` directories are kept, as Python virtual environments. */
+/**
+ * Matches top-level .env files and directories. Nested `.env` directories do not match, because they are likely to be
+ * Python virtual environments.
+ */
 const isTopLevelEnv = matcherOf(['/.env', '/.env.*'])
 const ENV_FILE = /(^|\/)\.env(\.[^/]*)?$/
 

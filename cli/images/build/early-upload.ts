@@ -3,7 +3,9 @@ import { CHUNK, type ChunkRef, encodeIndex, POSITION_BYTES } from '../../../prot
 import type { ApiClient } from '../../connection/client.ts'
 import { Batches } from './batches.ts'
 
-/** The minimum number of bytes to read for an early upload. Below it, the extra requests cost more than they save. */
+/**
+ * Upload early only if at least this many bytes must be read. Otherwise the extra requests cost more than they save.
+ */
 export const MIN_EARLY_BYTES = 8 * 1024 * 1024
 /** The early upload stops once the time spent waiting for the daemon exceeds the time spent reading by this much. */
 const PATIENCE_MS = 1_000

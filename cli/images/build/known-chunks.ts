@@ -22,9 +22,10 @@ export function recordOf(parts: readonly Part[], refs: readonly ChunkRef[]): Bui
 }
 
 /**
- * Returns a lookup for the previous build's chunk at a byte offset, if those bytes are unchanged. Offsets must not
- * decrease between calls. Reuse is safe because a chunk's end depends only on its own bytes. The final chunk is the
- * exception, but it lies in a part that always comes last.
+ * Returns a function that finds the previous build's chunk at a byte offset, if the chunk's bytes are unchanged.
+ * Offsets must not decrease between calls. Reuse is safe because a chunk's own bytes determine where it ends. The final
+ * chunk ends with the content instead, but is safe too: it ends in a part that comes last in every build, such as the
+ * tar end marker.
  */
 export function knownChunks(previous: BuildRecord, parts: readonly Part[]): (position: number) => ChunkRef | undefined {
   const runs = unchangedRuns(previous, parts)

@@ -112,7 +112,8 @@ function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFiel
 /** The content of an image that the fleet has already, such as one that was pushed to any member's registry. */
 export async function measureStored(context: Context, reference: string): Promise<Measured> {
   const found = await findImage(context, reference).catch((error: unknown) => {
-    // A version can match one release per group. If they all have the same files, use the one that the error names.
+    // A version is ambiguous if several groups have a release of it. If those releases all have the same files, the
+    // error names one of them, so use that release.
     const { sameFiles } = toFleetError(error).detail
     if (typeof sameFiles !== 'string') throw error
     return findImage(context, sameFiles)

@@ -1,8 +1,8 @@
 import { FleetError } from '../../../protocol/errors.ts'
 
 /**
- * Ignores the error with which a 0.1 daemon rejects the `format` parameter, unless the user asked for format 2. Such a
- * daemon only writes format 1, the route's default. Rethrows other errors.
+ * Rethrows `error` unless the export can be retried without the `format` parameter. A 0.1 daemon rejects that parameter
+ * and only writes format 1, the route's default. That is acceptable unless the user asked for format 2.
  */
 export function assertFormat1WillDo(error: unknown, asked: '2' | undefined): void {
   if (!(error instanceof FleetError && error.code === 'bad-input' && error.message.includes('format'))) throw error

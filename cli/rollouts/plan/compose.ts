@@ -275,10 +275,10 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
 }
 
 /**
- * Orders the roster. Drained hosts go last, since a drained canary proves nothing, and failing hosts first, since they
- * cost no capacity. The rest are sorted by the --order-by tag (numerically, untagged last), then tainted first. Zones
- * alternate, so that canaries and waves span zones. Ties go by sha256(image|generation|node), so that each plan starts
- * with different hosts.
+ * Orders the roster. Failing hosts go first, because taking them down costs no capacity. Drained hosts go last, because
+ * a drained canary proves nothing. The rest are sorted by the --order-by tag (numerically, untagged last), and then
+ * with tainted hosts first. Zones alternate, so that canaries and waves span zones. Ties are broken by
+ * sha256(image|generation|node), so that each plan starts with different hosts.
  */
 function orderRoster(
   { image, generation, roster }: RolloutDraft,

@@ -37,7 +37,8 @@ export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
     ...(deployers.length === 0 ? {} : { deployers }),
     // Omit the default, so that an unchanged file does not count as a policy change.
     ...(pushes === 'publishers' || policy.pushes !== undefined ? { pushes: pushes ?? 'members' } : {}),
-    // Once set, keep `signedOrders` even if false, so that daemons can tell disabling it from accidentally dropping it.
+    // Once `signedOrders` has been set, always include it. An explicit `false` tells daemons that it was disabled on
+    // purpose, not dropped by accident.
     ...(signedOrders === true || policy.signedOrders !== undefined
       ? { signedOrders: signedOrders ?? policy.signedOrders }
       : {}),

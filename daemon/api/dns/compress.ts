@@ -18,8 +18,8 @@ export interface Response {
 }
 
 /**
- * Encodes a response with compressed record names, which dns-packet cannot do. SRV targets are written in full, as
- * RFC 2782 demands and Go's resolver used to enforce, but other names point to them.
+ * Encodes a response with compressed record names, which dns-packet cannot do. SRV targets stay uncompressed, as RFC
+ * 2782 requires and Go's resolver used to enforce. Later names may still be compressed to pointers to those targets.
  */
 export function encodeCompressed({ id, flags, question, answers, authorities, additionals }: Response): Buffer {
   const head = encode({ type: 'response', id, flags, questions: [question] })

@@ -74,9 +74,10 @@ export function respond(
 }
 
 /**
- * Decides whether a partial answer gets the TC (truncated) bit. A and AAAA answers over EDNS do not: HAProxy, which
- * always uses EDNS, would discard them without a retry, although it accepts truncated SRV answers. nginx and glibc
- * (both without EDNS) and Go retry over TCP when the bit is set, and musl before 1.2.4 uses the partial answer.
+ * Decides whether a partial answer gets the TC (truncated) bit. It does, except for A and AAAA queries with EDNS.
+ * HAProxy always uses EDNS, and discards A and AAAA answers with TC without retrying, though it accepts SRV answers
+ * with TC. Other clients handle the bit: nginx and glibc (both without EDNS) and Go retry over TCP, and musl before
+ * 1.2.4 uses the partial answer.
  */
 const wantsTruncation = ({ type }: Question, hasEdns: boolean): boolean => !hasEdns || (type !== 'A' && type !== 'AAAA')
 
@@ -105,8 +106,9 @@ function hasQueryCounts(packet: Uint8Array): boolean {
 }
 
 /**
- * True if the question encodes back to the same bytes, as the response must repeat it. This fails for a label with a
- * dot or invalid UTF-8, which no fleet name has, and for a compressed name, which is invalid in first position.
+ * True if the question encodes back to the same bytes, which matters because the response must repeat it exactly. False
+ * for a label that contains a dot or invalid UTF-8, which no fleet name does. Also false for a compressed name, which
+ * is invalid as a packet's first name.
  */
 function roundTrips(packet: Uint8Array, question: Question): boolean {
   const written = encode({ type: 'query', questions: [question] }).subarray(HEADER_BYTES)

@@ -24,7 +24,10 @@ export function rankedInstances(
 }
 const rankings = new WeakMap<readonly MemberSnapshot[], Map<string, readonly ServiceInstance[]>>()
 
-/** An upper bound on the number of instances. A sort key, 32-bit hash * POSITIONS + index, still fits a double. */
+/**
+ * An upper bound on the number of instances. It is small enough that a sort key (32-bit hash * POSITIONS + index) is
+ * exact as a double.
+ */
 const POSITIONS = 2 ** 20
 /** How many trailing characters of a node id are hashed. Ids are random, so a suffix is enough. */
 const ID_CHARACTERS = 8

@@ -43,7 +43,7 @@ export async function openAccess({
     certFile !== undefined && keyFile !== undefined
       ? givenIdentity({ certFile, keyFile })
       : ownIdentity(directory, [...new Set([...LOOPBACK, hostname(), ...names])], now(), replaceInto)
-  // Replace damaged files only at startup. On a reload, keeping the loaded certificate is better than a new one.
+  // Replace damaged files only at startup. On a reload, keep the loaded certificate instead of generating a new one.
   let identity = await read(damage)
   return {
     token,

@@ -59,8 +59,8 @@ export async function ownImage(
 }
 
 /**
- * Throws unless the manifest is a release of one of the deployer's apps. Even an unsigned upload under another app's
- * name would occupy a version of that app.
+ * Throws unless the manifest is a release of one of the deployer's apps. Otherwise a deployer could take one of another
+ * app's version names, even with an upload that is never signed.
  */
 export function assertOwnRelease(scope: DeployerScope, bytes: Uint8Array): void {
   const manifest = openManifest(bytes, sha256(bytes))

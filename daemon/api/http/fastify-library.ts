@@ -1,5 +1,6 @@
 import type fastify from 'fastify'
 
-// Bundled separately, with Fastify inside. Importing this module parses the library, and calling the function runs it.
+// This module is bundled separately, together with Fastify, to split loading into two steps. Importing the module
+// parses Fastify's code, and calling `evaluateFastify` executes it.
 
 export const evaluateFastify = async (): Promise<typeof fastify> => (await import('fastify')).default

@@ -13,10 +13,10 @@ export interface HostRule {
 const ON_LOOPBACK: HostRule = { scheme: 'http', names: () => false }
 
 /**
- * Blocks requests made by other sites' pages in a browser, and throws `unauthorized`. `Host` exposes DNS rebinding,
- * `Origin` exposes cross-site posts and fetches, and `Sec-Fetch-Site` (W3C Fetch Metadata) exposes embedded scripts and
- * images. Other clients send neither of the last two. A followed link is allowed, because the linking page cannot read
- * the response.
+ * Throws `unauthorized` for a browser request made by another site's page. It checks `Host` to detect DNS rebinding,
+ * `Origin` to detect cross-site posts and fetches, and `Sec-Fetch-Site` (W3C Fetch Metadata) to detect embedded scripts
+ * and images. Non-browser clients send neither `Origin` nor `Sec-Fetch-Site`. Following a link is allowed, because the
+ * linking page cannot read the response.
  */
 export function assertNotFromAPage(request: IncomingMessage, { scheme, names }: HostRule = ON_LOOPBACK): void {
   const { host = '', origin, 'sec-fetch-site': site, 'sec-fetch-mode': mode } = request.headers

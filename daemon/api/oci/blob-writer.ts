@@ -6,7 +6,10 @@ import { ChunkerThread } from './chunker-thread.ts'
 
 /** Uploads are split into chunks one buffer ("window") at a time. This is the amount of new data in each window. */
 const WINDOW_BYTES = 1024 * 1024
-/** The maximum windows being chunked or written at once, over all uploads. The store batches several per fsync. */
+/**
+ * The maximum number of windows being chunked or written at once, across all uploads. Allowing several lets the store
+ * write them with one fsync.
+ */
 const MAX_BUSY_WINDOWS = 12
 
 /** A blob that is being uploaded into the store. */

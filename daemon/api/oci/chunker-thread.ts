@@ -26,7 +26,7 @@ export class ChunkerThread {
 
   constructor(private readonly onIdle: () => void) {}
 
-  /** Returns the chunks that end in `window`. Do not touch the window until then. Calls resolve in order. */
+  /** Resolves to the chunks that end in `window`. Do not use the window's memory until then. Calls resolve in order. */
   chunksOf(window: ChunkWindow): Promise<VerifiedChunk[]> {
     return new Promise((resolve, reject) => {
       this.closing.signal.throwIfAborted()

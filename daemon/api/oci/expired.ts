@@ -1,7 +1,7 @@
 import type { Digest, Millis, Pushed } from '../../../protocol/index.ts'
 import { pushedAs, subjectKeyOf } from './digests.ts'
 
-/** How long a manifest that was pushed without a tag is safe from expiry, so that its index or tag can follow. */
+/** How long an untagged manifest is safe from expiry, so that the client has time to push its index or tag. */
 export const INDEX_GRACE_MS = 24 * 3_600_000
 
 /** One manifest of a repository. */
@@ -24,7 +24,8 @@ export interface HeldManifest {
 export function expiredOf<T extends HeldManifest>(all: readonly T[], keep: number, now: number): T[] {
   const dependants = dependantsOf(all)
   const dependent = new Set([...dependants.values()].flat())
-  // An unreadable image may be an index that lists other manifests, so keep all that were pushed by digest.
+  // An unreadable image may be an index that lists other manifests. If there is one, keep every manifest that was
+  // pushed by digest.
   const isUnsure = all.some(({ content }) => content === undefined)
   const mayBeListed = (each: T): boolean =>
     each.cameByDigest && (isUnsure || (!dependent.has(each) && now - each.at < INDEX_GRACE_MS))

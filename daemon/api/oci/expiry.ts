@@ -92,7 +92,8 @@ export class Expiry {
     const isTag = ({ body }: LivePush): boolean => !body.reference.includes(':')
     const tags = live.filter(isTag)
     const tagged = new Set(tags.map(({ body }) => body.pushed.manifest))
-    // Prefer the push record of a manifest's digest. Use its tag's record if the former has not arrived yet.
+    // A manifest has a push record for its digest and one for each tag. Prefer the digest's record, and use a tag's
+    // record until it arrives.
     const records = new Map(
       [...tags, ...live.filter(push => !isTag(push))].map(({ body }) => [body.pushed.manifest, body]),
     )

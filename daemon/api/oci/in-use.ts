@@ -10,8 +10,8 @@ export interface InUseDeps {
 
 /**
  * Returns a predicate that tells whether an image is in use: a member runs it, a ledger targets it, a plan may install
- * it or roll back to it, an operator has requested copies, or this host retains it for another reason. An image is also
- * in use if a release made from it is. Returns undefined until this node is a member.
+ * it or roll back to it, an operator has requested copies, or this host retains it for another reason. The source image
+ * of a release that is in use also counts. Returns undefined until this node is a member.
  */
 export async function imagesInUse(
   { cluster, images, rollouts }: InUseDeps,

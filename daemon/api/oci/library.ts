@@ -19,7 +19,7 @@ import { segmentOf } from './segments.ts'
 
 /** The timeout for fetching an image's manifest from peers. */
 const MANIFEST_TIMEOUT_MS = 15_000
-/** The maximum image manifests fetched from peers, newest first, to find a blob that is in no locally known image. */
+/** To find a blob that is in no locally known image, fetch up to this many image manifests from peers, newest first. */
 const MAX_SEARCHED_IMAGES = 16
 const SEARCH_TIMEOUT_MS = 5_000
 /** How many chunks are read ahead from disk while a blob is streamed to a client. */
@@ -244,7 +244,8 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       })
     },
     async find(repository, blob) {
-      // Look up a sha512 digest in the push records first: a manifest's image may predate the push that used SHA-512.
+      // Look up a sha512 digest in the push records first. If a manifest was first pushed by SHA-256, its stored image
+      // does not list the SHA-512 digest.
       const push = algorithmOf(blob) === 'sha512' ? resolve(repository, blob) : undefined
       return push === undefined ? find(repository, blob) : locate(push, blob)
     },

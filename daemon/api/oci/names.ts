@@ -45,7 +45,8 @@ export const isReference = (text: string): boolean => isTag(text) || isOciDigest
 
 /** Builds a repository name from path segments and the upstream registry `ns`. Throws `NAME_INVALID`. */
 export function repository(parts: readonly string[], ns?: string): string {
-  // A registry's port is written with an underscore, so clients without `ns` support can use the same name.
+  // Replace the colon before the registry's port with an underscore. That gives a valid repository name, which clients
+  // without `ns` support can request too.
   const name = [...(ns === undefined || ns === '' ? [] : [ns.toLowerCase().replace(':', '_')]), ...parts].join('/')
   const found = fields.repository.safeParse(name)
   if (!found.success)

@@ -4,7 +4,7 @@ import { chunkOf, type VerifiedChunk } from '../../../rollout/index.ts'
 import { type ChunkWindow, withCarry, writeCarry } from './chunk-window.ts'
 
 export interface ChunkerCalls {
-  /** Delivers the chunks of the previous batch of windows and waits for the next batch. An empty one ends the job. */
+  /** Delivers the chunks of the previous batch of windows and waits for the next batch. An empty batch ends the job. */
   exchange(chunks: VerifiedChunk[][]): Promise<ChunkWindow[]>
 }
 

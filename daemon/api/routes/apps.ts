@@ -25,7 +25,7 @@ import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
 const CONCURRENCY = 32
-/** The maximum number of hosts with the same group and images that are asked which apps share a Unix user. */
+/** When checking which apps share a Unix user, query at most this many hosts with the same group and images. */
 const MAX_ALIKE = 16
 /** The time limit for reading a ledger from a quorum. After that, the cached value is used. */
 const LEDGER_TIMEOUT_MS = 3_000
@@ -64,8 +64,9 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     signal: AbortSignal,
   ): Promise<Verdict> {
     const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
-    // Whether the host can be skipped now and update itself later. Restarts rule this out because they apply only to
-    // the plan's roster, and replicated apps because a new replica must be healthy before the old one stops.
+    // Whether the host can be skipped now and update itself later. It cannot for a restart, which applies only to the
+    // plan's roster. It also cannot for an app with replicas, because a new replica must be healthy before the old one
+    // stops.
     const catchesUp = member.features.includes('converge') && !question.restart && !hasReplicas
     if (!isReachable(member))
       return {
@@ -202,8 +203,8 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
 
 /**
  * Builds the verdict for a host whose preflight request failed. An unreachable host does not block the deploy, because
- * it may have just died while still listed as alive. `mayLeaveOut` also excludes the host from the rollout; this is for
- * intermittent hosts, which stay listed as alive for minutes.
+ * it may have just died while still listed as alive. If `mayLeaveOut` is set, such a host is also excluded from the
+ * rollout. That is meant for intermittent hosts, which stay listed as alive for minutes after going offline.
  */
 function withoutAnswer({ code, message }: FleetError, mayLeaveOut: boolean): Omit<Verdict, 'hasLayer'> {
   if (code !== 'unavailable' && code !== 'timeout')

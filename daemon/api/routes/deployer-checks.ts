@@ -1,4 +1,4 @@
-// Checks for deployer keys. Submissions that hosts would reject later are rejected here, before they block a group.
+// Checks for deployer keys. They reject early what hosts would reject later, so that it cannot block a group.
 
 import {
   assertMayRun,

@@ -106,7 +106,7 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
     hosts: statement.body.hosts.map(node => ({ node, name: nameOf(node) })),
   })
 
-  /** False if a node was revoked or moved to another group. An unknown node counts, as it may just be powered off. */
+  /** False if a node was revoked or moved to another group. True for an unknown node, which may just be powered off. */
   function isStillIn(group: string, node: NodeId): boolean {
     return !trust.demand().revoked.has(node) && (members().find(node)?.group ?? group) === group
   }
@@ -126,8 +126,8 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
         usageOf(deps, { group, name }, signal),
       ])
       const current = newest.get(name)
-      // Reuse the host list only if a current operator signed it. The list is signed again without review, so a former
-      // operator must not be able to add a host.
+      // Reuse the secret's host list only if a current operator signed it. fleetctl re-signs the list without review,
+      // so a former operator could otherwise add a host to it.
       const hosts = current !== undefined && isByOperator(authority, current) ? current.body.hosts : undefined
       const isSet = current !== undefined && current.body.payload !== null
       return {

@@ -17,9 +17,9 @@ export const SERF_LIMITS = {
   /** The maximum number of running queries per client. */
   queries: 32,
   /**
-   * The delay between a query's last answer and its `done` record. The `serf` CLI reads acks and responses from two
-   * channels and stops when either is closed and empty, losing what is left in the other. Serf's own agent avoids this
-   * by never ending a query before its timeout.
+   * The delay between a query's last answer and its `done` record. Without it, the `serf` CLI can lose answers: it
+   * reads acks and responses from two channels, and stops when either is closed and empty, even if the other is not.
+   * Serf's own agent needs no delay, because it never ends a query before its timeout.
    */
   doneDelayMs: 100,
   /** The maximum number of queries that await one client's response. Beyond that, the oldest is dropped. */

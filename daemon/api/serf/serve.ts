@@ -87,7 +87,8 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
       const all = withoutSuperseded(members().members())
       const named = new Set(query.nodes)
       const nodes = all.filter(({ id, name }) => named.has(name) || named.has(id)).map(({ id }) => id)
-      // If no name is known, just wait out the timeout, as Serf does. An empty node filter would query every node.
+      // If none of the requested nodes is a member, just wait out the timeout, as Serf does. Sending the query with an
+      // empty node filter would reach every node.
       if (named.size > 0 && nodes.length === 0)
         return sleep(Math.min(query.timeoutMs || defaultTimeout(all.length), LIMITS.queryTimeout), undefined, {
           signal,

@@ -11,7 +11,7 @@ export type Connection = Pick<Socket, 'localAddress' | 'localPort' | 'remoteAddr
 export type PeerUsers = (connection: Connection) => Promise<number | undefined>
 
 const ESTABLISHED = '01'
-/** How often a socket is looked up. Reading /proc/net/tcp is not atomic, and can skip a row while sockets close. */
+/** How many times to look for a socket. A read of /proc/net/tcp is not atomic, and can skip rows as sockets close. */
 const ATTEMPTS = 2
 
 /**

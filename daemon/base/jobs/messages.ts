@@ -2,10 +2,10 @@ import { type ErrorCode, FleetError } from '../../../protocol/errors.ts'
 
 /**
  * CPU-heavy work, exported as `run` by a file named `NAME.job.ts`. In the daemon's bundle it runs in a worker thread
- * (see build.mjs), and elsewhere it is a plain call. A job must work both ways. In a thread:
+ * (see build.mjs), and elsewhere it is a plain call. A job must work both ways.
  *
- * Its input, its result and all that passes through `daemon` are cloned. A Buffer arrives as a Uint8Array, and a view
- * copies all the memory behind it, unless that is a SharedArrayBuffer.
+ * In a thread, the input, the result and all values passed through `daemon` are cloned. A Buffer arrives as a
+ * Uint8Array. Cloning a typed array copies its whole underlying buffer, unless that is a SharedArrayBuffer.
  *
  * An abort ends the thread without running `finally` blocks, so the caller must clean up.
  */

@@ -6,7 +6,7 @@ import { consequenceOf } from './consequences.ts'
 
 export const DAMAGED = 'damaged'
 /**
- * Retention limits for `damaged/`. The oldest entries are deleted first; of an oversized file, only the name is kept.
+ * Retention limits for `damaged/`. The oldest entries are deleted first. If a file is too large, only its name is kept.
  */
 const KEPT = { entries: 128, bytes: 64 * 1024 * 1024, ms: 7 * 86_400_000 }
 const ENTRY = /^(\d{1,15})-(damaged|missing)-(restored|lost)-(.+)$/
@@ -19,7 +19,7 @@ export interface DamageLog {
   setAside(path: string, options?: { readonly restored?: boolean; readonly leave?: boolean }): Promise<void>
   /** Records a missing or damaged file without saving a copy of it. */
   note(path: string, problem: Problem, options?: { readonly restored?: boolean }): Promise<void>
-  /** Whether a file under `prefix`, relative to the data directory, was found lost since the daemon started. */
+  /** Whether this run has found an unrecoverable file under `prefix`, which is relative to the data directory. */
   hasLost(prefix: string): boolean
   /** Lists recently damaged or missing files, once each. Deleting `damaged/` clears the list. */
   list(): Promise<DamagedFile[]>

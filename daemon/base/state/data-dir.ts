@@ -68,11 +68,11 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
   try {
     await readFormat(path)
     await assertOwn(path)
-    // Programs that run as another user must be able to pass through the parents.
+    // Make the parent directories searchable, so that programs running as another user can reach their files.
     await mkdir(dirname(path), { recursive: true, mode: 0o711 })
     await mkdir(path, { recursive: true, mode: 0o700 })
     const { mode } = await stat(path)
-    // Search permission alone is fine: programs that run as another user need it (./sharing.ts).
+    // Do not warn about search (x) permission, which programs that run as another user need (./sharing.ts).
     if ((mode & 0o066) !== 0)
       log?.warn(
         { path, mode: (mode & 0o777).toString(8) },

@@ -73,8 +73,8 @@ export async function openDatabase(folder: string, damage: DamageLog): Promise<O
       throw asDatabaseError(error, folder)
     }
   }
-  // LevelDB acknowledges writes that follow a failed one, then loses them on reopening because its log has a hole.
-  // So writes are serialized, and all are refused after a failure.
+  // After a failed write, LevelDB still acknowledges later writes, but loses them on reopening because its log has a
+  // gap. To prevent that, run writes one at a time and refuse all writes after a failure.
   const write = (work: () => Promise<void>): Promise<void> =>
     writes(async () => {
       if (refused !== undefined) throw refused

@@ -3,9 +3,9 @@ import { dirname } from 'node:path'
 import { diskError } from './disk-error.ts'
 
 /**
- * Replaces a file atomically and syncs it: a crash leaves the whole old or the whole new content, and the new one once
- * this resolves. The caller must serialize writes to one path. Throws `no-space`, with the old content intact, or
- * `unavailable`.
+ * Replaces a file atomically and syncs it. A crash leaves either the old or the new content, never a mix. Once this
+ * resolves, the new content is durable. The caller must serialize writes to one path. Throws `no-space`, with the old
+ * content intact, or `unavailable`.
  */
 export async function writeDurably(path: string, content: string | Uint8Array, mode = 0o600): Promise<void> {
   const temporary = `${path}${TEMPORARY_SUFFIX}`
@@ -40,7 +40,8 @@ export async function syncDirectory(path: string): Promise<void> {
 }
 
 /**
- * Reads a file, or returns undefined if it is missing. After EIO it returns no bytes, which callers treat as damage.
+ * Reads a file, or returns undefined if it is missing. On EIO it returns an empty buffer, which callers treat as a
+ * damaged file.
  */
 export async function readIfThere(path: string): Promise<Buffer | undefined> {
   try {

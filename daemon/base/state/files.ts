@@ -13,8 +13,8 @@ import { PLAIN_FILES, type Spares } from './spares.ts'
  */
 export interface Files {
   /**
-   * Undefined if the file does not exist. A damaged one is restored from its spare copy, or else set aside and read as
-   * absent. Only `fleet`, `handovers` and `ledger/*` throw `corrupt` instead.
+   * Returns undefined if the file does not exist. A damaged file is restored from its spare copy. Without a copy, it is
+   * set aside and treated as missing, except for `fleet`, `handovers` and `ledger/*`, which throw `corrupt`.
    */
   readFile(name: string): Promise<Uint8Array | undefined>
   /** Verifies a file as `readFile` does, and gives it a spare copy if it lacks one. */
@@ -31,8 +31,8 @@ export interface Files {
 const PART = '[A-Za-z0-9][A-Za-z0-9._-]*'
 const NAME = new RegExp(`^(?:${PART}/)?${PART}$`)
 /**
- * Files without a spare copy: peers restore them, or they change often and matter little. A voter's state must come
- * from the other voters.
+ * Files that get no spare copy, because peers can restore them, or because they change often and matter little. A
+ * voter's state (`ledger/`) may only be restored from the other voters.
  */
 const UNSPARED = /^(documents\/|ledger\/|(roll|time|handlers|promises)$)/
 /**

@@ -40,7 +40,8 @@ export async function reportShortfall(
   epoch: number,
   damage: DamageLog,
 ): Promise<void> {
-  // Ignore the inventory if another fleetd version has run since it was saved. If the epoch was lost, assume not.
+  // Use the inventory only if the previous run saved it: a gap in the epochs means that another fleetd version ran in
+  // between. If the epoch file was lost, assume that there is no gap.
   const files = shortfall?.epoch === epoch - 1 || damage.hasLost('state/epoch') ? (shortfall?.files ?? []) : []
   for (const { path, problem } of files) {
     const isHealed = path.startsWith(join(root, 'state')) && (existsSync(path) || problem === 'damaged')

@@ -10,7 +10,10 @@ import { FOLDERS } from './stores.ts'
 
 /** The format version of a newly created data directory. */
 export const FORMAT = 1
-/** The format version that locks out fleetd 0.1 and 0.2, for state that they would ignore. The layout is the same. */
+/**
+ * The format version for a directory with state that fleetd 0.1 and 0.2 would ignore. Its only effect is that they
+ * refuse to open the directory; the layout is the same as in version 1.
+ */
 const NEWEST_FORMAT = 2
 
 export const forbidDowngrade = (path: string): Promise<void> => writeDurably(join(path, 'format'), `${NEWEST_FORMAT}\n`)
@@ -45,8 +48,8 @@ export async function readFormat(path: string): Promise<number | undefined> {
 }
 
 /**
- * Loads or creates the node's key, and increments its epoch. `format` is written last: a directory that lacks it and
- * holds no state has never been used.
+ * Loads or creates the node's key, and increments the node's epoch. Creation writes the `format` file last, so a
+ * directory with neither that file nor any state is treated as new.
  */
 export async function openIdentity(
   path: string,
@@ -79,9 +82,9 @@ async function rebuild(file: string, content: string, damage: DamageLog): Promis
 }
 
 /**
- * Picks a new epoch after the epoch file was lost. It uses the time in milliseconds, which exceeds any start count and
- * any earlier result. File modification times are a lower bound, in case the clock was reset. If peers still know a
- * higher epoch, the membership protocol moves past it.
+ * Picks a new epoch after the epoch file was lost. It uses the current time in milliseconds, which exceeds both a
+ * normal epoch (a count of starts) and any epoch picked here before. File modification times are a lower bound, in case
+ * the clock was reset. If peers still know a higher epoch, the membership protocol raises this node's epoch above it.
  */
 async function epochAfterLoss(path: string, files: Files, damage: DamageLog): Promise<number> {
   if (!damage.hasLost('state/epoch')) await damage.note(join(path, 'state/epoch'), 'missing')
@@ -102,7 +105,7 @@ async function create(path: string, files: Files): Promise<void> {
   await writeDurably(join(path, 'format'), `${FORMAT}\n`)
 }
 
-/** Whether a daemon got past creating the directory: it has counted a start or stored some state. */
+/** Whether a daemon has already used the directory, that is, incremented the epoch or stored some state. */
 async function isInUse(files: Files): Promise<boolean> {
   const folders: readonly string[] = FOLDERS
   for (const folder of folders) if ((await files.names(folder)).length > 0) return true

@@ -28,8 +28,8 @@ export const PLAIN_FILES: SparedFiles = {
 }
 
 /**
- * Keeps a checksummed copy of each file in `spare/`. A copy is durably deleted before its file changes, so a copy that
- * exists is never out of date, and a file that differs from it is damaged.
+ * Keeps a checksummed copy of each file in `spare/`. The copy is durably deleted before the file changes, so an
+ * existing copy is never out of date. A file that differs from its copy is therefore damaged.
  */
 export interface Spares extends SparedFiles {
   /** Creates the spare copy of a verified file, unless one exists. */

@@ -17,7 +17,7 @@ import { damagedFileError, type Files } from './files.ts'
 
 /** The signed documents that prove this node's membership of its fleet. */
 export interface FleetState {
-  /** The policies, from policy 1 on, as signed. */
+  /** The signed policies, in order from version 1. */
   readonly chain: readonly Uint8Array[]
   /** The CERTIFICATE envelope, which includes the invite that authorized it. */
   readonly certificate: Uint8Array

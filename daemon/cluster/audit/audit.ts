@@ -13,13 +13,13 @@ import {
 } from '../../../protocol/index.ts'
 import { type AuditSegments, openSegments } from './segments.ts'
 
-/** Limit on unwritten entries; further ones are only counted. A full disk must not exhaust memory too. */
+/** Caps the write queue, so that a full disk cannot exhaust memory. Further entries are dropped and counted. */
 const MAX_WAITING = 1_000
 /** Delay before retrying a failed write. */
 const RETRY_MS = 5_000
 /**
- * Rate limit on entries that other parties can trigger at will, such as refused plans: a burst of 60, then one per 50
- * s. The rest are only counted. At that rate, filling the log to its size limit takes a year.
+ * Rate limit on entries that other parties can trigger at will, such as refused plans: a burst of 60, then one every 50
+ * seconds. Excess entries are counted but not logged. At that rate, filling the log takes a year.
  */
 const OUTSIDER_RATE = { burst: 3_000, rate: 1, each: 50 }
 /** The audit log's maximum age and size. The size fits half a million entries, normally more than 400 days' worth. */

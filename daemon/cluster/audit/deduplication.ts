@@ -26,8 +26,8 @@ const REFUSED = {
 } as const
 
 /**
- * Returns a handler that audits malformed or unauthorized documents from peers. Plans go to `onPlan`, since they also
- * arrive by other routes.
+ * Returns a handler that writes an audit entry for each malformed or unauthorized document from a peer. It leaves plans
+ * to `onPlan`, because a refused plan can also reach this node by other routes.
  */
 export function auditRefusals(
   note: Audit['note'],

@@ -46,8 +46,8 @@ export interface AuditSegments {
   /** Yields the lines from a position, each with the position after it, up to the end of the log when reading began. */
   read(from: AuditPosition): AsyncGenerator<{ readonly line: string; readonly next: AuditPosition }>
   /**
-   * Finds the segments that are entirely older than `before` or exceed a total of `bytes`. Returns their range of
-   * entries and a function that deletes them.
+   * Finds the oldest segments to delete: those entirely older than `before`, and those that take the log over `bytes`.
+   * Returns their range of entries and a function that deletes them.
    */
   old(before: Millis, bytes: number): Promise<{ last: AuditTail; from: number; remove(): Promise<void> } | undefined>
   close(): Promise<void>
@@ -199,8 +199,8 @@ interface End {
 const NOTHING: Omit<End, 'tail'> = { torn: undefined, damaged: undefined, length: 0 }
 
 /**
- * Finds the end of a segment. An unreadable line counts as one entry with the hash that it states, so the chain
- * continues after it and the damage stays visible.
+ * Finds the end of a segment. An unreadable line still counts as one entry, using the hash written on that line. The
+ * hash chain can then continue after it without hiding the damage.
  */
 function endOf(content: Buffer, start: number): End {
   const length = content.lastIndexOf(10) + 1

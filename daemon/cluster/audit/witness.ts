@@ -19,15 +19,16 @@ import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
 
 /**
  * The timing for gossiping this node's log head. `every` is the minimum interval. `after` is the delay after a new
- * entry, so that one head covers a whole rollout step. `each` is the random jitter per known node, because all nodes
- * log a new policy at the same moment.
+ * entry, so that one head covers a whole rollout step. `each` times the number of known nodes is the maximum jitter,
+ * which avoids a burst when all nodes log a new policy at the same moment.
  */
 const PUBLISH_MS = { every: 30_000, after: 2_000, each: 50 }
 /** The minimum interval at which this node republishes its audit log head for new neighbours. */
 const REPUBLISH_MS = 60_000
 /**
  * The kinds of entry that every host logs during a rollout. To limit gossip, the new log head is attached to the host's
- * next health report. If none is sent, the head is published after ROUTINE_MS.each per known node.
+ * next health report. If no report is sent within ROUTINE_MS.each times the number of known nodes, the head is
+ * published separately.
  */
 const ROUTINE_KINDS: ReadonlySet<string> = new Set<AuditKind>([
   ...(['plan-accepted', 'rollout-phase', 'image-added', 'image-removed', 'evidence'] as const),
@@ -72,7 +73,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
   let publishedSeq = 0
   let growing = false
   let publishAt = 0
-  /** True while a new neighbour needs the head published on its own, because it may be unable to decode a delta. */
+  /** True while a new neighbour still needs the head as a separate message, as it may be unable to decode a delta. */
   let isAwaited = true
 
   /** Makes room if needed, by evicting the former member with the oldest head. */
@@ -119,7 +120,8 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     network.publish('events', encodeEvents('audit', sign()))
   }
   /**
-   * Schedules publication of the head, unless one is due sooner. So a long republish delay never holds up new entries.
+   * Schedules publication of the head after `wait`. If a publication is already scheduled, the earlier time wins, so
+   * that a long republish delay never holds up new entries.
    */
   const publishAfter = (wait: number): void => {
     const at = now() + wait

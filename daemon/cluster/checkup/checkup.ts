@@ -99,7 +99,8 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
   }
 
   const checkPeers = async (): Promise<PeerCheck[]> => {
-    // Respect the peers' rate limit. Count from the last reply, since its request may have arrived just before.
+    // Wait out the peers' rate limit. Measure from the last reply, which is the latest time at which a peer can have
+    // received the previous request.
     const waitMs = Math.min(CACHE_MS, answeredAt + CACHE_MS - now())
     if (waitMs > 0) await new Promise(resolve => setTimeout(resolve, waitMs))
     const others = random.shuffle(members().filter(({ id, status }) => id !== network.self && status !== 'left'))

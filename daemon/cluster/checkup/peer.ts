@@ -33,8 +33,8 @@ export function answerOf(bytes: Uint8Array): PeerAnswer {
 }
 
 /**
- * How far the peer's clock is ahead of this node's, and the error bound: the offset and half the delay of RFC 5905,
- * section 8.
+ * Estimates how far the peer's clock is ahead of this node's, using NTP's offset formula (RFC 5905, section 8). The
+ * error bound is half the round-trip delay.
  */
 export function clockOf(asked: Millis, heard: Millis, [came, went]: PeerAnswer): { aheadMs: number; errorMs: number } {
   return { aheadMs: (came - asked + (went - heard)) / 2, errorMs: Math.max(0, heard - asked - (went - came)) / 2 }

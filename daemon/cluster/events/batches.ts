@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto'
 
-// A journal segment is a sequence of batches. Each records how much of the segment had been fsynced when it was
-// written. An invalid batch is corruption if a later valid one says that it was synced, and otherwise a torn write.
+// A journal segment is a sequence of batches. Each batch records how much of the segment had been fsynced so far. An
+// invalid batch counts as corruption if a later valid batch shows that it had been fsynced. Otherwise it counts as a
+// torn write.
 
 const MAGIC = Buffer.from([0xf1, 0x45, 0x76, 0x31])
 const LENGTH = MAGIC.length

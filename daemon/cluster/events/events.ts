@@ -39,8 +39,9 @@ export interface Events {
    */
   fire(event: NewEvent): Promise<UserEvent>
   /**
-   * Yields the events after `cursor` (all buffered events if undefined) in order, then with `follow` new ones. Never
-   * skips: throws `not-found` if the next event has been evicted. Nothing is queued for a slow reader.
+   * Yields the events after `cursor` in order, or all buffered events if it is undefined. With `follow`, it then waits
+   * for new ones. Events are not queued for a slow reader: if the next one has been evicted from the buffer, this
+   * throws `not-found` instead of skipping it.
    */
   since(cursor: number | undefined, options: ReplayOptions, signal: AbortSignal): AsyncIterable<UserEvent>
   /** Yields the buffered events from before this node joined, once it has learned them. */
@@ -48,7 +49,7 @@ export interface Events {
   /** The Lamport time of the newest known event. */
   ltime(): number
   stats(): ReturnType<EventsMachine['stats']>
-  /** Stops accepting and waiting for a revoked node's events. */
+  /** Stops accepting a revoked node's events, and stops waiting for any that are missing. */
   revoked(node: NodeId): void
   /** Waits for pending journal writes. */
   close(): Promise<void>

@@ -6,7 +6,7 @@ import type { Journal } from './journal.ts'
 
 /** Delay before retrying a failed journal write. */
 const RETRY_MS = 1_000
-/** How long other nodes' events may wait for an fsync. After a power cut, those may be delivered again. */
+/** How long other nodes' events may wait for an fsync. After a power cut, unsynced events may be delivered again. */
 const FSYNC_DELAY_MS = 1_000
 /** With more unwritten bytes than this, incoming events are dropped. Anti-entropy fetches them later. */
 const MAX_BACKLOG_BYTES = 16 * 1024 * 1024

@@ -16,7 +16,7 @@ import { decodeRecords, encodeRecords, type JournalRecord } from './records.ts'
 
 /** A new segment is started once the current one reaches this size. */
 const SEGMENT_BYTES = 1024 * 1024
-/** After a synchronous write blocks the event loop this long, writes use the thread pool for ASYNC_WRITES_MS. */
+/** If a synchronous write blocks this long, later writes use the thread pool for the next ASYNC_WRITES_MS. */
 const SLOW_WRITE_MS = 100
 const ASYNC_WRITES_MS = 60_000
 
@@ -30,8 +30,8 @@ export interface Journal {
   readonly state: EventsState
   readonly kept: readonly BufferedEvent[]
   /**
-   * Resolves once the records survive a process crash, or with `sync` a power cut. After a failure, retry with the same
-   * records and any newer ones. Calls must not overlap.
+   * Resolves once the records would survive a process crash. With `sync`, they would also survive a power cut. After a
+   * failure, retry with the same records and any newer ones. Calls must not overlap.
    */
   append(records: readonly JournaledEffect[], options: { sync: boolean }): Promise<void>
   /** Resolves once everything appended so far survives a power cut. */
@@ -54,8 +54,8 @@ interface ClosedSegment {
 type JournalDamage = Pick<DamageLog, 'setAside' | 'hasLost'>
 
 /**
- * Opens or creates the journal in `folder`. A damaged segment is set aside with those before it, since replay allows no
- * gap. Without `damage` it throws `corrupt` instead, naming the file.
+ * Opens or creates the journal in `folder`. A damaged segment is set aside together with all earlier segments, because
+ * replay cannot skip a gap. If `damage` is not given, a damaged segment throws `corrupt` instead, naming the file.
  */
 export async function openJournal(
   folder: string,

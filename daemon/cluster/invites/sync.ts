@@ -22,8 +22,8 @@ const MAX_PAGES = 2_048
 const REQUEST_TIMEOUT_MS = 15_000
 const RETRY_MS = 5_000
 /**
- * Uses of a reusable invite are pushed at most this often. Every push crosses every link, so one for each host would
- * make the cost of forming a fleet grow with the square of its size.
+ * Uses of a reusable invite are batched and pushed at most this often. Every push crosses every link, so one push per
+ * joining host would make the total traffic quadratic in the fleet size.
  */
 const USE_INTERVAL_MS = 30_000
 
@@ -123,7 +123,8 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
     pull: peer => schedule(peer, 1, []),
     push(facts, from) {
       unsent.push(...facts.map(fact => ({ fact, from })))
-      // Send queued uses together with a revocation, because hosts that have already used the invite stay members.
+      // An urgent statement also flushes the queued uses. On a revocation, peers need them to know which hosts have
+      // already used the invite and so remain members.
       if (timer === undefined || !facts.every(canWait)) flush()
     },
   }

@@ -27,19 +27,20 @@ export interface MemberDirectory
   knows(node: NodeId): boolean
   /** Neighbours that are alive, in random order. */
   alivePeers(): NodeId[]
-  /** True for a replacement host whose predecessor is still up. Nothing relies on it yet, and it may be terminated. */
+  /** True for a replacement host whose predecessor is still up. A spare is not needed yet and may be terminated. */
   isSpare(member: MemberSnapshot): boolean
   /** The group's failed members. They count against its budget whether or not a plan names them. */
   down(group: string): readonly UnavailableMember[]
   /**
    * Lists the members that count against the disruption budget when `asker` wants to go down: failed or drained
-   * members, and those with a failing layer. Layers that also fail on `asker` are ignored, since they lose no capacity.
-   * With `app`, only that layer counts, because replacing an app leaves the host's other layers running.
+   * members, and those with a failing layer. A layer that also fails on `asker` is ignored, because taking `asker` down
+   * costs that layer no capacity. With `app`, only that layer counts, because replacing an app leaves the host's other
+   * layers running.
    */
   notServing(group: string, asker: NodeId, app?: string): readonly UnavailableMember[]
-  /** Like `notServing`, for a ledger that has a budget per app: each member counts only for the apps that it lists. */
+  /** Like `notServing`, for a ledger with a budget per app. Each member counts only against its returned `apps`. */
   notServingByApp(group: string, asker: NodeId): readonly UnavailableMember[]
-  /** Stores a document and gossips it to all members. Throws `unclaimed`. */
+  /** Stores a document and gossips it to all members. Throws `unclaimed` if the daemon belongs to no fleet. */
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
 

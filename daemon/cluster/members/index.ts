@@ -1,6 +1,6 @@
 // Connects the membership state machine to the network and the disk.
 // Every statement is verified here before the machine sees it.
-// This folder decides no member's status, and checks documents only for who may sign them.
+// Member status is decided by the machine. Documents are checked here only for authorized signatures.
 
 export type { MemberLookup } from './lookup.ts'
 export {

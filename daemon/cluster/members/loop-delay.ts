@@ -52,7 +52,7 @@ export function watchLoopDelay(): LoopDelay {
       const worst = Math.max(lateMs, histogram === undefined ? 0 : histogram.max / 1e6 - SAMPLE_MS)
       sampleWhileBusy()
       if (worst < MIN_STALL_MS) return 0
-      // Reset only after a stall: the histogram is blind until it has taken two new samples.
+      // Reset only after a stall, because a reset histogram detects nothing until it has taken two new samples.
       histogram?.reset()
       return worst
     },

@@ -85,7 +85,7 @@ export interface DocumentGossip {
 /** The full membership service. Consumers should depend on the narrowest of the interfaces that it extends. */
 export interface Members extends MemberReader, LocalMember, DocumentGossip, Pick<Runner, 'events' | 'stop'> {
   revoked(node: NodeId): void
-  /** Marks a failed, overdue or left node as left, and with `prune` unlists it. Ignored for any other node. */
+  /** Marks a node as left if its status is `failed`, `overdue` or `left`. `prune` also removes it from the list. */
   dismiss(node: NodeId, prune: boolean): void
   gossip(message: Uint8Array): GossipVerdict
   /** Handles a health report that a neighbour has passed on as a delta. */
@@ -103,7 +103,8 @@ export interface MembersInit extends VerifierInit, RunnerInit {
   takesDeltas(): boolean
   onEvent(event: MemberEvent, member: MemberSnapshot): void
   /**
-   * Called with a verified, stored document. `before`: it was loaded from disk at startup. A rejection causes a retry.
+   * Called with a verified, stored document. `before` is true if it was loaded from disk at startup. If the promise
+   * rejects, the call is retried.
    */
   onDocument(document: Uint8Array, before: boolean): Promise<void>
 }

@@ -3,9 +3,9 @@ import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { EventBus, MembersEvent } from '../event-bus.ts'
 
 /**
- * How long to delay reporting a member that is first seen as failed: until no new member has appeared for `quietMs`,
- * and at most `longestMs`. A starting daemon learns members in any order, so a live replacement with the same name may
- * still appear.
+ * Delays the event for a member that has already failed when first seen. A starting daemon learns members in any order,
+ * so a live replacement with the same name may still appear. The delay ends once no new member has appeared for
+ * `quietMs`, or after `longestMs`.
  */
 const HOLD = { quietMs: 3_000, longestMs: 60_000 }
 
@@ -14,7 +14,7 @@ export interface MemberReport {
   readonly member: MemberSnapshot
 }
 
-/** Suppresses failure and leave events for a member whose name a live member has, because listeners go by name. */
+/** Drops a member's failure or leave event if a live member has the same name, as listeners track members by name. */
 export interface NamesakeFilter {
   /** Filters one member event, and returns the events to report immediately. */
   take(now: Millis, report: MemberReport): MemberReport[]

@@ -34,8 +34,8 @@ const schema = z.tuple([
 const parse = messageParser('health report delta', 4 * LIMITS.vitals)
 
 /**
- * When anti-entropy delivers a report first, how long to wait for its gossiped delta before gossiping the report in
- * full. The wait grows with the fleet, as gossip latency does.
+ * If a report arrives by anti-entropy before its gossiped delta, this node waits this long for the delta and then
+ * gossips the full report. The wait grows with the fleet size, as gossip latency does.
  */
 const OVERTAKEN_MS = { perMember: 100, most: 10_000 }
 
@@ -116,7 +116,8 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     const verdict = ahead === 0 ? 'ignore' : init.gossip(encodeGossip('vitals', report))
     if (headDelta === null || heads === undefined || (ahead > 0 && verdict !== 'accept')) return verdict
     if (ahead > 0) return worseOf(verdict, heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead)))
-    // Do not penalize the sender for an invalid head: the local report may differ from the sender's with the same seq.
+    // Do not penalize the sender for an invalid head. The head is decoded against the local copy of the report, which
+    // may differ from the sender's copy even though both have the same seq.
     if (attempt(() => heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead))) !== 'accept') return 'ignore'
     cancelWhole(node)
     return 'accept'

@@ -13,7 +13,7 @@ import { DialError, type Network, type NetworkEvents } from '../../network/index
 import { createFrameQueue } from './frame-queue.ts'
 import { watchLoopDelay } from './loop-delay.ts'
 
-/** Added to each delay, because a timer that fires a millisecond early would cost a second wake-up. */
+/** Added to each delay, because a timer that fires a millisecond early would cause an extra wake-up. */
 const TIMER_SLACK_MS = 1
 
 /** The effects that concern neither links nor the timer. */

@@ -20,7 +20,7 @@ import type { Trust } from '../trust/index.ts'
 const MAX_RUNNING = 64
 
 export interface OutgoingQuery {
-  /** Names starting with `_` are internal: they are only acknowledged, and end once every live member has done so. */
+  /** A name starting with `_` marks an internal query. It gets only acks, and ends once every live member has acked. */
   readonly name: string
   readonly payload: Uint8Array
   /** Node names or ids. Like every filter, it matches all nodes if empty. */
@@ -133,7 +133,7 @@ export function createAsker(init: AskerInit): Asker {
         )
       const query = compose(outgoing)
       const matches = await matcherOf(Object.values(query.body.tags), LIMITS.tagPattern)
-      // Only internal queries end once all recipients acknowledge. Others wait, as a handler may use the whole timeout.
+      // An internal query ends once all recipients ack. Other queries run until the timeout, as handlers may be slow.
       const awaited = query.body.name.startsWith('_') ? await recipientsOf(query.body, matches, signal) : undefined
       signal.throwIfAborted()
       if (inbox.hear(now(), query) === 'too-often')

@@ -23,7 +23,7 @@ import { ANSWERS, BATCHES, type Batch, encodeBatch } from './wire.ts'
 
 /** Timeout for one delivery attempt. It is also capped at half the remaining time, to leave room for a fallback. */
 const ATTEMPT_TIMEOUT_MS = 4_000
-/** Up to this many responders dial the asker directly: a quarter of a daemon's connection limit. */
+/** With at most this many responders, each dials the asker directly. It is a quarter of the connection limit. */
 const MAX_DIRECT = 256
 
 export interface Replies {

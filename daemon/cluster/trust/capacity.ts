@@ -16,8 +16,8 @@ import {
 export const MAX_REVOCATIONS = 16_000
 
 /**
- * Limits on the policy chain. An invite token holds the whole chain: at most 1,024 policies and 16 MiB, compressed to
- * 256 KiB. These limits are lower, to reserve room for policies that remove a key.
+ * Limits on the policy chain. An invite token must hold the whole chain, and has room for 1,024 policies and 16 MiB
+ * (256 KiB compressed). MAX_CHAIN is below those limits, to reserve room for policies that remove a key.
  */
 export const MAX_CHAIN = { policies: 960, bytes: 14 * 1024 * 1024, packedBytes: 224 * 1024 }
 

@@ -57,8 +57,9 @@ export interface Trust extends ExplainedAdmission {
   demand(): Authority
   /**
    * Joins a fleet with an invite, and returns true if the certificate changed. Throws if this node belongs to another
-   * fleet. An existing member switches to the new invite if its old one has expired or has failed to get it admitted,
-   * so that members that do not know this node admit it. The new invite must be valid and allow `labels`.
+   * fleet. If this node is already a member, it switches to the new invite only if the old one has expired or did not
+   * get it admitted. The switch lets it connect to members that have never seen it. The new invite must be valid and
+   * allow `labels`.
    */
   enter(token: InviteToken, labels: NodeLabels): Promise<boolean>
   /** Applies the constraints of this node's invite to its configured labels. Throws if they conflict. */
@@ -138,10 +139,11 @@ export function createTrust(init: TrustInit): Trust {
     const status = inviteStatus(invite.id, node)
     if (status === 'holder' || known(node)) return undefined
     if (status !== 'open') return `invite-${status}`
-    // Refuse a peer that has this node's own single-use invite. The two may meet before either has reached the fleet.
+    // Refuse a peer that used the same single-use invite as this node. They may meet before either reaches the fleet.
     if (invite.body.once === true && invite.id === ownInvite().id) return 'invite-used'
-    // A node that knows no members yet accepts expired invites from the peers that it dials, since long-standing
-    // members have them. It refuses them on inbound connections: an attacker with an old invite could be waiting.
+    // A node that knows no members yet accepts an expired invite from a peer that it dialled, because the invites of
+    // long-standing members have expired. It refuses one on an inbound connection, which could come from an attacker
+    // with an old invite.
     return fresh || (dialled && alone()) ? undefined : 'expired'
   }
 

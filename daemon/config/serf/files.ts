@@ -64,7 +64,7 @@ function settingsOf(written: string, value: unknown, line: string, problems: str
 
 function tagsOf(tags: Readonly<Record<string, unknown>>, where: string, problems: string[]): Setting[] {
   return Object.entries(tags).flatMap(([tag, value]): Setting[] => {
-    // A fraction is refused, because 1.10 would become "1.1".
+    // Refuse non-integer numbers, because converting them to text would turn 1.10 into "1.1".
     if (value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isSafeInteger(value))
       return [{ key: 'tags', where, tag, value: String(value ?? '') }]
     problems.push(`${where}: ${quoted(tag)}: expected a string in quotes, found ${kindOf(value)}`)

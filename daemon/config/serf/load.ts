@@ -9,7 +9,7 @@ import { lastOf, rpcAuthOf, translate } from './translate.ts'
 export interface AgentConfig extends LoadedConfig {
   /** One line for each setting that is ignored, or that works differently than in Serf. */
   readonly notices: readonly string[]
-  /** Whether each signal leaves the fleet before it stops the daemon. */
+  /** For each signal, whether the daemon leaves the fleet before it stops. */
   readonly leavesOn: { readonly SIGINT: boolean; readonly SIGTERM: boolean }
   /** Whether handlers also run for the user events from before the first join. */
   readonly replays: boolean

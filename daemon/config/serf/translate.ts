@@ -56,7 +56,7 @@ function isValid(name: Name, value: unknown, setting: Setting, { problems }: Rep
   const [issue] = configSchema.shape[name].safeParse(value).error?.issues ?? []
   if (issue === undefined) return true
   const cause = issue.code === 'invalid_key' ? issue.issues[0]!.message : issue.message
-  // Do not echo a join target, which may be an invite token, or a handler, which its own error already quotes.
+  // Do not echo the value for `join`, which may be an invite token, or for a handler, whose error already quotes it.
   const found = name === 'join' || name === 'eventHandler' ? '' : `, found ${quoted(setting.tag ?? `${setting.value}`)}`
   problems.push(`${setting.where}: ${cause.replace(/^[A-Z][a-z ]+: (?=expected)/, '')}${found}`)
   return false
@@ -89,7 +89,7 @@ async function listenOf(settings: readonly Setting[], report: Report): Promise<V
   return isValid('listen', listen, bind, report) ? { listen } : {}
 }
 
-/** Whether Serf's `interface` applies. Unlike Serf, fleetd cannot combine it with an explicit address, which wins. */
+/** Whether Serf's `interface` setting applies. Unlike Serf, fleetd ignores it if an explicit address is also set. */
 function usesInterface(settings: readonly Setting[], { notices }: Report): boolean {
   const given = lastOf(settings, 'interface')
   if (given === undefined) return false

@@ -7,9 +7,9 @@ import { createLauncherFiles, type LauncherRollback } from './launcher-files.ts'
 
 /**
  * The `agent` driver, with which fleetd replaces itself. A flip points the launcher at the other slot and exits; the
- * next daemon reads the stored intent and continues under the same permit. An unhealthy daemon rolls back the same way,
- * and the launcher rolls back one that cannot. The daemon that then runs finds the permit in the ledger and releases
- * it.
+ * next daemon reads the stored intent and continues under the same permit. An unhealthy new daemon rolls back in the
+ * same way. If it cannot, the launcher rolls it back. In both cases, the restored daemon finds the permit in the ledger
+ * and releases it.
  */
 export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver =>
   createBaseDriver(config, init, ({ slots, changed }) => {

@@ -218,7 +218,7 @@ export function createBaseDriver(
       const { digest } = slots.current()
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : hook('drain', digest, signal)
     },
-    // Skip the step queue if there is nothing to stop: the running step may be the command that reboots the host.
+    // Return at once if the runner has no `halt`. Queueing could mean waiting for the command that reboots the host.
     halt: async () => runner.halt && inTurn(undefined, () => runner.halt!()),
     undrainHost: ({ isRestarted }, signal) => inTurn(signal, () => undrain(isRestarted, signal)),
 

@@ -94,7 +94,8 @@ const machineSchema = z.strictObject({
   reboot: stepOf(300_000).prefault('reboot'),
   ...layerFields,
   /**
-   * How long after the plan's `deadline` the machine resets itself. It allows for the boot time before fleetd starts.
+   * How long after the plan's `deadline` an uncommitted trial boot resets the machine. The margin covers the time that
+   * the system takes to boot before fleetd starts.
    */
   patience: duration.default(180_000),
 })
@@ -114,7 +115,7 @@ const serviceSchema = z.strictObject({
 })
 export type ServiceConfig = z.infer<typeof serviceSchema>
 
-/** The layer is the host itself: a successor is launched, and this host is terminated once that has taken over. */
+/** The layer is the host itself: a successor is launched, and this host is terminated once the successor takes over. */
 const instanceSchema = z.strictObject({
   driver: z.literal('instance'),
   /**
@@ -124,7 +125,7 @@ const instanceSchema = z.strictObject({
   launch: stepOf(600_000),
   /** Destroys the host FLEET_HOST, which is this host or its successor. Must succeed if the host is already gone. */
   terminate: stepOf(600_000),
-  /** The image of a host that fleetd did not launch. If unset, the next plan replaces the host whatever it runs. */
+  /** The image that this host runs, if fleetd did not launch the host. If unset, the next plan always replaces it. */
   image: digest.optional(),
   ...layerFields,
 })

@@ -89,7 +89,7 @@ export interface DriverLifecycle {
 export interface DriverShutdown {
   /** Runs the drain hook of the current image. `ok` if there is none. */
   drainHost(signal: AbortSignal): Promise<HookAnswer>
-  /** Stops the program, if fleetd runs one, until the next daemon starts it. */
+  /** Stops the program, if fleetd runs one. It stays stopped until the daemon next starts. */
   halt(): Promise<void>
   /**
    * Undoes `drainHost` by running the undrain hook. Without a hook, restarts the program unless `isRestarted`. Throws
@@ -131,8 +131,9 @@ export interface DriverSteps {
   /** Undoes a flip that changed only the run settings. */
   restoreSettings(): Promise<void>
   /**
-   * Commits to what runs now and disables automatic rollback. Called before the permit is released, and again when no
-   * intent is stored. `failed`: the program is unhealthy, and there was no previous image to roll back to.
+   * Accepts the running image as final and disables automatic rollback. Called before the permit is released, and again
+   * when no replacement is in progress (no intent is stored). `failed` means that the program is unhealthy, and there
+   * was no previous image to roll back to.
    */
   settle(failed?: boolean): Promise<void>
   /** The id of the last restart plan that was carried out. */
@@ -155,7 +156,7 @@ export interface SystemSteps {
   report(): SwitchReport | null
   /** The previous image, if the host booted into a different one without a flip, as in a boot loader fallback. */
   fellBackFrom(): Digest | undefined
-  /** Present if fleetd itself reboots the host into a trial boot, which any reset rolls back until `commit`. */
+  /** Present if fleetd itself reboots the host into a trial boot. Until `commit`, any reset boots the old system. */
   readonly trial?: { isRunning(): boolean; commit(): Promise<void> }
 }
 

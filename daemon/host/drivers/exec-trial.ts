@@ -8,7 +8,8 @@ import type { DriverInit } from './base-driver.ts'
 /** The maximum reboots during a switch or undo command. More suggest that the boot loader keeps falling back. */
 const MAX_REBOOTS = { forward: 1, rollback: 2 }
 /**
- * The maximum daemon starts during a switch. Each start resets the deadline, so a restart loop would never time out.
+ * The maximum number of daemon starts during a switch. Each start resets the deadline, so without this limit a restart
+ * loop would never time out.
  */
 const MAX_STARTS = 5
 
@@ -28,7 +29,8 @@ type Trial = z.infer<typeof trialSchema>
 /** The state of an interrupted switch, as observed when the daemon starts. */
 export interface StartFacts {
   /**
-   * True if the last command's exit was never seen. This counts as a reboot, as a container's boot id never changes.
+   * True if the last command ended without fleetd seeing its exit. This counts as a reboot, because the boot id does
+   * not reveal one when the host is a container.
    */
   readonly wasKilled: boolean
   /** The image reported by the layer's `booted` command, if it has one. */

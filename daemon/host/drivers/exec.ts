@@ -11,7 +11,8 @@ import { createProgramRecord } from './process/program-record.ts'
 
 const HEALTH = { interval: 1_000, failures: 3, successes: 1 }
 /**
- * The maximum attempts to restore the original system, which an `undo` written for fleetd 0.1 or 0.2 may not support.
+ * The maximum number of attempts to restore the originally installed system. They are limited because an `undo` command
+ * written for fleetd 0.1 or 0.2 may be unable to restore it.
  */
 const RESTORE_ATTEMPTS = 5
 /** Maps each command to its opposite. */
@@ -21,7 +22,7 @@ const STEPS = { switch: 'undo', undo: 'switch' } as const
 const pendingSchema = z.object({
   step: z.enum(['switch', 'undo']),
   image: fields.digest,
-  /** The slot that the command runs in. The original system has no slot, so its `undo` runs in the outgoing image's. */
+  /** The command's working slot. The original system has no slot, so restoring it uses the outgoing image's slot. */
   slot: z
     .string()
     .regex(/^[a-i]$/)
@@ -46,7 +47,7 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
 class ExecRunner implements DriverRunner {
   readonly system?: SystemSteps
   private readonly trial: ExecTrial | undefined
-  /** Commands that change the host outlive the daemon. Only their timeout kills them. */
+  /** The files of commands that change the host. Such commands outlive the daemon; only their timeout kills them. */
   private readonly detached: DetachedFiles
   private pending: PendingCommand | undefined
   private run = 1

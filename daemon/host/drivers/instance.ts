@@ -92,8 +92,8 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       inTurn(signal, async () => {
         const { launch } = file.get()
         const image = hostImage ?? launch?.image
-        // Undrain before terminating the successor, which may be serving already. With no successor, an operator
-        // drained this host.
+        // Undrain this host before terminating the successor, which may already be serving. Also undrain if there is no
+        // successor, which means that an operator drained this host.
         if (image !== undefined && (launch === null || launch.drained)) {
           const { answer, reason } = await hook('undrain', image, signal)
           if (answer !== 'ok') throw new FleetError('unavailable', reason)

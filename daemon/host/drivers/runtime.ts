@@ -17,7 +17,7 @@ export interface ProgramHost {
   /** Returns a layer's data directory (FLEET_DATA). */
   dataDirectory(layer: string): string
   manifestOf(image: Digest): Manifest | undefined
-  /** The users that releases may run as. If undefined, any user except root is allowed. */
+  /** The users that releases may run as. If undefined, any user without root-equivalent privileges is allowed. */
   readonly releaseUsers: readonly string[] | undefined
   readonly secrets: {
     /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
@@ -69,7 +69,7 @@ export interface Runtime {
    * in `run` are already expanded.
    */
   verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void>
-  /** Whether the program is unable to modify its slot, except for its writable paths and non-world-readable files. */
+  /** True if, in its slot, the program can modify only its `writable` paths and non-world-readable files. */
   isConfined(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<boolean>
   /** Does any slow preparation of a newly unpacked slot, while the old program is still serving. */
   load(image: Digest, slot: string, signal: AbortSignal): Promise<void>

@@ -161,8 +161,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const pin = this.pins.get(image)
     const had = this.pinned(image)
     const wanted = keepSettings && had !== undefined ? had : this.desired(image)
-    // Skip the purge when rolling back to a purging release, or when installing it on a host that is new to the app.
-    // Any data there was added after the original purge and must be kept.
+    // Do not delete the app's data when rolling back to a release that has `purge` set, or when installing such a
+    // release on a host that is new to the app. Any data there was added after the original purge and must be kept.
     const sparesData = keepSettings || (within === undefined && this.pins.isEmpty())
     const workload = wanted.purge === true && sparesData ? { ...wanted, purge: false } : wanted
     const isSame = pin !== undefined && had !== undefined && isSameWorkload(had, workload)
@@ -350,8 +350,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   private async isConfined(workload: Workload): Promise<boolean> {
-    // A configured layer never counts as confined: some of its settings apply at once, even while it still runs a
-    // release.
+    // A layer in the host's configuration never counts as confined, even if it still runs a release from before it was
+    // configured. Some configured settings apply at once, without a new slot.
     const fromRelease = workload.fromRelease && this.configured === undefined
     return (await this.runtimes.of(workload)?.isConfined({ ...workload, fromRelease })) === true
   }
@@ -405,8 +405,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (cwd === undefined || workload === undefined || runtime === undefined) return undefined
     const { stopSignal: signal = DEFAULT_STOP.signal, killMode: mode = DEFAULT_STOP.mode } = workload.run
     const invocation: ProgramSpec['invocation'] = async () => {
-      // Copy hard-linked files if the program could modify them, as when the layer has since moved into the host's
-      // config.
+      // Give the slot its own copies of hard-linked files if the program could modify them. That happens, for example,
+      // if the layer was added to the host's configuration after the slot was staged.
       if (!(await this.isConfined(workload))) await this.context.slots.unshare()
       const instance = await this.resolve()
       return { ...(await runtime.invocation(instance)), cgroup: await runtime.limit?.(instance.run) }

@@ -4,9 +4,7 @@ import type { Logger } from 'pino'
 import { type Digest, type Evidence, type NodeId, openEvidence, sha256 } from '../../../protocol/index.ts'
 import { diskError, writeDurably } from '../../base/state/index.ts'
 
-/**
- * Retention limits: bundles per node, and total bytes. Eviction starts with the oldest of the node with most bundles.
- */
+/** Retention limits: bundles per node, and total bytes. The node with the most bundles loses its oldest one first. */
 const RETENTION = { ofNode: 64, bytes: 64 * 1024 * 1024 }
 
 export interface EvidenceBundle {

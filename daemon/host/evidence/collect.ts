@@ -42,8 +42,8 @@ async function smallFile(slot: string, path: string): Promise<Buffer | undefined
   if (file === undefined) return undefined
   try {
     const { info } = file
-    // Skip hard links that are not world-readable: slots never share such files, so the link may expose a file of
-    // root's.
+    // Skip a hard-linked file that is not world-readable. Slots never share such files, so an app may have created the
+    // link to expose a private file that belongs to root.
     const mayBeForeign = info.nlink > 1 && (info.mode & 0o004) === 0
     if (!info.isFile() || info.size > MAX_CONTENT_BYTES.each || mayBeForeign) return undefined
     // Limit the read, because the file may have grown since its size was checked.

@@ -88,7 +88,7 @@ export function createHandler(init: HandlerInit): EventHandler {
   let lastRead = 0
   let lastMatched = 0
 
-  /** Saves the cursor outside a script run, which normally saves it. A failure is only logged. */
+  /** Saves the cursor when no script is run; normally each script run saves it. A failure is only logged. */
   const saveCursor = async (place: number): Promise<void> => {
     await cursors
       .set(spec, place)

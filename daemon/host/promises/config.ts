@@ -9,7 +9,10 @@ const repairSchema = z.strictObject({
   timeout: duration.default(60_000),
   /** The maximum number of repair attempts per outage. */
   attempts: z.number().int().min(1).max(100).default(3),
-  /** The delay after the first attempt. It doubles each time, up to an hour. It should exceed the time to recover. */
+  /**
+   * The delay after the first repair attempt, which doubles after each further one, up to an hour. Set it longer than a
+   * successful repair needs to take effect.
+   */
   backoff: duration.default(10_000),
 })
 

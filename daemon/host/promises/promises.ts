@@ -261,7 +261,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
   }
 }
 
-/** Loads the history of the host promises. It starts over if another version wrote it in an unknown format. */
+/** Loads the history of the host promises. Returns an empty history if another version wrote an unknown format. */
 async function load({ store, log }: HostPromisesInit): Promise<Readonly<Record<string, PromiseMemory>>> {
   const bytes = await store.readFile(FILE)
   if (bytes === undefined) return {}

@@ -12,7 +12,7 @@ type Interfaces = NodeJS.Dict<Pick<NetworkInterfaceInfo, 'address' | 'family' | 
 
 /**
  * Returns a test for whether an IPv4 address belongs to this host or its containers. Other machines on the LAN can
- * reach the resolver too, but if they forge such a source address, the response never leaves this host.
+ * reach the resolver, but gain nothing by forging such a source address, because the response stays on this host.
  */
 export function ownClients(read: () => Interfaces = networkInterfaces): (address: string) => boolean {
   let known = { at: performance.now(), list: listOf(read()) }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { DnsResponse } from '../../../protocol/api/index.ts'
 import { addressedTo, failure, hasAnswers, type Query, RCODE } from './messages.ts'
 
-/** A response is reused for this long, so that a busy client costs the daemon ten queries a second. */
+/** How long a response is cached. A constantly repeated query thus reaches the daemon only ten times a second. */
 const FRESH_MS = 100
 /** How long to wait for the daemon's answer when a cached response exists (`known`) and when none does (`unknown`). */
 const PATIENCE_MS = { known: 500, unknown: 4_000 }
@@ -37,7 +37,7 @@ export class FleetNames {
     return addressedTo(query, response)
   }
 
-  /** Asks the daemon an uncached query, retrying for a while in case the daemon is restarting. */
+  /** Sends an uncached query to the daemon, retrying for a while in case the daemon is restarting. */
   private async first(query: Query): Promise<Buffer | undefined> {
     for (const signal = AbortSignal.timeout(PATIENCE_MS.unknown); !signal.aborted; await sleep(RETRY_MS)) {
       const result = await this.ask(query, signal).catch(() => undefined)

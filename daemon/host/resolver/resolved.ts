@@ -8,8 +8,8 @@ const RUNTIME_DIRECTORY = '/run/systemd/resolve'
 const COMMAND_TIMEOUT_MS = 10_000
 
 /**
- * The resolvectl settings, in the order applied. `dns` is last, so that the resolver never gets non-fleet names, which
- * it would forward back to systemd-resolved.
+ * The resolvectl settings, in the order applied. `dns` must be last: until the other settings are in place,
+ * systemd-resolved could send non-fleet names to the resolver, which would forward them back in a loop.
  */
 const SETTINGS = [
   ['default-route', 'no'],

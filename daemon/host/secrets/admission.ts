@@ -12,8 +12,8 @@ export interface Applicant {
   readonly node: NodeId
   readonly certificate: Uint8Array
   /**
-   * The group that the node claims to be in. It must match a secret's group, so that every holder is listed as a group
-   * member, but the claim alone grants no access.
+   * The group that the node claims to be in. The claim alone grants no access. It must still match a secret's group, so
+   * that every host holding the secret appears in that group's member list.
    */
   readonly claims: string | undefined
 }
@@ -28,6 +28,7 @@ export function admissionOf(authority: Authority, { node, certificate, claims }:
   const certified = checkCertificate(authority, certificate, now)
   const boundTo = certified.node === node ? certified.invite.body.group : undefined
   return ({ body: { group, hosts, payload } }) =>
-    // Any host may hold a removal: it has no value, and must reach hosts that earlier versions allowed individually.
+    // A removal contains no secret value, so any host may hold it. It must also reach hosts that only earlier versions
+    // of the secret listed in `hosts`.
     payload === null || (claims === group && (boundTo === group || hosts.includes(node)))
 }

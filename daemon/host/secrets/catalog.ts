@@ -36,9 +36,7 @@ export interface CatalogReaderInit extends Pick<PeersInit, 'trust' | 'group'> {
   readonly peers: SecretPeers
 }
 
-/**
- * Lists a group's secrets, on any member of the fleet. It verifies the signed statements and never transfers values.
- */
+/** Lists a group's secrets from their verified statements, without fetching values. Works on a host of any group. */
 export class CatalogReader {
   constructor(private readonly init: CatalogReaderInit) {
     init.peers.serve('secret-list', (_from, request) => this.answer(request))

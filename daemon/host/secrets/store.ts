@@ -41,7 +41,8 @@ export class SecretStore {
     for (const name of await readdir(this.directory).catch(() => [])) {
       const file = join(this.directory, name)
       try {
-        // Delete temporary files left by a crash. They may contain a value that removing the secret would never delete.
+        // Delete temporary files left by a crash. A value in such a file would stay on disk after its secret is
+        // removed.
         if (name.endsWith('~new')) await rm(file)
         else {
           // Skip the signer's authorization check, which was done when the entry was stored.
@@ -54,7 +55,8 @@ export class SecretStore {
           { err: error, file },
           'cannot read a stored secret; it may be restored from another host that has a copy',
         )
-        // Report the damage but do not quarantine the file: removing the secret would never delete a quarantined value.
+        // Report the damage but do not quarantine the file, or its value would stay on disk after the secret is
+        // removed.
         await this.init.damage?.note(file, 'damaged')
       }
     }

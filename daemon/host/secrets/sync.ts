@@ -33,7 +33,10 @@ export interface SyncInit {
 
 const fingerprintOf = (versions: readonly Digest[]): Digest => sha256(Buffer.from(versions.toSorted().join('')))
 
-/** Anti-entropy for secrets within a group. Hosts only pull; a queried host that sees a difference pulls in return. */
+/**
+ * Anti-entropy for a group's secrets. Hosts only pull. If the queried host's secrets differ from the caller's, it then
+ * pulls from the caller too.
+ */
 export class Sync implements ReplicatedSet {
   readonly name = 'secrets'
   readonly gatherMs = GATHER_MS
@@ -67,14 +70,14 @@ export class Sync implements ReplicatedSet {
     await this.rounds.stop()
   }
 
-  /** Chooses the peers for a round. Includes this host's former groups, so that it still learns of their removals. */
+  /** Chooses the peers for a round. Includes this host's former groups, to learn when their secrets are removed. */
   *choose(due: readonly NodeId[], isSampling: boolean): Iterable<NodeId> {
     const { store, peers } = this.init
     const statements = store.all().map(({ statement }) => statement)
     const named = new Set(statements.flatMap(({ body }) => body.hosts))
     for (const group of new Set([this.init.group(), ...statements.map(({ body }) => body.group)])) {
       const askable = peers.askable(group).map(({ id }) => id)
-      // Add one host that a secret explicitly allows. If few members may hold secrets, a random sample would miss them.
+      // Also pick one host from the secrets' `hosts` lists: a random sample could miss the few authorized members.
       const random = isSampling ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
       yield* askable.filter(id => due.includes(id) || random.includes(id))
     }

@@ -32,7 +32,8 @@ export function retentionIn(history: readonly Signed[]): (statement: Signed) => 
 }
 
 /**
- * Lists the older versions that the successor of `current` retains, newest first. Keeps all if `used` is incomplete.
+ * Lists the versions to keep when a new version replaces `current`, newest first. Keeps all versions if the list of
+ * those in use (`used`) is incomplete.
  */
 export function versionsToKeep(
   current: Signed | undefined,

@@ -23,7 +23,10 @@ export interface Services {
   release(layer: string, services: ReleasedServices): void
   /** The current health and weight of each service. */
   states(): readonly ServiceVitals[] | undefined
-  /** Waits the longest `drain` time of a layer's services (null: the whole host's), so that clients can move away. */
+  /**
+   * Gives clients time to move away, by waiting for the longest `drain` time among a layer's services. If `layer` is
+   * null, all of the host's services count.
+   */
   quiesce(layer: string | null, signal: AbortSignal): Promise<void>
   /** Starts the checks. `onChange` is not called before this. */
   start(): void

@@ -35,9 +35,9 @@ export interface BundleExport {
 }
 
 /**
- * Prepares a bundle: the image's signature, the policies needed to verify it, its newest plans (`withPlan`), and all
- * chunks that `since` does not have. The output is deterministic. Throws `refused` if the image is incomplete or
- * unsigned.
+ * Prepares a bundle with the image's signature, the policies needed to verify it, its newest plans (if `withPlan`), and
+ * the chunks that are not in the base image `since`. The output is deterministic. Throws `refused` if the image is
+ * incomplete or unsigned.
  */
 export async function exportBundle(
   context: BundleContext,

@@ -1,6 +1,6 @@
 // fleetctl 0.2 preserves private file modes and the mtimes of Python files, which 0.1 discarded. Building the same
-// files with both versions therefore yields two images with the same name and version, and 0.2 can still add such
-// duplicates.
+// files with both versions therefore yields two images with the same name and version. This file chooses between such
+// duplicates, which can appear for as long as 0.2 is in use.
 import { createHash } from 'node:crypto'
 import { type Digest, ENDORSEMENT, encodeManifest, type FleetId, open, sha256 } from '../../../protocol/index.ts'
 import { type ChunkReader, contentOf, type ImageCatalog, type StoredImage } from '../../../rollout/index.ts'

@@ -19,7 +19,8 @@ const OPEN_TIMEOUT_MS = 3_000
 /** The maximum number of providers asked for a patch (plus one seed), and of relays asked per provider. */
 const MAX_ASKED = 2
 /**
- * If some of a window's chunks are already here, it is fetched only if this many times smaller than the missing chunks.
+ * A patch window that includes chunks already stored here is fetched only if it is at least this many times smaller
+ * than the missing chunks that it provides.
  */
 const MIN_GAIN = 8
 

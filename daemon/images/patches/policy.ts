@@ -6,9 +6,9 @@ import { MAX_BASES } from './wire.ts'
 const MIB = 1024 * 1024
 
 /**
- * The range of change sizes for which a patch is used, on unrestricted (`free`) and limited (`scarce`) links. A patch
- * is computed at about 15 MiB/s. On an unrestricted link, a smaller change arrives before the worker thread has
- * started, and a larger change is faster to send as chunks.
+ * The minimum and maximum changed bytes for which a patch is used, on unrestricted (`free`) and limited (`scarce`)
+ * links. On an unrestricted link, plain chunks are faster outside this range: a small change arrives before the patch
+ * worker has started, and a large patch takes too long to compute, at about 15 MiB/s.
  */
 const CHANGE_BYTES = { free: { min: MIB / 4, max: 32 * MIB }, scarce: { min: 1, max: 1024 * MIB } } as const
 /** How many replaced chunks are sampled to detect compressed or encrypted content. */
@@ -33,9 +33,7 @@ export const isWorthComputing = (addedBytes: number, replacedBytes: number, scar
 export const isComplete = (store: Pick<ChunkReader, 'has'>, { index }: StoredImage): boolean =>
   index.every(({ digest }) => store.has(digest))
 
-/**
- * Returns the local images that could be the base of a patch to `image`, best first: complete, and of the same name.
- */
+/** Lists the candidate bases for a patch to `image`, best first. They are complete local images with its name. */
 export async function basesFor(
   store: Pick<ChunkReader & ImageCatalog, 'has' | 'read' | 'images'>,
   image: StoredImage,

@@ -99,7 +99,7 @@ function createPatchMaker({ store, now, log }: PatchContext, cache: PatchCache) 
     /** Starts computing a patch. Returns undefined if this host is busy, lacks an image, or would gain too little. */
     start(image: StoredImage, base: StoredImage, scarce: boolean): CachedPatch | undefined {
       if (now() - period.start >= WORK.periodMs) period = { start: now(), bytes: 0 }
-      // Queue a patch only for a limited link. On other links, sending chunks is faster than waiting.
+      // Queue this patch behind others only for a limited link. On other links, sending chunks is faster than waiting.
       if (jobs.size >= (scarce ? MAX_JOBS : 1) || period.bytes >= WORK.bytes) return undefined
       if (image.manifest.name !== base.manifest.name || !isComplete(store, image) || !isComplete(store, base))
         return undefined

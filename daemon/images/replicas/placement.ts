@@ -28,8 +28,8 @@ export interface ReplicaLookup {
   /** Members likely to have this image: its replica holders and the node that received the push. */
   holders(image: Digest): readonly NodeId[]
   /**
-   * Lists the images that this node must keep: images assigned or pushed to it, and local images that more than one of
-   * their assigned holders still lacks.
+   * Lists the images that this node must keep: those assigned or pushed to it, and those that it still has while too
+   * few of their assigned holders have a complete copy.
    */
   kept(): readonly Digest[]
   /** Returns an image's replication status, or undefined if no replicas are wanted. */
@@ -42,7 +42,7 @@ export interface ReplicaPlacement extends ReplicaLookup {
   /** The wanted replicas and their holders, cached for a moment. */
   current(): Survey
   invalidate(): void
-  /** Computes the replica assignment, assuming that this node's store is full or not according to `isFull`. */
+  /** Computes the replica assignment, using `isFull` in place of the actual state of this node's store. */
   assignment(isFull: boolean): Survey['holdersOf']
   /** Whether an image is assigned or was pushed to this node. */
   isMine(wanted: readonly WantedCopies[], holdersOf: Survey['holdersOf']): boolean
@@ -140,8 +140,8 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
   const isMine = (wanted: readonly WantedCopies[], holdersOf: Survey['holdersOf']): boolean =>
     wanted.some(each => each.origin === self || holdersOf(each).includes(self))
   /**
-   * Whether a former replica must be kept while the new holders catch up. One incomplete holder is tolerated, so that a
-   * stuck node does not force every other node to keep the image.
+   * Whether this node must keep an image that is no longer assigned to it, because the new holders still lack it. One
+   * holder may stay incomplete, so that a stuck node does not force every other node to keep the image.
    */
   const isNeeded = (image: Digest, wanted: readonly WantedCopies[], now: Survey): boolean => {
     if (!isWhole(image)) return false

@@ -13,7 +13,7 @@ const COMPLETE_TTL_MS = 3_600_000
 const MAX_CONCURRENT_FETCHES = 2
 /**
  * A download without progress for this long is aborted, so that it does not block others, and is retried at the next
- * check. Longer than the slowest index part may take.
+ * check. This exceeds the time that one part of an image's index takes on the slowest link.
  */
 const STALL_TIMEOUT_MS = 150_000
 /** After running out of space, the node waits this long before it tries again. */
@@ -21,7 +21,8 @@ const FULL_RETRY_MS = 600_000
 
 export interface Replicator extends ReplicaLookup, LocalReplicas {
   /**
-   * Rechecks which images are complete after a chunk was lost. Peers rely on that report when they drop their copies.
+   * Rechecks which images are complete, after a chunk was lost. Otherwise peers might drop their copies of an image
+   * that this node wrongly reports as complete.
    */
   recheck(): void
   /** Schedules a check, because the wanted replicas have changed. */

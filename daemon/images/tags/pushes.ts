@@ -48,8 +48,8 @@ const GOSSIP_RATE = { perSecond: 4, burst: 256, authors: 1_024 }
 const PREFIX = 'push/'
 const END_OF_TIME = millis(Number.MAX_SAFE_INTEGER)
 /**
- * How far ahead of the local clock an imported push may be dated: an offline host's clock can be far behind. The bound
- * keeps a push from the far future from holding its tag forever.
+ * How far ahead of the local clock an imported push may be dated. The limit is generous because an offline host's clock
+ * can be far behind. Without any limit, a push dated in the far future could never be superseded.
  */
 const IMPORT_CLOCK_SKEW_MS = 366 * 86_400_000
 

@@ -69,7 +69,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
   /** Whether all of the previous run was cancelled while it was being read. */
   let lastRunCancelled = false
 
-  /** Reads the run that follows `current`. Undefined if nothing else is queued. Never rejects. */
+  /** Reads the next run of consecutive queued chunks after `current`. Undefined if there is none. Never rejects. */
   const readNext = (current?: Run): Promise<Run> | undefined => {
     const refs: ChunkRef[] = []
     let first = 0
@@ -83,7 +83,8 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       bytes += HEADROOM + ref.length
     }
     if (refs.length === 0) return undefined
-    // Reserve trailer space for one checksum only. The other checksums fit in the headroom of the later chunks.
+    // Allocate extra space for only one of the frame's trailing checksums. The rest fit in the space freed when
+    // `sendAsOneFrame` closes the gaps between the chunks.
     const memory = channel.memory.take(bytes + runTail(1))
     return store.readMany(refs, memory).then(chunks => ({ first, chunks, memory }))
   }
@@ -97,7 +98,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
     chunks.every((bytes, at) => bytes !== undefined && waiting.has(first + at) && !hints.has(first + at)) &&
     !shouldCompress(memory)
 
-  /** Sends a run as one frame, from the buffer that it was read into. */
+  /** Sends consecutive chunks as one frame, which is built in the buffer that they were read into. */
   const sendAsOneFrame = async ({ first, chunks, memory }: Run): Promise<void> => {
     lastRunCancelled = false
     const checksums = chunks.map(bytes => checksumBefore(bytes!))
@@ -140,8 +141,8 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       return undefined
     })
   const sendEach = async ({ first, chunks, memory }: Run): Promise<void> => {
-    // After one fully cancelled run, send a chunk anyway. Otherwise a peer that keeps requesting and cancelling
-    // could cause unlimited disk reads with no back-pressure.
+    // If the peer cancelled every chunk of the previous read, send this read's first chunk even if it is cancelled too.
+    // Otherwise a peer could cause unlimited disk reads with no back-pressure, by requesting and cancelling repeatedly.
     if (lastRunCancelled) waiting.add(first)
     lastRunCancelled = !chunks.some((_, at) => waiting.has(first + at))
     for (let at = first; at < first + chunks.length; at++) {

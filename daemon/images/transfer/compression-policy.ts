@@ -6,9 +6,9 @@ const RATE_TTL_MS = 30_000
 const SAMPLES_UNTIL_RETRY = 2
 
 /**
- * Decides whether to compress the chunks of one channel, by comparing its throughput with and without compression.
- * Throughput is chunk bytes over wall time. The peer requests more only as it receives, so kernel buffers cannot make a
- * slow link look fast. Pure.
+ * Decides whether to compress the chunks of one channel, by comparing its throughput (chunk bytes per elapsed time)
+ * with and without compression. Kernel buffers cannot make a slow link look fast, because the peer requests more chunks
+ * only as earlier ones arrive. Does no I/O.
  */
 export interface CompressionPolicy {
   /** Whether to compress the next chunk, if it is compressible. */
@@ -18,7 +18,7 @@ export interface CompressionPolicy {
 }
 
 export function createCompressionPolicy(start: number): CompressionPolicy {
-  // Start with compression on: the delta between two versions is often smaller than one sample.
+  // Start with compression on, because an image update often finishes before the first throughput sample does.
   let shouldCompress = true
   let slice = { start, bytes: 0, packed: 0, packing: 0 }
   let plain: { readonly rate: number; readonly at: number } | undefined

@@ -3,13 +3,19 @@ import { promisify } from 'node:util'
 import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
 import pLimit from 'p-limit'
 
-/** Compression on the wire. Brotli (RFC 7932) compresses best at slow-link speeds among the codecs in Node.js 20. */
+/**
+ * Compression on the wire. Among the codecs in Node.js 20, Brotli (RFC 7932) gives the smallest output while keeping up
+ * with a slow link.
+ */
 export type Compression = 'br'
 export const COMPRESSIONS: readonly Compression[] = ['br']
 
 /** Brotli quality, 0 to 11. Level 4 is 50% faster but its output is about 11% larger; level 6 gains nothing. */
 const QUALITY = 5
-/** A 256 KiB window (the largest chunk): its log2, and its code in a stream's first four bits (RFC 7932, 9.1). */
+/**
+ * The Brotli window of 256 KiB, which fits the largest chunk. `bits` is the log2 of that size, and `code` is how a
+ * stream's first four bits encode it (RFC 7932, 9.1).
+ */
 const WINDOW = { bits: 18, code: 0b0011 } as const
 /** A chunk that does not shrink below this share is sent uncompressed: decompressing would cost more than it saves. */
 const MAX_COMPRESSED_RATIO = 0.95
@@ -32,7 +38,7 @@ const decompressors = pLimit(concurrency)
 const brotliEncode = promisify(brotliCompress)
 const brotliDecode = promisify(brotliDecompress)
 
-/** Estimates compressibility from a sample, in microseconds. It misses only long-range repetition. */
+/** Guesses from a byte sample whether data is compressible. Takes microseconds, but misses long-range repetition. */
 export function looksCompressible(bytes: Uint8Array): boolean {
   const sampled = Math.min(SAMPLE_BYTES, bytes.byteLength)
   const step = Math.floor(bytes.byteLength / sampled)

@@ -10,7 +10,7 @@ import {
 import { decompress } from './compression.ts'
 import type { SwarmMessage } from './wire.ts'
 
-/** How many more bytes may be spent on delta hints than the resulting patches have saved. */
+/** A download stops sending delta hints once they have cost this many bytes more than their patches have saved. */
 const TRIAL_BYTES = 64 * 1024
 
 /**

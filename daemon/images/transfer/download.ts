@@ -186,7 +186,10 @@ function lackingChunks(index: readonly ChunkRef[], have: (at: number) => boolean
   return lacking
 }
 
-/** Creates a timer that is cheap to postpone, as nearly every step does: it fires early and then re-arms itself. */
+/**
+ * Creates a timer that is cheap to postpone, because nearly every swarm step postpones it. The underlying timeout is
+ * not reset: it fires at the old time and is then set again for the remainder.
+ */
 function createLazyTimer(now: () => Millis, wake: () => void): WakeTimer {
   let timer: NodeJS.Timeout | undefined
   let firesAt: number | undefined

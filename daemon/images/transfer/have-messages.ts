@@ -7,8 +7,8 @@ import { encodeMessage, MAX_INDEXES } from './wire.ts'
  */
 const HAVE_INTERVAL_MS = 100
 /**
- * The HAVE interval for chunks that the peer already has. These messages serve as a keepalive, since after 3 s without
- * any the peer suspects that this node has stopped downloading.
+ * The interval for announcing chunks that the peer already has. These HAVE messages are only a keepalive: after 3 s
+ * without one, the peer suspects that this node has stopped downloading.
  */
 const KEEPALIVE_INTERVAL_MS = 1_000
 
@@ -25,7 +25,7 @@ export function createHaveSender(channel: Pick<Channel, 'send' | 'close'>): Have
   /** The interval that the timer was set for; 0 while flushing. */
   let within = Number.POSITIVE_INFINITY
 
-  /** Sends one message at a time, so that a peer that does not read accumulates indexes rather than frames. */
+  /** Sends one message at a time, so that if the peer stops reading, only chunk indexes pile up here, not frames. */
   const flush = async (): Promise<void> => {
     within = 0
     while (pending.length > 0)

@@ -22,7 +22,10 @@ export interface Throttles {
 
 /** Database key of the budget spent so far. */
 const KEY = 'zone-budget'
-/** Share of the budget recorded as spent in advance. A crash loses at most this much, and never overspends. */
+/**
+ * The share of the budget that is recorded on disk as spent before it is used. After a crash, the node may forfeit this
+ * much of its budget, but never exceeds the budget.
+ */
 const WRITE_AHEAD_SHARE = 1 / 64
 
 const spendingSchema = z.tuple([z.number().int(), z.number().int().min(0)])

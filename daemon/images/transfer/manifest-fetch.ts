@@ -36,8 +36,8 @@ import {
 } from './wire.ts'
 
 /**
- * Initial timeout of a manifest request. An index part has up to INDEX_PART_BYTES, which takes 92 s at
- * LIMITS.lowestRate.
+ * The initial timeout of a manifest request. Slow links need it to grow: the largest response, INDEX_PART_BYTES, takes
+ * 92 s at LIMITS.lowestRate.
  */
 const INITIAL_TIMEOUT_MS = 5_000
 /** The timeout doubles, up to this limit, each time that a provider does not answer in time. */
@@ -163,7 +163,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
         init,
         init.providers(digest).filter(provider => provider !== network.self),
       )
-      // Try providers that timed out last, even if still connected: a connection can look open during a partition.
+      // Move timed-out providers to the end, even if still connected: a connection can look open during a partition.
       providers.sort((a, b) => (lastTimeouts.get(a) ?? 0) - (lastTimeouts.get(b) ?? 0))
       for (const peer of providers) {
         const timeoutMs = timeouts.get(digest) ?? INITIAL_TIMEOUT_MS

@@ -5,10 +5,11 @@ import type { Network } from '../../network/index.ts'
 /** Target rate of new connections to each provider. A handshake costs each end up to 40 ms of CPU. */
 const DIALS_PER_SECOND = 2
 const POLL_INTERVAL_MS = 500
-/** The upper bound of a node's random wait for a neighbour to get the image, which may never happen. */
+/** The longest that a node waits for a neighbour to get the image, since none may ever get it. The wait is random. */
 const MAX_WAIT_MS = 30_000
 /**
- * The maximum probability of dialling a provider per poll. Even with many providers, a link may be about to come up.
+ * The maximum probability of dialling a provider on each poll. It stays low even if there are many providers, because a
+ * link that is about to come up may make dialling unnecessary.
  */
 const MAX_DIAL_CHANCE = 0.25
 

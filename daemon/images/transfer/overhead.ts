@@ -15,7 +15,10 @@ export function wireSize(bytes: number): number {
   return records + PACKET.head * Math.ceil(records / PACKET.payload)
 }
 
-/** The largest payload that fits in `wire` bytes. Up to 128 KiB, it may fall short by one TLS record header. */
+/**
+ * The largest payload that fits in `wire` bytes. For sizes up to 128 KiB, the result is too low by at most the size of
+ * one TLS record header.
+ */
 export function payloadOf(wire: number): number {
   const packets = Math.ceil(wire / (PACKET.head + PACKET.payload))
   return wire - PACKET.head * packets - RECORD.head * Math.ceil(wire / RECORD.payload) - MESSAGE_OVERHEAD_BYTES

@@ -22,7 +22,7 @@ export interface PacerLane {
   take(wanted: () => number, signal: AbortSignal): Promise<number>
   /** Reports credited bytes that have arrived. */
   came(bytes: number): void
-  /** Reports that the sender has credit for all its requests, of which `awaited` bytes are outstanding. */
+  /** Reports that the sender has enough credit for all requested chunks. `awaited` bytes have yet to arrive. */
   settled(awaited: number): void
 }
 

@@ -16,7 +16,7 @@ const FRAMING_BYTES = 64
 /** The largest message that may arrive in parts. */
 const MAX_MESSAGE_BYTES = CHUNK.max + FRAMING_BYTES
 
-/** Sends one message at a time: in parts under a limit, otherwise as one frame. */
+/** Sends one message at a time: split into parts if a rate limit applies, otherwise as one frame. */
 export interface PartSender {
   /**
    * Resolves once the channel has taken the whole frame. `inParts`: the receiver accepts parts. Rejects if the channel
@@ -117,7 +117,7 @@ export function createCreditGranter(init: {
   readonly channel: Channel
   readonly throttle: Throttle
   readonly pacer: Pacer
-  /** The sender's outstanding requests. */
+  /** The chunks requested from this sender that have not arrived yet. */
   readonly asked: () => { readonly bytes: number; readonly chunks: number }
   readonly signal: AbortSignal
 }): CreditGranter {
@@ -147,7 +147,7 @@ export function createCreditGranter(init: {
       }
       if (lacks() <= 0) return lane.settled(init.asked().bytes)
       const paced = pacer.free ? lacks() : await lane.take(lacks, signal)
-      // The throttle may release the paced bytes in several steps. The pacer counts them only once.
+      // The pacer grants its bytes all at once, but the throttle may allow less at a time, so send the credit in steps.
       for (let left = paced; left > 0; ) {
         const bytes = await throttle.take(channel.peer, left, signal)
         left -= bytes
@@ -159,7 +159,7 @@ export function createCreditGranter(init: {
   let again = false
   const consider = (): void => {
     if (unused === undefined && pacer.free && !throttle.limits(channel.peer)) return
-    // The lane may be waiting for credit that is no longer needed.
+    // No requests remain, so cancel any wait for credit from the pacer.
     if (giving && init.asked().bytes === 0) lane.settled(0)
     again = true
     if (!giving) void giveAll()
@@ -187,7 +187,7 @@ export function createCreditGranter(init: {
     },
     starves: () => unused !== undefined && unused <= 0,
     close() {
-      // Refund unused credit, which compression leaves over, but only if no requested chunk can still be in flight.
+      // Compressed chunks use less credit than was granted. Refund the rest, unless a chunk may still be in flight.
       if (!closing.signal.aborted && unused !== undefined && init.asked().bytes === 0)
         throttle.refund(channel.peer, unused)
       closing.abort()

@@ -3,7 +3,7 @@ import { type Millis, millis, type NodeId } from '../../../protocol/index.ts'
 /** Initial connect timeout. It doubles after each timeout, to allow for slow links. */
 const CONNECT_TIMEOUT_MS = 5_000
 const MAX_CONNECT_TIMEOUT_MS = 40_000
-/** Backoff for a peer that was disconnected to free a slot. */
+/** Backoff for a peer that was disconnected to make room for another. */
 const ROTATED_BACKOFF_MS = 60_000
 /** Initial backoff for a peer that stalled. It doubles with each further stall. */
 const STALL_BACKOFF_MS = 1_000
@@ -24,13 +24,16 @@ export const overloadPauseMs = (timeouts: number): number =>
     ? 0
     : Math.min(MAX_OVERLOAD_PAUSE_MS, CONNECT_TIMEOUT_MS * 2 ** (timeouts - OVERLOAD_TIMEOUTS))
 
-/** Whether a failed attempt took long enough to count as a timeout. A dial's steps have their own time limits. */
+/**
+ * Whether a failed connection attempt took long enough to count as a timeout. One step of a dial can time out before
+ * the overall connect timeout does.
+ */
 export const isSlowFailure = (tookMs: number): boolean => tookMs > 0.9 * CONNECT_TIMEOUT_MS
 
 /** Backoff and connect timeouts for the providers of one image. */
 export interface PeerBackoff {
   isBackedOff(peer: NodeId, now: Millis): boolean
-  /** Whether the peer's last connect timed out, or it was disconnected to free a slot. */
+  /** Whether the last attempt to connect to the peer timed out, or it was disconnected to make room for another. */
   wasLate(peer: NodeId): boolean
   /** The connect timeout for a peer, in milliseconds. */
   connectTimeout(peer: NodeId): number

@@ -12,16 +12,21 @@ const BYTES_PER_PEER = 1024 * 1024
  */
 const SLOW_LINK_DIALS = 2
 /**
- * The number of peers needed to saturate a link both ways. With four or five, some nodes lack downloaders or sources.
+ * The number of peers needed to saturate a node's upload and download bandwidth. With only four or five, some nodes
+ * have too few peers to upload to or download from.
  */
 const TARGET_PEERS = 8
 /** The minimum number of peers that a node chooses itself. Peers that connected to it may have no chunks to offer. */
 const MIN_OWN_PICKS = 3
 /**
- * The delay between a download's first peer choices. Without it, all nodes would choose the same few early starters.
+ * The delay between picking one peer and the next at the start of a download. Without it, every node would pick the
+ * same few peers that happened to start first.
  */
 export const PICK_INTERVAL_MS = 150
-/** One more peer is picked on this interval: a long transfer can afford it, and the current peers may be slow. */
+/**
+ * The interval at which a download adds another peer, in case its current peers are slow. In a transfer this long, the
+ * cost of another connection hardly matters.
+ */
 const EXTRA_PICK_INTERVAL_MS = 20_000
 
 /** The number of polls without progress after which more peers are added. Shorter stalls are normal on busy hosts. */
@@ -33,8 +38,8 @@ const STUCK_AFTER_POLLS = 6
  */
 const peersWorthDialling = (idlePolls: number): number => 1 + Math.floor(Math.sqrt(Math.max(0, idlePolls) / 4))
 /**
- * Extra polls to wait per open link before dialling, if a neighbour is a seed. The image is then spreading over
- * existing links, so any neighbour may soon have it.
+ * If a neighbour is a seed, dialling is delayed by this many polls for each of this node's links. The image is then
+ * already spreading over existing links, so any neighbour may soon have it.
  */
 const IDLE_POLLS_PER_LINK = 3
 
@@ -89,14 +94,15 @@ export function createPeerSelector(init: {
     const fresh = candidates.filter(peer => !backoff.wasLate(peer))
     const calledBack = fresh.filter(peer => downloaders.includes(peer))
     const unpicked = open.size + connecting.size + calledBack.length - picked.size
-    // If any provider is in another zone, use as many peers as possible: nodes need a shared view to elect the zone's
-    // gateway, and cross-zone bytes cost more than connections.
+    // If any provider is in another zone, use as many peers as possible. A zone's nodes must see each other to agree on
+    // which one downloads from outside, and duplicate cross-zone traffic costs more than extra connections.
     const picks = providers.every(init.isNear)
       ? Math.min(Math.max(MIN_OWN_PICKS, TARGET_PEERS - unpicked), 1 + Math.floor(age / PICK_INTERVAL_MS)) +
         Math.floor(age / EXTRA_PICK_INTERVAL_MS) +
         (idle > STUCK_AFTER_POLLS ? more : 0)
       : MAX_PEERS
-    // If peer slots are few or the download is stuck, consider downloaders too: only they may have the missing chunks.
+    // If the download uses few peers or is stuck, also pick among the peers that download from this node. They may be
+    // the only ones with the missing chunks.
     const others = linkedFirst(
       init,
       enough < TARGET_PEERS || idle > STUCK_AFTER_POLLS ? fresh : fresh.filter(peer => !downloaders.includes(peer)),
@@ -118,7 +124,7 @@ export function createPeerSelector(init: {
       .filter(mayConnect)
       .slice(0, Math.min(room, Math.max(seed.length, picks - picked.size)))
     for (const peer of own) picked.add(peer)
-    // Reserve slots for this node's own picks, unless there is no peer left to pick.
+    // Leave room for the peers that this node will pick itself, unless there are none left to pick.
     const kept = Math.min(Math.max(0, MIN_OWN_PICKS - picked.size), others.filter(peer => !picked.has(peer)).length)
     const places = Math.min(room, enough - kept - open.size - connecting.size) - own.length
     return [...own, ...calledBack.filter(peer => !picked.has(peer)).slice(0, Math.max(0, places))]

@@ -13,7 +13,7 @@ const POLL_INTERVAL_MS = 500
 const STARTUP_POLLS = 8
 /** The number of polls without progress (one minute) after which the oldest channel is reopened. */
 const REOPEN_AFTER_POLLS = 120
-/** The number of polls without progress after which a peer is replaced, if all peer slots are taken and idle. */
+/** The number of polls without progress after which a peer is replaced, if MAX_PEERS are connected and all idle. */
 const ROTATE_AFTER_POLLS = 12
 /** Every this many idle polls, the store is checked for chunks that arrived by another route. */
 const RESCAN_EVERY_POLLS = 8
@@ -86,7 +86,7 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
     lose(peer)
   }
 
-  /** Disconnects an idle peer to free a slot, since an unconnected provider may have the missing chunks. */
+  /** Disconnects an idle peer to make room for another provider, which may have the missing chunks. */
   const rotatePeer = (now: Millis): void => {
     const idle = [...sources.keys()].find(peer => swarm.asked(peer).chunks === 0)
     if (idle === undefined) return
@@ -138,7 +138,8 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
         if (found.idle % RESCAN_EVERY_POLLS === 1) owner.rescan()
         const isStuck = [...sources.keys()].every(peer => swarm.asked(peer).chunks === 0)
         if (sources.size >= MAX_PEERS && found.idle > ROTATE_AFTER_POLLS && isStuck) rotatePeer(init.now())
-        // Reopen a channel to get a fresh bitmap, because a peer does not announce that it regained a chunk it refused.
+        // Reopen the oldest channel to get the peer's chunk bitmap again. A peer that refused a chunk does not announce
+        // when that chunk becomes available again.
         else if (isStuck && found.idle % REOPEN_AFTER_POLLS === REOPEN_AFTER_POLLS - 1)
           for (const oldest of [...sources.keys()].slice(0, 1)) lose(oldest)
         poll()

@@ -31,7 +31,10 @@ const MAX_BAD_PATCHES = 3
  * A peer that chunks are downloaded from, over one channel. Each chunk is verified and stored before it is reported.
  */
 export interface PeerSource {
-  /** Sends a request or cancel, in call order even if hints must be read first. Closes the channel on failure. */
+  /**
+   * Sends a `request` or `cancel` message. Messages go out in call order, even if one must wait for its delta hints to
+   * be computed. Closes the channel on failure.
+   */
   send(message: RequestMessage): void
   /** Bytes received since the last call. */
   came(): number
@@ -51,7 +54,7 @@ export interface SourcesInit {
   readonly log: Logger
   /** Aborted when the download ends. */
   readonly signal: AbortSignal
-  /** A peer's outstanding requests. */
+  /** The chunks requested from a peer that have not arrived yet. */
   asked(peer: NodeId): { readonly bytes: number; readonly chunks: number }
   /** Whether new chunks may bypass the page cache, because nothing is about to read them. */
   isCold(): boolean
@@ -120,7 +123,7 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
         )
       // Another peer has delivered the chunk in the meantime.
       if (store.has(index[at]!.digest)) return input({ type: 'chunk', peer, index: at, good: true })
-      // Not awaited: a peer that does not read would otherwise hold on to its share of the write window.
+      // Do not await the send. If the peer stopped reading, this chunk would occupy the write window indefinitely.
       channel.send(encodeMessage({ type: 'request', indexes: [at] })).catch(close)
     }
     const verifyAndStore = async (message: ChunkMessage): Promise<void> => {

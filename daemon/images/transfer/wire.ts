@@ -30,9 +30,9 @@ export type SwarmMessage =
   | { readonly type: 'given'; readonly indexes: readonly number[] }
   | { readonly type: 'cancel'; readonly indexes: readonly number[] }
   /**
-   * One chunk or, if the peer accepts runs, several consecutive ones; the index gives their lengths. `checksums`
-   * optionally holds the CRC-32 of each (4 bytes, big-endian). They prove nothing, and only save the receiver computing
-   * them.
+   * One chunk or, if the peer accepts `runs`, several consecutive chunks, whose lengths are in the image's index.
+   * `checksums` optionally holds the CRC-32 of each (4 bytes, big-endian), so that the receiver need not compute them.
+   * They are not a substitute for verifying the digests.
    */
   | { readonly type: 'chunk'; readonly index: number; readonly bytes: Uint8Array; readonly checksums?: Uint8Array }
   /** A compressed chunk. Sent only if the peer accepts this compression. */
@@ -44,7 +44,7 @@ export type SwarmMessage =
   | { readonly type: 'refused'; readonly index: number }
   /** A fragment of an encoded message; `last` marks the final one. Sent only if the peer accepts parts. */
   | { readonly type: 'part'; readonly last: boolean; readonly bytes: Uint8Array }
-  /** Flow control from the downloader: allows `bytes` more in parts, and no more than that. null lifts the limit. */
+  /** Flow control from the downloader: the sender may send `bytes` more in `part` messages. null lifts the limit. */
   | { readonly type: 'credit'; readonly bytes: number | null }
 
 /** An optional encoding for chunks. */

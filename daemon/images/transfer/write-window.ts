@@ -3,7 +3,7 @@ const WINDOW_BYTES = 12 * 1024 * 1024
 /** The minimum size that a chunk counts for in the window, to cover its bookkeeping overhead. */
 const MIN_CHARGE_BYTES = 64 * 1024
 
-/** Bounds the bytes waiting for the disk, across all downloads. While it is full, peers are not read. */
+/** Bounds the bytes waiting for the disk, across all downloads. While it is full, reading from peers pauses. */
 export interface WriteWindow {
   /** Counts `bytes` against the window until the promise settles. */
   enter(bytes: number, until: Promise<void>): void

@@ -11,8 +11,8 @@ type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features' | 'layer
 export const readsAppLedger = ({ features }: Pick<Member, 'features'>): boolean => features.includes('app-ledger')
 
 /**
- * The names of the hosts that still need the old format: the group's members and voters, and any live member of the
- * fleet, through which an operator may deploy to the group.
+ * Names the hosts that use this ledger but cannot read the per-app format. Checks the group's members and voters, and
+ * also every other live member, since an operator may deploy to the group through any of them.
  */
 export function hostsTooOld(value: LedgerValue, members: readonly Member[]): string[] {
   const needsLedger = ({ id, group, status }: Member): boolean =>

@@ -2,8 +2,8 @@ import { CERTIFICATE, type NodeId, open } from '../../../protocol/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 
 /**
- * Whether a node may forward an operator's order without the signature, as fleetd 0.1 does. A node's version is
- * self-reported, so this also checks its certificate, which was fixed when the node joined.
+ * Whether a node may forward an operator's order without the signature, as fleetd 0.1 does. A newer node could falsely
+ * report an old version, so this also checks its certificate, which cannot change after it joins.
  */
 export function mayOmitSignature(
   { trust, directory }: Pick<NodeContext, 'trust' | 'directory'>,

@@ -80,7 +80,7 @@ export function createBulk(init: BulkInit): Bulk {
   }
   const offersOf = (session: Session): number => [...offers.values()].filter(each => each.session === session).length
 
-  // Tie the offer to the session that requested it. Another session to the same peer may be dead at its end.
+  // Tie the offer to the session that requested it, since the peer may already have dropped its other sessions.
   init.serve(BULK_SERVICE, (_peer, _body, _signal, session) => {
     if (offersOf(session) >= MAX_OFFERS || (open.get(session)?.size ?? 0) >= MAX_OPEN)
       throw new FleetError('unavailable', 'too many bulk connections are open or pending for the requesting peer')
@@ -117,7 +117,7 @@ export function createBulk(init: BulkInit): Bulk {
     })
   }
   const secretOf = (socket: TLSSocket, name: string): Uint8Array | undefined => {
-    // A HelloRetryRequest makes the same connection ask twice (RFC 8446, section 4.1.4).
+    // After a HelloRetryRequest, a connection looks up its key a second time (RFC 8446, section 4.1.4).
     const offer = taken.get(socket) ?? offers.get(name)
     if (offer === undefined) return undefined
     forget(name) // an offer is valid for one connection

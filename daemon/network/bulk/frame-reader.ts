@@ -5,9 +5,9 @@ import type { FrameMemory } from '../network.ts'
 const LENGTH_BITS = 35
 
 /**
- * Assembles length-prefixed frames and passes each to `whole`, copying every byte once. A new buffer's pages are
- * committed only as they are written, so a large claimed length costs little. `take` throws `corrupt` on an oversized
- * frame and must not be called again.
+ * Assembles length-prefixed frames and passes each to `whole`, copying every byte once. A peer cannot waste much memory
+ * by declaring a large frame, because pages are committed only when written. The reader's `take` throws `corrupt` on an
+ * oversized frame, and must not be called after that.
  */
 export function createFrameReader(
   maxFrame: number,

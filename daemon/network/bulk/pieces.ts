@@ -27,14 +27,14 @@ export function piecesOf(socket: Socket): Pieces {
 }
 
 /**
- * A connection slower than this is read at intervals. Each read costs as much CPU as 10 KB of data, and a slow link
- * would need one per packet.
+ * A connection slower than this is read every READ_INTERVAL_MS instead of once per packet. The fixed CPU cost of a read
+ * equals that of processing 10 KB of data.
  */
 const SLOW_BYTES_PER_MS = 1_300
 const READ_INTERVAL_MS = 50
 /** The shortest window for measuring the rate: even a fast connection delivers little in one event loop turn. */
 const RATE_WINDOW_MS = 20
-/** Batching starts only after this much data, so that short initial exchanges are not delayed. */
+/** Reads are batched only after this much data has arrived, so that short initial exchanges are not delayed. */
 const WARM_UP_BYTES = 512 * 1024
 
 /**

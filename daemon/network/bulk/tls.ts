@@ -34,7 +34,7 @@ const SUITES = {
 
 /** The TLS handshake timeout, in milliseconds. */
 export const HANDSHAKE_TIMEOUT = 5_000
-/** How many bytes are read ahead of the consumer. This exceeds the largest chunk message, to avoid pausing for each. */
+/** How many bytes are read ahead of the consumer. The largest chunk message fits without pausing the socket. */
 const READ_AHEAD_BYTES = 768 * 1024
 /** Memory overhead of a queued frame. */
 const FRAME_OVERHEAD_BYTES = 128

@@ -10,7 +10,7 @@ export const REACH = 'reach'
 const FIRST_CHECK_MS = 2_000
 const CONFIRM_MS = 3_000
 const RECHECK_MS = 5 * 60_000
-/** Delay before repeating an unanswered check. It doubles until the routine check comes sooner. */
+/** The delay before retrying an unanswered check. It doubles each time, until the next routine check is due first. */
 const RETRY_MS = 3_000
 /** Peers asked in each round. */
 const PEERS_PER_ROUND = 3
@@ -39,8 +39,8 @@ export interface ReachabilityInit {
 }
 
 /**
- * Tracks whether other members can dial this node. It counts as unreachable once any one peer fails twice in a row,
- * since peers behind the same NAT can dial it when others cannot.
+ * Tracks whether other members can dial this node. The node counts as unreachable once any single peer fails to dial it
+ * twice in a row. Other peers' successes do not override that, since those peers may be behind the same NAT.
  */
 export function createReachability({ peers, ask, changed }: ReachabilityInit): Reachability {
   const stopping = new AbortController()
@@ -66,8 +66,8 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   }
   const beginRoutine = (present: readonly NodeId[]): void => {
     routineAt = performance.now() + RECHECK_MS + randomInt(RECHECK_MS / 5)
-    // Forget a disconnected peer's failure only now, or a relay's restart would make all hosts behind NAT seem
-    // reachable.
+    // Forget the failures of disconnected peers only in a routine round. If they were forgotten on disconnect, a
+    // relay's restart would make all hosts behind NAT seem reachable.
     for (const peer of failed) if (!present.includes(peer)) failed.delete(peer)
     const sample = shuffled(present.filter(peer => !failed.has(peer)))
     for (const peer of [...failed, ...sample.slice(0, Math.max(0, PEERS_PER_ROUND - failed.size))])

@@ -21,7 +21,7 @@ export interface RelayingInit extends RelayContext {
   readonly linked: () => Iterable<Session>
   /** The addresses in a member's record. */
   readonly addressesOf: (peer: NodeId) => readonly Address[]
-  /** Opens a link, which the overlay closes again unless it carries a reservation. */
+  /** Opens a link to a peer. The membership overlay closes it later, unless a relay reservation uses it. */
   readonly connect: (peer: NodeId, addresses: readonly Address[]) => Promise<unknown>
   readonly request: (peer: NodeId, service: string, body: Uint8Array, signal: AbortSignal) => Promise<Uint8Array>
   readonly serve: (service: string, handler: RequestHandler) => void
@@ -56,7 +56,7 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   const circuits = createCircuits(init, relay => reservations.uses(relay))
   const slots = createRelaySlots()
   const endCarrying = await startRelayServer(init, slots, () => dialled)
-  // Skip peers that need a relay themselves. A peer behind the same NAT grants reservations until it detects the NAT.
+  // Skip peers that need a relay themselves: one behind our NAT may grant reservations before it detects the NAT.
   const candidates = (): readonly Session[] => dialledByUs().filter(({ peer }) => !needsRelay(addressesOf(peer)))
   const reservations = createReservations({ self, circuits, candidates, changed, log })
   const reachability = createReachability({

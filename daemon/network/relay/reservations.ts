@@ -11,8 +11,8 @@ const RELAYS = 3
 const RETRY_MS = 2_000
 const MAX_RETRY_MS = 10 * 60_000
 /**
- * The renewal interval. Relays on fleetd 0.1 and 0.2 drop a reservation one TTL after its first renewal, so this is
- * timed to renew just after that drop.
+ * The interval between renewals. Relays on fleetd 0.1 and 0.2 drop a reservation one TTL after its first renewal, even
+ * if it is renewed again. The extra second makes a renewal arrive just after that drop and restore the reservation.
  */
 const RENEW_MS = RESERVATION_TTL_MS / 2 + 1_000
 

@@ -10,10 +10,16 @@ import {
 } from '../../../protocol/index.ts'
 import { type AppState, activePhase, awaited, isOver, type PlanLookup } from '../../../rollout/index.ts'
 
-/** How long a device that does not answer must have been quiet to count as offline. A slow link causes shorter gaps. */
+/**
+ * A device that does not answer a request counts as offline once nothing has been heard from it for this long. Shorter
+ * silences are normal on a slow link.
+ */
 const QUIET_MS = 15_000
 
-/** Whether a device is unreachable, or quiet and not answering. Membership keeps listing it as alive for minutes. */
+/**
+ * Whether a device is listed as unreachable, or has not answered a request (`isSilent`) and has been quiet for
+ * QUIET_MS. The second test is needed because an offline device stays listed as alive for minutes.
+ */
 export const isOffline = (member: MemberSnapshot, isSilent: boolean, now: Millis): boolean =>
   member.heardAt !== undefined && (!isReachable(member) || (isSilent && now - member.heardAt > QUIET_MS))
 

@@ -41,7 +41,7 @@ export function createManifestLookup({ holders, isConnected, request, random }: 
     return pending.get(key)!
   }
 
-  /** Picks the members to ask: a connected one first, to save a handshake, then random ones in case it is cut off. */
+  /** Picks the members to ask: one connected member, which saves a handshake, then random others as a fallback. */
   function sourcesOf(image: Digest): NodeId[] {
     const all = random.shuffle(holders(image))
     return [...new Set([...all.filter(isConnected).slice(0, 1), ...all])].slice(0, MAX_SOURCES)

@@ -67,7 +67,8 @@ export interface AppPeers {
   readonly progress: ProgressFeed
   preflight(node: NodeId, question: Preflight, signal: AbortSignal): Promise<HostVerdict>
   /**
-   * Fetches the users that a host's programs run as, assuming any `candidate` is deployed. Rejects on fleetd 0.2 hosts.
+   * Fetches the OS users that a host's programs run as, or would run as once `candidate` is deployed. Rejects if the
+   * host runs fleetd 0.2.
    */
   programUsers(node: NodeId, candidate: Preflight | null, signal: AbortSignal): Promise<ProgramUsers>
   /**

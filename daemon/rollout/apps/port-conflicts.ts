@@ -25,7 +25,7 @@ export async function portConflict(
   const expanded = ({ runtime, run }: PortUser): PortUser => ({ runtime, run: expandRun(run, variables) })
   for (const each of layers) {
     const { layer, digest, health } = each.status()
-    // Skip unhealthy apps: if two apps already compete for a port, the loser must not block the winner's deploys.
+    // Skip unhealthy apps. If two apps already claim one port, the failing one must not block deploys of the other.
     if (digest === null || health !== 'passing') continue
     const other = workloadOf(configured[layer], host.manifestOf(digest))
     const port = other && sharedPort(expanded(candidate), expanded(other), isLocalAddress)

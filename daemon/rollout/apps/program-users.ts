@@ -19,7 +19,10 @@ const programSchema = z.object({
   uid: fields.counter.nullable(),
   isContainer: z.boolean(),
   hasSecrets: z.boolean(),
-  /** True for a container with volumes below FLEET_DATA, unless the host is known to pin them against symlink swaps. */
+  /**
+   * Whether this is a container whose volumes below FLEET_DATA could be swapped for symlinks before they are mounted.
+   * False if the host is known to prevent that by pinning them.
+   */
   hasUnpinnedVolumes: z.boolean(),
 })
 export type Program = z.infer<typeof programSchema>

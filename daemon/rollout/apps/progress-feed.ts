@@ -46,9 +46,9 @@ type OccasionOf = (report: LayerProgressReport) => string
 
 export interface ProgressFeed {
   /**
-   * Returns the progress that a host last pushed for a layer, with a null `plan` until the host first answers.
-   * Subscribes if there is no subscription to the host's current daemon process, and resubscribes if
-   * `occasionOf(report)` is non-empty and has changed since the last request. Failed requests are retried with backoff.
+   * Returns the progress that a host last pushed for a layer. Its `plan` is null until the host first answers.
+   * Subscribes on first use and after the host's daemon restarts, retrying failures with backoff. To force a fresh
+   * report, make `occasionOf` return a non-empty key: each change of that key causes one more request.
    */
   read(host: Host, layer: string, occasionOf: OccasionOf): Promise<LayerProgressReport>
 }

@@ -72,8 +72,9 @@ export async function rolloutHosts(
 }
 
 /**
- * Selects the progress steps to display. For a plan with `coordination: local`, hides past waiting steps, since the
- * host asks no voter for a permit, and all steps of a finished update, which a device may report long afterwards.
+ * Selects the progress steps to display. For a plan with `coordination: local`, past waiting steps are hidden, since
+ * the host asks no voter for a permit. Once such an update has finished, all its steps are hidden, since a device may
+ * report them long afterwards.
  */
 function stepsToShow(
   { coordination, image }: Plan,
@@ -87,9 +88,9 @@ function stepsToShow(
 }
 
 /**
- * Returns a key that triggers one direct request to a host whose last pushed report does not explain its outcome, or an
- * empty string if no request is needed. The next push may come too late: clients stop polling once the ledger shows the
- * result.
+ * Decides whether to ask a host directly because its last pushed report does not explain its outcome. Returns a key
+ * that triggers one request in `ProgressFeed.read`, or an empty string for none. Waiting for the next push could be too
+ * slow, since clients stop polling once the ledger shows the result.
  */
 function occasionToAsk(
   { phase }: AppState,

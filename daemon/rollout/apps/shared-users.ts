@@ -40,8 +40,8 @@ export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] 
   const users = new Set(byName.map(({ uid, user }) => uid ?? user))
   return [...users].flatMap(id => {
     const sharing = byName.filter(({ uid, user }) => (uid ?? user) === id)
-    // Only host processes can attack: they can see into a container with their uid, but a container cannot see the
-    // host.
+    // Count only non-container programs as attackers. They can look into a container that runs with their uid, but a
+    // container cannot see the host.
     const processes = sharing.filter(({ isContainer }) => !isContainer)
     const exposureOf = (isAtRisk: (program: Program) => boolean): Exposure => {
       const victims = sharing.filter(victim => isAtRisk(victim) && processes.some(other => other !== victim))

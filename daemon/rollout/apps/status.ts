@@ -48,7 +48,7 @@ export async function appStatuses(
       .map(({ layer }) => layer),
     ...members.flatMap(member => member.layers.map(({ layer }) => layer)),
   ])
-  // Hosts keep the data of an app that the ledger has dropped, until it is purged.
+  // Include an app that was removed from the ledger, because hosts keep its data until it is purged.
   if (filter.undeployed && filter.app !== undefined && appState(value, filter.app).isRemoved) names.add(filter.app)
   const wanted = [...names].filter(name => name === (filter.app ?? name)).sort()
   const apps = await Promise.all(wanted.map(app => appStatus(app, group, peers, signal)))
@@ -118,8 +118,8 @@ async function shortageOf(app: AppState, { value, members, memory, now }: GroupS
 }
 
 /**
- * The app's earlier images, newest first. The ledger keeps only a few generations, so this adds the
- * lineages of their plans, and falls back to the hosts' spare slots.
+ * Lists the app's earlier images, newest first. The ledger keeps only a few generations, so older images come from the
+ * `lineage` of those generations' plans or, failing that, from the hosts' spare slots.
  */
 function earlierOf(
   value: AppState,

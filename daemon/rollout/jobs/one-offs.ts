@@ -27,7 +27,10 @@ import { openUsedOrders } from './used-orders.ts'
 
 const SERVICE = 'run'
 const CONNECT_TIMEOUT_MS = 10_000
-/** Splits long text into pieces that fit an audit entry. The limit is halved as a character may be two UTF-16 units. */
+/**
+ * Splits long text into pieces that fit an audit entry. The pattern uses half the length limit, because each character
+ * that it matches may take two UTF-16 code units.
+ */
 const AUDIT_TEXT = new RegExp(`.{1,${LIMITS.reason / 2}}`, 'gsu')
 const MAX_SESSIONS = 32
 /** The maximum sessions for one peer, so that its pending handshakes cannot use up all of this host's sessions. */
@@ -157,9 +160,10 @@ function relay(client: Duplex, host: Duplex): void {
 }
 
 /**
- * Wraps a channel as a duplex stream. If a command ignores its input, the host never reads far enough to see the end of
- * the stream. So a relay discards pending input when it closes, and a host closes when a write fails. A relay keeps
- * reading after a failed write, because the host's last frames may still be unread.
+ * Wraps a channel as a duplex stream, on the `host` that runs the command or the `relay` that the client connects to.
+ * If the command ignores its input, the host never reads as far as a normal end of stream. The relay therefore resets
+ * the channel when it closes, and the host closes as soon as a write fails. The relay keeps reading after a failed
+ * write, because the host's last frames may still be unread.
  */
 function streamOf(channel: Channel, side: 'host' | 'relay'): Duplex {
   const frames = channel.frames[Symbol.asyncIterator]()

@@ -33,6 +33,6 @@ export function jobViews(app: AppState, jobs: RunSettings['jobs'] = {}, nameOf: 
   })
 }
 
-/** Lists the host and job of each run recorded in the ledger, which is where the run's output is stored. */
+/** Lists the host and job name of each run recorded in the ledger. A run's output is stored on that host. */
 export const jobLogsOf = ({ jobs = [] }: AppState): { node: NodeId; job: string }[] =>
   jobs.flatMap(({ name: job, runs }) => [...new Set(runs.map(({ node }) => node))].map(node => ({ node, job })))

@@ -15,7 +15,8 @@ const EVIDENCE_TIMEOUT_MS = 2_000
  */
 const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
 /**
- * How long to wait for all apps to drain before reporting `busy`, or before rebooting anyway to leave a failed system.
+ * How long to wait for all apps to drain before a reboot. After that, an update reports `busy`, but a rollback from a
+ * failed system reboots anyway.
  */
 const HOST_DRAIN_WAIT_MS = 60_000
 

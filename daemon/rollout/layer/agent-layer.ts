@@ -5,8 +5,8 @@ import { LAYERS } from '../../base/state/index.ts'
 import { type LayerConfig, layerSchema } from '../../host/drivers/index.ts'
 
 /**
- * The agent layer of a daemon that fleetd-launcher started. Like the layer of a release, it is created only when the
- * group's ledger wants an image in it, so a host that was never upgraded by rollout shows no trace of it.
+ * The layer through which rollouts upgrade fleetd itself, if fleetd-launcher started the daemon. Like an app's layer,
+ * it is created only when the group's ledger assigns it an image, so it does not appear on a host until then.
  */
 export type BuiltInAgent =
   | { readonly config: LayerConfig; readonly isInUse: boolean; readonly warning?: undefined }

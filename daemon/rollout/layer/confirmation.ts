@@ -55,8 +55,8 @@ export interface ConfirmationOptions {
   /** This host follows its local ledger. Peers that do not answer are not counted, as its member list may be stale. */
   readonly alone: boolean
   /**
-   * Requires an answer from a peer, even with `alone` or a one-voter quorum. Set if the host had peers before going
-   * down.
+   * Requires at least one peer to answer, even if `alone` is set or this host forms a quorum by itself. Set if the host
+   * had peers before it went out of service.
    */
   readonly needsPeer?: boolean
   readonly hasQuorum: () => Promise<boolean>

@@ -5,7 +5,8 @@ import type { LayerMembers } from './members.ts'
 
 const INTERVAL_MS = 1_000
 /**
- * A longer gap between state machine inputs means that the host was frozen, since every contact check yields an input.
+ * A longer gap than this between state machine inputs means that the host was frozen, since the contact checks would
+ * otherwise have produced an input.
  */
 const FROZEN_MS = 8_000
 

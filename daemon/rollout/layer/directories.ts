@@ -25,7 +25,8 @@ export async function prepareLayerDirectories(
   const released = acceptsReleases
     ? (await storedReleaseLayers(root)).filter(name => configured[name] === undefined)
     : []
-  // An older fleetd unpacked private files as world-readable, so share its layers only if they have a `user` setting.
+  // Keep the layers unpacked by an older fleetd closed to other users, unless they have a `user` setting. Older
+  // versions made private files world-readable.
   const isShared = (name: string): boolean =>
     released.includes(name) || (acceptsReleases && dataDir.acceptsReleases) || 'user' in (configured[name] ?? {})
   if (isRoot() && (acceptsReleases || Object.keys(configured).some(isShared)))

@@ -3,13 +3,14 @@ import type { DriftMonitor } from '../../host/drift/index.ts'
 import type { EvidenceStore } from '../../host/evidence/index.ts'
 import { type Secrets, withoutSecrets } from '../../host/secrets/index.ts'
 
-/** The maximum wait for peers to copy a slot's evidence before the slot is overwritten, even if no peer has a copy. */
+/** How long to wait for peers to copy a slot's evidence. After that, the slot is overwritten even without a copy. */
 const REPLICATION_TIMEOUT_MS = 20_000
 
 /** Saves evidence of a layer's slot before it is overwritten. */
 export interface LayerEvidence {
   /**
-   * Collects evidence. Pass `image` if the layer no longer runs it. Never rejects, and returns when the signal aborts.
+   * Collects evidence. Pass `image` if the evidence concerns an image that the layer no longer runs. Never rejects, and
+   * returns early if the signal aborts.
    */
   collect(cause: 'marked' | 'failed' | 'replaced', reason: string, signal: AbortSignal, image?: Digest): Promise<void>
   /** Resolves when peers have copies of all evidence, or after a timeout. */

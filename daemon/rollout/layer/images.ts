@@ -55,8 +55,8 @@ export function createLayerImages(
   return {
     async fetch(image, signal, { onProgress, onMissing, onUnpackable } = {}) {
       let hasBegun = false
-      // Report a missing image only when the fetch stalls, because peers with partial copies may together have all of
-      // it.
+      // Report the image as missing only if the fetch stalls. Even if no peer has a complete copy, their partial copies
+      // may add up to one.
       const stalled = setInterval(() => onMissing?.(holders.missing(image, labelOf(image))), HOLDER_CHECK_MS)
       try {
         await images.fetch(image, {

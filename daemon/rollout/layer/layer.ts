@@ -29,7 +29,8 @@ export interface Layer extends LayerView {
   start(): void
   stop(): Promise<void>
   /**
-   * Passes a cached ledger value to the layer. The value can start a replacement, but never counts as a permit grant.
+   * Passes a cached ledger value to the layer. This may start a replacement, but the layer does not take a permit
+   * listed in a cached value as proof that it holds one.
    */
   observe(ledger: ObservedLedger): void
   /** Releases the layer's permit and stops requesting new permits. Call before the host leaves the fleet. */
@@ -177,8 +178,8 @@ export function createLayer(init: LayerInit): Layer {
         reportExit()
         host.onHealth()
         host.onChange()
-        // Releasing a permit normally makes a slot permanent. A first install has no permit, so do it once it is
-        // healthy.
+        // The driver normally makes a slot permanent when the permit is released. A first install has no permit, so
+        // make its slot permanent as soon as the layer is healthy.
         const { slot } = driver.current()
         if (health !== 'passing' || shared.intent !== null || slot === undefined || slot === settled) return
         spawn(async () => {

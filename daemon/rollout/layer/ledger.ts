@@ -47,8 +47,8 @@ export function createLayerLedger(
       const mode = init.lockMode ?? lockModeFor(shared.value, node)
       const reason = init.hostLock.take(layer, mode)
       if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
-      // Ignore unavailable members if this host serves no traffic: it takes nothing down, and may be replacing a down
-      // host.
+      // If this layer serves no traffic, do not count unavailable members against the budget. Updating it causes no
+      // further outage, and this host may be the replacement for one that is down.
       const servesNobody = failing || (mode === 'shared' && driver.current().digest === undefined)
       const unavailable = servesNobody ? [] : await init.members.unavailable(driver, mode !== 'exclusive', signal)
       if (unavailable === undefined) return { type: 'not-granted', refusal: 'no-quorum', reason: NO_MEMBER_LIST.reason }
@@ -64,7 +64,7 @@ export function createLayerLedger(
         .catch(error => ({ type: 'no-quorum', reason: toFleetError(error).message }) as const)
       if (answer.type === 'no-quorum') return { type: 'not-granted', refusal: 'no-quorum', reason: answer.reason }
       const permit = permitOfLayer(answer.value, node, layer, mode)
-      // Use the permit even if this request was refused: it was granted to an earlier attempt, or before a restart.
+      // Use a permit that the ledger lists even after a refusal: an earlier attempt or daemon process obtained it.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)
         return { type: 'granted', permit, apps: grant.apps, before: driver.system && conditionOf(init) }

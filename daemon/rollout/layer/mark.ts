@@ -9,7 +9,8 @@ export const restartPlanOf = (plan: Statement<Plan> | undefined, layer: string):
 
 /**
  * Returns why a layer must be replaced even if it already runs the plan's image: its slot is marked, its run settings
- * have changed, or the plan is a restart. For slot marks and changed variables, it requests a permit without a plan.
+ * have changed, or the plan is a restart. If the cause is a slot mark or a changed variable, the layer requests a
+ * permit without waiting for a plan.
  */
 export function markOfLayer(driver: Driver, restartPlan: Digest | undefined, now: Millis): Mark | null {
   const { outdated } = driver.settings()

@@ -45,7 +45,7 @@ export function createLayerMembers(
   layer: string,
 ): LayerMembers {
   const featuresOf = (peer: NodeId): readonly string[] => directory.find(peer)?.features ?? []
-  // There is no startup grace period under a local plan, because such devices often start without a network.
+  // Skip the startup grace period under a local plan, since the devices that use one often start without a network.
   const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
   const isInContact = async (signal: AbortSignal, needsPeer = false): Promise<boolean> => {
     const all = known(labels().group)?.voters ?? []
@@ -57,7 +57,8 @@ export function createLayerMembers(
     async unavailable(driver, byApp, signal) {
       const isLocal = host.localKeyOf(layer) !== undefined
       if (!isLocal && !(await awaitMemberList({ network, directory, labels }, known, signal))) return undefined
-      // In a surge, count only hosts that are down, because the old host keeps serving until its successor does.
+      // When this host is replaced by launching a successor (a surge), it keeps serving until the successor takes over,
+      // so count only the hosts that are down.
       if (driver.surge !== undefined) return directory.down(labels().group)
       if (byApp) return directory.notServingByApp(labels().group, network.self)
       return directory.notServing(labels().group, network.self, driver.settings().fromRelease ? layer : undefined)

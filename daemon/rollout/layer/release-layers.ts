@@ -39,11 +39,14 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   /** The layers waiting to be created, each with its target image and a controller that cancels its retry loop. */
   const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
   const enqueue = createSerialQueue()
-  /** The layers whose roster or assignment names this host, so that the group waits for it. */
+  /** The layers whose roster or replica assignment lists this host, which means that the group is waiting for it. */
   const named = new Set<string>()
   let isStopped = false
 
-  /** Tries to create the layer for an image. Returns false to retry, including if the host's tags do not match yet. */
+  /**
+   * Tries to create the layer for an image. Returns false if the caller should retry, for example because the release
+   * does not select this host's tags yet.
+   */
   async function attempt(layer: string, image: Digest, signal: AbortSignal): Promise<boolean> {
     const manifest = await peers.manifest(image, signal)
     if (manifest === undefined) return false

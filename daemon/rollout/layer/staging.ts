@@ -89,7 +89,7 @@ export function createStaging(
           init.images.authorize(image, plan)
         }
         parts.progress.unpacking()
-        // Unpack now unless that succeeded during the fetch. If the earlier error persists, this attempt reports it.
+        // Unpack now, unless the image was unpacked during the fetch. An error from then is reported only if it recurs.
         if ((await mine.early) !== true) await fill(image, either)
         audit.staged(image)
         parts.progress.blocked(undefined)

@@ -10,8 +10,9 @@ export interface BootingDriver extends Driver {
 }
 
 /**
- * Wraps a driver with a grace period after boot, when a starting program fails its checks. Peers see the failure, but a
- * rollout must not blame the image, so `judgedHealth` is `unknown` until the checks pass once or the period ends.
+ * Wraps a driver with a grace period after boot, during which a program may fail its checks because it is still
+ * starting. Peers see those failures, but a rollout must not blame the image for them, so `judgedHealth` is `unknown`
+ * until the checks first pass or the period ends.
  */
 export function withBootHealth(driver: Driver, hasBooted: boolean): BootingDriver {
   let isStarting = hasBooted
@@ -32,7 +33,7 @@ export function withBootHealth(driver: Driver, hasBooted: boolean): BootingDrive
     judgedHealth() {
       const seen = health()
       if (seen.health === 'passing') isStarting = false
-      // Do not blame the image for a failed undrain hook: a load balancer may still be down after the same power cut.
+      // Do not blame the image for a failed undrain hook: after a power cut, the load balancer may still be down.
       return isStarting || undrainFailure !== undefined ? { ...seen, health: 'unknown' } : seen
     },
     onHealth(next) {

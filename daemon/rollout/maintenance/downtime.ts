@@ -7,7 +7,10 @@ import type { BootRecord } from './boot-record.ts'
 
 const BUSY_RETRY_MS = 2_000
 const UNDRAIN_RETRY_MS = { first: 500, last: 15_000 }
-/** The maximum wait for health checks before the undrain hook runs after a boot. They may not pass until it has run. */
+/**
+ * After a boot, how long to wait for health checks to pass before running the undrain hook anyway. The checks may
+ * depend on that hook.
+ */
 const STARTUP_WAIT_MS = 10_000
 const STARTUP_POLL_MS = 100
 
@@ -27,7 +30,7 @@ export interface Downtime {
   drain(): Promise<readonly string[]>
   /** Makes the shutdown irreversible: from now on, `resume` does nothing. */
   commit(): void
-  /** Stops the programs until the next daemon starts. Resolves with an error message for each that failed to stop. */
+  /** Stops the programs until fleetd next starts. Resolves with an error message for each that failed to stop. */
   halt(): Promise<readonly string[]>
   /** Undoes `drain`, retrying until it has succeeded. */
   resume(): Promise<void>

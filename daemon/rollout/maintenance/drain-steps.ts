@@ -20,7 +20,8 @@ const intentSchema: z.ZodType<DrainIntent | null> = z
   })
   .nullable()
 /**
- * Marks a drain whose host still serves. The flag is stored beside the intent's fields, so an older fleetd ignores it.
+ * Set in the drain file while the host keeps serving, waiting for its replicas to move. It is an extra field rather
+ * than a new `act`, so that an older fleetd, which ignores unknown fields, can still read the file.
  */
 const servingSchema = z.object({ serving: z.literal(true) })
 

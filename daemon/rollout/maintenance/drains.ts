@@ -149,7 +149,8 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         if (answer.type === 'no-quorum')
           throw new FleetError('no-quorum', `the host cannot be drained: ${answer.reason}`)
         if (permit !== undefined) {
-          // The permit does not cover every app. Pass it to the state machine as unexpected, so that it is released.
+          // The permit does not cover every app. Report it as not granted, so that the state machine releases it on
+          // seeing it in the ledger.
           input({ type: 'not-granted' })
           input({ type: 'ledger', value: answer.value })
           throw new FleetError(

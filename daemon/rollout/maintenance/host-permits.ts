@@ -30,7 +30,7 @@ export interface HostPermitsInit {
   readonly zone: string
   readonly group: () => string
   readonly groups: Pick<GroupLedgers, 'propose'>
-  /** The members that count against a budget. Undefined if they are not known yet. */
+  /** Lists the unavailable members, which count against a budget. Undefined if they are not known yet. */
   readonly down: (signal: AbortSignal) => Promise<readonly UnavailableMember[] | undefined>
   readonly layers: readonly Pick<LayerView, 'name' | 'isGone'>[]
   readonly note: AuditWriter
@@ -46,7 +46,8 @@ export const unhealthyLayer = <One extends Pick<LayerView, 'health' | 'status'>>
 ): One | undefined => layers.find(layer => layer.status().digest !== null && layer.health().health !== 'passing')
 
 /**
- * Lists the apps that go down with the host. Excludes fleetd, which serves no traffic, so its budget does not apply.
+ * Lists the apps that go down with the host. The fleetd layer is left out: it serves no traffic, so its budget does not
+ * apply.
  */
 export const appsOn = (layers: HostPermitsInit['layers']): string[] =>
   layers

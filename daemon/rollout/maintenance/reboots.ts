@@ -42,9 +42,9 @@ export interface RebootsInit {
 }
 
 /**
- * Creates the reboot lock. Its holder is stored on disk as well as in the ledger, and layers cannot update until it
- * unlocks. If the ledger is recovered meanwhile, this host's `recover` permit covers the reboot and must be kept until
- * the reboot is over. Throws `corrupt` if the stored holder cannot be read.
+ * Creates the reboot lock. The holder is stored on disk as well as in the ledger, and no layer can update while the
+ * lock is held. If the ledger is recovered meanwhile, this host's `recover` permit replaces the reboot permit and must
+ * be kept until the reboot is over. Throws `corrupt` if the stored holder cannot be read.
  */
 export async function createReboots(init: RebootsInit): Promise<Reboots> {
   const { node, group, groups, permits, store, hostLock, layers, downtime } = init

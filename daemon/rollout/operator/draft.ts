@@ -57,7 +57,7 @@ export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
   readonly excluded: readonly { node: NodeId; name: string; reason: string }[]
   /** How many members have the layer but do not match the selector. */
   readonly unselected: number
-  /** Set if the layer is the hosts' operating system. A host that is not selected then never installs the image. */
+  /** Set if the layer is the hosts' operating system. In that case, unselected hosts never install the image. */
   readonly wholeHost?: true
   /** Members of the group that are down, and so count against the budget of any plan. */
   readonly down: readonly { node: NodeId; name: string }[]
@@ -97,8 +97,8 @@ export async function draftOf(
   const drains = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
   const isDrained = (id: NodeId): boolean => drains.has(id)
   const byId = new Map(members.map(member => [member.id, member]))
-  // Offline devices join the roster in two cases: a local plan, which each runs on receipt, and a release for which no
-  // host is online, which the first device to return then tries.
+  // Offline devices join the roster in two cases. One is a local plan, which each device runs when it receives the
+  // plan. The other is a release whose hosts are all offline: the first device to come back then tries it.
   const isPresent = (member: Member): boolean =>
     isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isFenced(value, member.id)
   const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
@@ -180,8 +180,8 @@ export async function draftOf(
 }
 
 /**
- * Returns why a plan excludes a host that is part of a handover to a successor host, if it does. A plan includes the
- * old host before the handover, and the successor afterwards.
+ * Returns why a plan excludes this host because of a handover, or undefined. When a successor replaces a host, a plan
+ * includes only one of the two: the old host before the handover, and the successor afterwards.
  */
 function surgeExclusion(member: Member, byId: ReadonlyMap<NodeId, Member>): string | undefined {
   const isLeaving = ({ layers }: Member): boolean => layers.some(({ surges, state }) => surges && state === 'draining')

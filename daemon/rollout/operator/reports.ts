@@ -30,14 +30,14 @@ import { archivedOutcome, historyOf, remediesOf, statusOf } from './status.ts'
 
 /** How long to wait for the voters when this node can continue without them. */
 export const OPTIONAL_READ_TIMEOUT_MS = 5_000
-/** Replaces that timeout for the status of a host that has no connection to any member. */
+/** The shorter timeout for a status request on a host that is not connected to any member. */
 const OFFLINE_READ_TIMEOUT_MS = 1_000
 
 /** Rollout status and history for operators. Without `app`, a status method reports the group's newest rollout. */
 export interface RolloutReports {
   status(group: string, signal: AbortSignal, app?: string): Promise<RolloutStatusView>
   statusIn(value: LedgerValue, app?: string): RolloutStatusView
-  /** The last known status of the newest rollout of each group whose ledger this node has cached. */
+  /** Returns the last known status of each group's newest rollout. Covers only groups with a cached ledger. */
   list(): readonly RolloutStatusView[]
   /** Like `list`, for the older rollouts that have not ended. */
   concurrent(): readonly RolloutStatusView[]
@@ -45,7 +45,7 @@ export interface RolloutReports {
   survey(signal: AbortSignal): Promise<void>
   history(group: string, signal: AbortSignal, app?: string): Promise<RolloutHistory>
   explain(node: NodeId, signal: AbortSignal): Promise<ExplanationPart[]>
-  /** The hosts that keep a member from getting a permit for a layer, by the last known ledger value. */
+  /** The hosts that keep a member from getting a permit for a layer, according to the last known ledger value. */
   blockersOf(node: NodeId, layer: string): Blocked | undefined
 }
 
@@ -104,7 +104,8 @@ export function createRolloutReports(
         appOf: layer => appState(whole, layer, plans),
       })
     const missingImage = missingIn(status)
-    // Omit local rollouts that only wait for devices, or they would make it ambiguous which rollout an order is for.
+    // Omit local rollouts that are only waiting for offline devices. Listing them as active would make it ambiguous
+    // which rollout an operator's order refers to.
     const otherActive = activeIn(whole)
       .filter(other => !isOver(settled(other).phase))
       .map(({ layer }) => layer)
@@ -119,7 +120,7 @@ export function createRolloutReports(
   }
   const statusIn: RolloutReports['statusIn'] = (value, app) => viewOf({ value, plans }, app)
 
-  /** Reads the group's ledger. Falls back to the local ones in effect, oldest first, if no voter can be reached. */
+  /** Reads the group's ledger. If no voter can be reached, returns this host's active local ledgers, oldest first. */
   async function readEffective(
     group: string,
     app: string | undefined,

@@ -95,7 +95,8 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   const observer = createLedgerObserver(node, init)
 
   /**
-   * Whether to audit a rejected plan. Old plans are skipped: every joining node receives them, so they are not attacks.
+   * Whether to audit a rejected plan. Old plans are skipped, because every joining node receives them and they do not
+   * indicate an attack.
    */
   const isWorthAuditing = (plan: Statement<Plan>, { refused }: PlanRejection): boolean =>
     refused !== 'replayed' && (wallClock() <= plan.body.notAfter || wallClock() - plan.clock < RECENT_MS)
@@ -240,9 +241,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       let plan: Statement<Plan> | undefined
       try {
         plan = openPlan(trust.demand(), bytes)
-        // Hosts advance their trusted clock to the newest signed time, so a future plan would open windows and expire
-        // plans early. A deployer's plan is checked against the wall clock, or a series of plans could push that time
-        // forward.
+        // Reject a future-dated plan: hosts advance their trusted clock to the newest signed time, so it would open
+        // maintenance windows and expire other plans early. Check a deployer's plan against the wall clock, or a series
+        // of plans could push the trusted clock forward step by step.
         assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? wallClock() : latest())
         return await submit(plan, signal)
       } catch (error) {
@@ -267,7 +268,8 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
 }
 
 /**
- * Throws `refused` if the plan redeploys the previous image, since an undo would report a rollback but change no host.
+ * Throws `refused` if the plan redeployed the image that was already running. Undoing it would report a rollback but
+ * change no host.
  */
 function assertUndoable(value: AppState, plan: Plan): void {
   if (repeatOf(value, plan) === null) return

@@ -75,13 +75,14 @@ export function statusOf(
   }
 }
 
-/** Whether the rollout went on without a host. One that left after its update still counts as updated or failed. */
+/** Whether the rollout skipped this host. A host that left after its update counts as updated or failed instead. */
 const isSkipped = ({ ok, failed, writtenOff }: AppState, index: number): boolean =>
   hasBit(writtenOff, index) && !hasBit(ok, index) && !hasBit(failed, index)
 
 /**
- * Returns the plan's settings if it redeploys the previous image, so that an undo order would not change the image.
- * Otherwise null, including for an unfinished restart or placement change, where an undo is meant to keep the image.
+ * Returns the plan's settings if it redeploys the image that was already running, in which case an undo would have no
+ * effect. Returns null otherwise, and also for an unfinished restart or placement change, where an undo is expected to
+ * keep the image.
  */
 export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutStatusView['repeat']> | null {
   const { image, previous, purpose, layer, coordination, maxUnavailable, zones, minHealthy, deadline } = plan

@@ -24,8 +24,8 @@ export interface ReleaseNeeds {
 
 /**
  * Computes the hosts that a plan would run an app on. If `asked` is undefined, the app stays on its current hosts.
- * Throws `bad-input` for an unusable pattern, and `refused` for a new placement that cannot be met. Deploys and scales
- * always pass `asked`, and are also refused for lack of memory. Rollbacks are not.
+ * Throws `bad-input` for an unusable pattern, and `refused` for a new placement that cannot be met. Free memory is
+ * checked only if `asked` is passed, so a deploy or scale can be refused for lack of memory but a rollback cannot.
  */
 export async function draftPlacement(
   view: PlacementView,

@@ -14,13 +14,14 @@ const DRAIN_TIMEOUT_MS = 300_000
  */
 const LEAVE_TIMEOUT_MS = 60_000
 /**
- * How long to keep waiting when no replica seems movable, which can be temporary after a suspicion or a daemon restart.
+ * How long to keep waiting when no other host seems able to take a replica. That can be temporary, as after a suspicion
+ * or a daemon restart.
  */
 const STALL_MS = 5_000
 
 /** Keeps a draining or leaving host in service until the ledger voters have moved its replicas to other hosts. */
 export interface Evacuation {
-  /** The apps whose replica can move to another host, or has moved and is being stopped here. */
+  /** The apps whose replica on this host can move elsewhere, or has already moved and is being stopped. */
   pending(): string[]
   /** Waits, with a timeout, for the replicas to move. The voters start moving them when they see the drain permit. */
   beforeDrain(signal: AbortSignal): Promise<void>

@@ -10,7 +10,8 @@ import type { MemoryLimits } from './memory-limits.ts'
 const INTERVAL_MS = 500
 const PROPOSE_TIMEOUT_MS = 5_000
 /**
- * The stagger between live voters before they move a replica, so that voters with different member lists do not race.
+ * Each live voter waits this much longer than the previous one before it moves a replica, so that voters with different
+ * member lists do not race.
  */
 const TURN_MS = 2_000
 

@@ -7,9 +7,7 @@ import { compileSelectors } from '../host-labels.ts'
 import type { MemoryLookup } from './memory.ts'
 
 const LOAD_TIMEOUT_MS = 3_000
-/**
- * The minimum interval between attempts to fetch an unavailable manifest. Callers do not wait for it again meanwhile.
- */
+/** The minimum interval between attempts to fetch an unavailable manifest. Callers wait only for the first attempt. */
 const RETRY_MS = 2_000
 const CONCURRENCY = 8
 const MAX_IMAGES = 4_096

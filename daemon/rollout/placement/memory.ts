@@ -43,7 +43,10 @@ function settledImages(app: App, member: MemberSnapshot, host: HostLabels): Dige
 
 const activeImages = ({ phase, terms }: App): Digest[] => (isOver(phase) || terms === null ? [] : [terms.image])
 
-/** The memory that an app reserves on a host. A rollout may be undone, so it reserves the larger of both releases. */
+/**
+ * The memory that an app reserves on a host. During a rollout this is the larger of the old and new releases' limits,
+ * because the rollout may be undone.
+ */
 export function claimOf({ memory, labelsOf }: MemoryView, app: App, member: MemberSnapshot): number {
   if (memory === undefined) return 0
   const coming = activeImages(app).filter(() => isComing(memory, app, member.id))
@@ -64,8 +67,9 @@ export const memoryLeft = (view: MemoryView, member: MemberSnapshot, apps: reado
 const canMove = ({ assignment, placement }: App): boolean => assignment !== null && placement?.failover != null
 
 /**
- * Returns the voters' test of whether a host lacks memory for an app's replica. Concurrent ledger writes or a rollback
- * can overcommit a host. Its replicas then move away in reverse order of app name, until the rest fit.
+ * Returns the predicate that voters use to tell whether a host lacks memory for an app's replica. Concurrent ledger
+ * writes or a rollback can overcommit a host. Its replicas then move away in reverse order of app name, until the rest
+ * fit.
  */
 export function lacksMemoryFor(view: MemoryView, app: App): (member: MemberSnapshot) => boolean {
   const need = needOf(view, app)
@@ -79,7 +83,10 @@ export function lacksMemoryFor(view: MemoryView, app: App): (member: MemberSnaps
   }
 }
 
-/** Like `lacksMemoryFor`, for a new release. It always fits if it needs no more than the app already reserves there. */
+/**
+ * Like `lacksMemoryFor`, but for a new release. A release always fits on a host where the app already reserves at least
+ * `need` bytes.
+ */
 export function lacksMemoryToDeploy(view: MemoryView, app: App, need: number): (member: MemberSnapshot) => boolean {
   if (need === 0) return () => false
   const others = otherApps(view, app)

@@ -9,7 +9,7 @@ export interface Note {
   readonly default?: string
   /** The allowed values of a string that a custom function parses, since the schema cannot list them. */
   readonly choices?: readonly string[]
-  /** A number that may be written as a reference to a variable. */
+  /** Set for a numeric key whose value may also be a reference to a variable. */
   readonly isInterpolated?: true
   /** The notes for nested keys, including those inside lists and maps. For a layer, the notes for its drivers. */
   readonly keys?: Notes

@@ -17,8 +17,8 @@ export const matching = (pattern: string, expected: string): JsonSchema => ({
 const otherSpelling = (words: readonly string[], expected: string): JsonSchema => matching(anyCase(words), expected)
 
 /**
- * Builds a string schema that also accepts `8080` and `true`. Uses `if`: with a type list, editors would suggest
- * `true`.
+ * Builds a string schema that also accepts unquoted numbers and booleans, such as `8080` and `true`. It uses `if`
+ * instead of a list of types, which would make editors suggest `true` as a value.
  */
 export const textSchema = ({ pattern, max }: ShapeOf<'text'>): JsonSchema => ({
   if: { type: ['number', 'boolean'] },

@@ -2,9 +2,9 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Policy } from '../../statements/policy.ts'
 
 /**
- * Whether `next` may have lost its deployers by accident, because fleetctl 0.1 does not know the field. fleetctl 0.2
- * also omits the field when it removes the last deployer. But 0.1 signs a policy only if a field that it knows has
- * changed, so a policy without such a change is a deliberate removal.
+ * Whether `next` may have lost its `deployers` by accident, because it was signed with fleetctl 0.1, which does not
+ * know the field. fleetctl 0.2 also omits the field, on purpose, when it removes the last deployer. Since 0.1 signs a
+ * policy only if a field that it knows has changed, the removal is deliberate if no such field has changed.
  */
 export function mayHaveDroppedDeployers(current: Policy, next: Policy): boolean {
   if ((current.deployers ?? []).length === 0 || next.deployers !== undefined) return false

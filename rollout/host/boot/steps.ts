@@ -6,10 +6,11 @@ export type BootStep =
   /** Writes the partition and its kernel, and reads them back. */
   | { readonly type: 'write'; readonly slot: SlotName; readonly image: Digest }
   /**
-   * Tells the boot loader to boot the slot once (`try`), by default (`commit`), or always, never the other (`back`).
+   * Configures the boot loader. `try`: boot the slot once. `commit`: boot it by default. `back`: always boot it, and
+   * never the other slot.
    */
   | { readonly type: 'try' | 'commit' | 'back'; readonly slot: SlotName }
-  /** Stops the watchdog timer that ends a trial boot even if fleetd is not running. */
+  /** Stops the watchdog timer, which would otherwise end the trial boot independently of fleetd. */
   | { readonly type: 'stop-timer' }
   | { readonly type: 'reboot' }
 
@@ -27,7 +28,8 @@ const withTrial = (state: BootState, change: Partial<Trial>): BootState => ({
 })
 
 /**
- * Records the booted slot as the good one. Outside a trial, this holds whether the boot loader or a person chose it.
+ * Records the booted slot as the good one. Outside a trial, any slot that boots is accepted, whether the boot loader or
+ * a person chose it.
  */
 const accept = (state: BootState): BootState => ({
   ...withSlot(state, state.booted, state.slots[state.booted] ?? { image: INSTALLED_SYSTEM, marks: [] }),
@@ -53,7 +55,8 @@ function onNewSystem(state: BootState, { stage, reachedIn }: Trial, boot: string
   if (stage === 'arming' || stage === 'armed') return [save(withTrial(state, { stage: 'started', reachedIn: boot }))]
   if (stage === 'committing') return commit(state, now)
   if (reachedIn === boot) return [save(state)]
-  // The reboot to the old system came back to the new one. Accept it, since another reboot would do the same.
+  // The host should have rebooted into the old system, but booted the new one again. Accept the new system, since
+  // another reboot would do the same.
   if (stage === 'abandoned') return [save(accept(state)), STOP_TIMER]
   return fail(
     state,

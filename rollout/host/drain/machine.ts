@@ -6,8 +6,8 @@ const POLL_MS = { busy: 10_000, well: 500 }
 /** Exponential backoff for a failed step. */
 const RETRY_MS = { first: 500, last: 15_000 }
 /**
- * How long an undrained host keeps its permit while unhealthy. Keeping it longer would block the next image, which may
- * be the fix and needs its own permit. An unhealthy host counts against the budget either way.
+ * How long a host keeps its drain permit if it is unhealthy after `undrain`. Keeping it longer would block the next
+ * update, which may be the fix and needs its own permit. An unhealthy host counts against the budget even without one.
  */
 export const UNHEALTHY_HOLD_MS = 120_000
 
@@ -136,7 +136,7 @@ export function createDrain(init: {
       case 'leave':
         return { type: 'leave' }
       case 'stay':
-        // Drain again after a daemon restart, which may have restarted the programs undrained.
+        // Drain again after a daemon restart, which may have put the programs back in service.
         return done ? undefined : { type: 'leave' }
       case 'return':
         return { type: done ? 'check-health' : 'return' }

@@ -49,7 +49,10 @@ export interface ConvergenceInput {
 /** The states in which a layer has no update in progress. */
 const IDLE: readonly LayerStatus['state'][] = ['running', 'empty', 'failed']
 
-/** Explains why a member is not on its layer's target, with a remedy. Undefined if it is, or if there is no target. */
+/**
+ * Explains why a member does not run its layer's target image, and suggests a remedy. Returns undefined if the member
+ * runs the target, or there is no target.
+ */
 export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   const { value, member, status } = input
   const target = settled(value).target?.image
@@ -100,7 +103,7 @@ function positionOf({ value, plans, member }: ConvergenceInput): number {
   return plan === undefined ? -1 : rosterIndex(plan.body, member.id)
 }
 
-/** Whether no plan selects the member. If a running rollout leaves it out, the current target's plan decides. */
+/** Whether the member is selected by neither the running rollout, if any, nor the plan for the current target. */
 function isUnselected(input: ConvergenceInput): boolean {
   const { value, host } = input
   const isRunning = !isOver(value.phase)
@@ -153,7 +156,7 @@ function progressOf(input: ConvergenceInput, { state }: Pick<LayerStatus, 'state
   return isStuck ? { state: 'stuck', reason, remedy } : { state: 'converging', reason }
 }
 
-/** Suggests a command that puts the members held on `current` and the rest of their group on the same image. */
+/** Suggests a command that brings the whole group onto one image when some members are stuck on `current`. */
 export function remedyForHeld(value: AppState, plans: PlanLookup, current: Digest | undefined, target: Digest): Remedy {
   const { group, layer } = value
   const last = value.history.at(-1)

@@ -18,7 +18,10 @@ export const PROMISE_TIMES_MS = {
   share: 5 * 60_000,
   /** How often the uptime is persisted. */
   save: 10 * 60_000,
-  /** How long the promise must hold to end an outage. An earlier failure continues the outage and its attempt count. */
+  /**
+   * How long the promise must hold before an outage counts as over. A failure within this time belongs to the same
+   * outage, so the count of repair attempts is not reset.
+   */
   settled: 5 * 60_000,
   /** The cap on the backoff between repairs. */
   longestWait: 60 * 60_000,
@@ -207,7 +210,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       outage = { ...outage, attempts: attempts + 1 }
       repairing = true
       repairedAt = at
-      // Persist the attempt first: a repair may reboot the host, and must not do so forever.
+      // Persist the attempt count first, so that a repair that reboots the host cannot cause a reboot loop.
       effects.push({ type: 'save' }, { type: 'repair', attempt: attempts + 1, reason })
       return
     }
@@ -217,7 +220,10 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       effects.push({ type: 'exhausted', attempts, replace: rules.replace, reason })
   }
 
-  /** Publishes changes. The reason is fixed on entering a state, because a check's output may differ on every run. */
+  /**
+   * Publishes the promise's status if it has changed. The reason is updated only when the state changes, because a
+   * check's output may differ on every run.
+   */
   const publish = (at: Millis, effects: PromiseEffect[]): void => {
     const next = describe(state() === published.state ? published.reason : why())
     const moved =

@@ -136,7 +136,10 @@ export async function readTolerant(file: DiskFile, position: number, length: num
   return bytes.subarray(0, Math.max(0, end))
 }
 
-/** Ends an unsealed pack at `end`. The marker is written before truncating, so the file never ends in chunk data. */
+/**
+ * Truncates an unsealed pack after `end`, leaving the OPEN marker as its last bytes. The marker is written first, so
+ * the file never ends in chunk data.
+ */
 export async function endAt(file: DiskFile, end: number): Promise<void> {
   await file.write([OPEN], end)
   await file.truncate(end + OPEN.byteLength)

@@ -39,7 +39,7 @@ export interface PackEntry {
 
 export const checksumOf = (bytes: Uint8Array): number => crc32(bytes)
 
-/** Reads a chunk's checksum from the record head that precedes it in memory, as `readMany` leaves it. */
+/** Returns the checksum of a chunk read by `readMany`, from the record header just before it in the buffer. */
 export const checksumBefore = ({ buffer, byteOffset }: Uint8Array): number =>
   new DataView(buffer).getUint32(byteOffset - HEAD + 44)
 

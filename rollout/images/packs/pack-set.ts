@@ -40,7 +40,10 @@ export async function openPackSet(init: PackSetInit, handles: Handles): Promise<
   const packs = new Set<Pack>()
   let newest = 0
   let growing: OpenPack | undefined
-  /** The sum of `size - live` over all packs. Kept as a counter: every write reads it, and packs number thousands. */
+  /**
+   * The sum of `size - live` over all packs. It is a running total, because every write needs it and there may be
+   * thousands of packs.
+   */
   let waste = 0
 
   const release = (place: InPack): void => {

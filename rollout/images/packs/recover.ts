@@ -18,7 +18,10 @@ export interface RecoveredPack {
   readonly entries: readonly PackEntry[]
   /** The offset at which the pack's last record ends. */
   readonly end: number
-  /** Whether the pack is closed to appends: it is sealed, or a new record would mark its damaged range as synced. */
+  /**
+   * Whether the pack is closed to appends, because it is sealed or damaged. Appending to a damaged pack would mark the
+   * damaged range as synced.
+   */
   readonly full: boolean
 }
 
@@ -53,7 +56,8 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
       unsure = true
       if (!(await isGood(file, offset, head))) continue
     }
-    // Keep the records after a gap: it may be bit rot rather than a torn write, so they may have been acknowledged.
+    // Keep the records after a gap. If the gap is bit rot rather than a torn write, they may already have been reported
+    // as stored.
     whole &&= offset === end
     entries.push({ digest: head.digest, offset, length: head.length })
     end = offset + HEAD + head.length
@@ -74,7 +78,8 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
 }
 
 async function tableOf(file: DiskFile, size: number): Promise<{ entries: PackEntry[]; at: number } | undefined> {
-  // Ignore a table that ends on a block boundary: a crash may have cut the file inside a chunk that imitates one.
+  // Ignore a table that ends on a block boundary: it may be chunk data that looks like a table, left at the end of the
+  // file by a crash.
   if (size < TRAILER || size % BLOCK === 0) return undefined
   const length = tableSize(await read(file, size - TRAILER, TRAILER), size)
   if (length === undefined) return undefined

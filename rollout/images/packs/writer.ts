@@ -9,7 +9,10 @@ import type { InPack, Pack } from './locations.ts'
 export const PACK_SIZE_BYTES = 32 * 1024 * 1024
 /** The size of one write and sync, as a share of a pack. */
 const BATCH_SHARE = 1 / 8
-/** Cold writes below this share of a pack use the page cache anyway: direct I/O would write their blocks twice. */
+/**
+ * A `cold` write smaller than this fraction of a pack still uses the page cache, because direct I/O would rewrite its
+ * partly filled block on the next append.
+ */
 const MIN_COLD_SHARE = 1 / 128
 
 /** Appends chunks to packs with group commit. The next batch is written while the previous one is synced. */

@@ -3,7 +3,10 @@ import { createSimilarityIndex } from './similarity.ts'
 import type { PatchWindow } from './window.ts'
 import { loadZstd } from './zstd.ts'
 
-/** The lowest zstd level whose hash table covers a whole dictionary. Level 7 is hardly faster, with 20% more output. */
+/**
+ * The lowest zstd level whose hash table can index the whole dictionary. Level 7 is hardly faster, and its output is
+ * 20% larger.
+ */
 const LEVEL = 9
 /** The share of a window's fingerprints that must match for it to count as similar. A few can match by chance. */
 const MIN_SIMILARITY = 1 / 32

@@ -62,7 +62,7 @@ export async function makePatch(store: Reader, pair: PatchPair, options: MakePat
 
 export interface ApplyPatchOptions {
   readonly signal: AbortSignal
-  /** Stores a window's chunks. Later windows read them from the store, and their memory is reused afterwards. */
+  /** Stores a window's chunks, which later windows may read as sources. Their buffer is reused once this resolves. */
   keep(chunks: readonly VerifiedChunk[], positions: readonly number[]): Promise<void>
 }
 

@@ -12,7 +12,7 @@ const SPAN_BYTES = 32
 /** Finds the chunks that share content with another, by fingerprints taken at content-defined positions. Pure. */
 export interface SimilarityIndex {
   fingerprintsOf(bytes: Uint8Array): number[]
-  /** Records a chunk's fingerprints. It replaces earlier chunks that had the same ones. */
+  /** Maps each fingerprint to this chunk, replacing any earlier chunk with the same fingerprint. */
   add(chunk: number, fingerprints: readonly number[]): void
   /** Returns the chunks with any of these fingerprints, best match first, and the share of fingerprints matched. */
   matches(fingerprints: readonly number[]): { chunks: number[]; similarity: number }
@@ -49,7 +49,10 @@ export function createSimilarityIndex(totalBytes: number): SimilarityIndex {
   }
 }
 
-/** Computes fingerprints: hashes of the SPAN_BYTES before each position where the gear hash AND `mask` is zero. */
+/**
+ * Computes fingerprints. At each position where the rolling gear hash has no bit of `mask` set, it hashes the preceding
+ * SPAN_BYTES bytes.
+ */
 function sample(bytes: Uint8Array, mask: number): number[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const [gear, end] = [GEAR, bytes.length]

@@ -87,7 +87,10 @@ class ParentCache {
   }
 }
 
-/** Whether `path` is an ancestor of an ignored path. The program may write there, and the image may lack it. */
+/**
+ * Whether `path` is an ancestor of an ignored path. The program may write to such a directory, so it is not drift if
+ * the directory is writable or missing from the image.
+ */
 const isAboveAny = (path: string, ignore: readonly string[]): boolean =>
   ignore.some(each => each.startsWith(`${path}/`))
 
@@ -134,7 +137,7 @@ async function compareContent(
 const canList = ({ path }: PathHandle): boolean =>
   unlessDenied(() => accessSync(path, constants.R_OK | constants.X_OK) ?? true) === true
 
-/** Runs `call`, returning undefined if it fails. Running out of descriptors or memory is not drift, so it throws. */
+/** Runs `call`, and returns undefined if it fails. Rethrows a lack of descriptors or memory, which is not drift. */
 function unlessDenied<T>(call: () => T): T | undefined {
   try {
     return call()

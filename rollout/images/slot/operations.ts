@@ -12,14 +12,15 @@ import { unpack } from './unpack.ts'
 interface UnpackOptions {
   readonly signal: AbortSignal
   readonly donor?: Donor | undefined
-  /** The image's download. Unpacking waits for its chunks, and does not hash them a second time. */
+  /** The image's download, if any. Unpacking waits for chunks to arrive, and does not hash them a second time. */
   readonly arrivals?: Arrivals | undefined
 }
 
 /**
- * Unpacks an image into an empty directory: a tree as it is, a file as `image`, and a container image as an OCI image
- * layout. `seal` makes it durable. Throws `refused`, without writing outside the directory, for an entry that escapes
- * it, has an unsupported type, is a duplicate, precedes its parent, or has a name that is too long or not UTF-8.
+ * Unpacks an image into an empty directory: a tree as it is, a single file under the name `image`, and a container
+ * image as an OCI image layout. Call `seal` to make the result durable. Nothing is written outside the directory.
+ * Throws `refused` for an entry that escapes the directory, has an unsupported type, is a duplicate, precedes its
+ * parent, or has a name that is too long or not UTF-8.
  */
 export async function unpackImage(
   store: ImageSource,

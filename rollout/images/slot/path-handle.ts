@@ -20,7 +20,7 @@ export class PathHandle {
     this.path = `/proc/self/fd/${descriptor}`
   }
 
-  /** Opens a path, or returns undefined if it is missing. No app may be able to change its parent directories. */
+  /** Opens a path, or returns undefined if it is missing. Safe only if no app can modify its parent directories. */
   static open(path: string | Buffer): PathHandle | undefined {
     try {
       return new PathHandle(openSync(path, O_PATH | constants.O_NOFOLLOW))

@@ -28,8 +28,9 @@ export const unseal = async (root: string): Promise<void> => void (await start({
 
 /** Deletes as much of a sealed tree as it can, and throws if anything is left. */
 export async function erase(root: string): Promise<void> {
-  // GNU rm is safe if another user swaps a directory for a link during the delete, but BusyBox rm is not. BusyBox
-  // rejects --preserve-root, so it deletes only on the second attempt, after `unseal` has locked other users out.
+  // GNU rm is safe if another user swaps a directory for a link during the delete, but BusyBox rm is not. The first
+  // attempt passes --preserve-root, which BusyBox rejects. BusyBox therefore deletes only on the second attempt, after
+  // `unseal` has locked other users out.
   if ((await isMissing(root)) || (await remove(root, '--preserve-root')) === undefined) return
   await unseal(root).catch(() => undefined)
   const failure = await remove(root)

@@ -41,8 +41,8 @@ async function seal(root: string): Promise<boolean> {
     if (info.isSymbolicLink()) continue
     // In a large tree, start syncing the content during the walk, so that the final sync only has to write modes.
     if (count === FEW_ENTRIES) earlySync = syncFileSystem(root)
-    // Keep the owner's access, needed to run, scan and sync. Clear a directory's setgid bit, which would count as
-    // drift.
+    // Keep the owner's read access, which running, scanning and syncing the slot need. Clear a directory's setgid bit,
+    // which would count as drift.
     const mode = info.isDirectory() ? (info.mode & 0o555) | 0o500 : (info.mode & 0o7555) | 0o400
     if ((info.mode & 0o7777) !== mode) fs.chmodSync(path, mode)
     count += 1
@@ -54,7 +54,8 @@ async function seal(root: string): Promise<boolean> {
 }
 
 /**
- * Calls syncfs(2) through `sync -f`, as Node lacks it. False on failure, or before Linux 5.8, where it hides errors.
+ * Calls syncfs(2) through `sync -f`, as Node has no binding for it. Returns false on failure, and on Linux before 5.8,
+ * whose syncfs does not report write errors.
  */
 async function syncFileSystem(path: string): Promise<boolean> {
   const [major = 0, minor = 0] = release().split('.').map(Number)
@@ -89,7 +90,7 @@ function takeBack({ path, info }: PathHandle): void {
     if (!isOurs(info)) fs.chownSync(path, process.geteuid!(), -1)
     fs.chmodSync(path, 0o700)
   } catch (error) {
-    // A program that runs as another user created this directory. The rest can still be removed.
+    // Ignore EPERM: a program running as another user created this directory, and the rest can still be removed.
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
   }
 }
@@ -99,8 +100,8 @@ const isUnreadable = ({ mode }: fs.Stats): boolean => (mode & 0o004) === 0
 const isOurs = ({ uid }: fs.Stats): boolean => uid === process.geteuid?.()
 
 /**
- * Whether a file is hard-linked with another slot. Slots never share private files, so such a link was planted, and
- * copying it would leak the content to the app.
+ * Whether a file is hard-linked with another slot. Private files are excluded: slots never share them, so the app must
+ * have planted the link, and copying the file would leak its content to the app.
  */
 const isShared = (info: fs.Stats): boolean =>
   info.isFile() && info.nlink > 1 && isOurs(info) && !isPrivate('file', info.mode)

@@ -76,8 +76,8 @@ async function writeFile(path: string, entry: FileEntry, reader: ContentReader, 
 }
 
 /**
- * Resets the mode and mtime of a file reused from an old slot. With its old mtime, caches would assume that the file
- * has not changed since the release that ran in between.
+ * Resets the mode and mtime of a file moved from an old slot. A later release may have had other content at this path,
+ * and an old mtime would make caches miss the change.
  */
 function renew(path: string, { mode, mtimeSeconds }: FileEntry): void {
   const time = mtimeSeconds > 0 ? mtimeSeconds : Date.now() / 1000

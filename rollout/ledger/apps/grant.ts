@@ -35,7 +35,7 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
     each => each.node === node && (isWhole || coversHost(request) || coversHost(each) || each.app === app),
   )
   if (held !== undefined) return withHeld(held, request)
-  // Allow each host only one permit for a layer that the ledger does not list, so made-up names cannot fill it.
+  // Limit each host to one permit for layers unknown to the ledger, so that made-up names cannot fill the ledger.
   const isUnlisted = (name: string | undefined): boolean => !ledger.apps.some(({ layer }) => layer === name)
   if (isUnlisted(app) && ledger.permits.some(each => each.node === node && isUnlisted(each.app)))
     return refuse(
@@ -44,8 +44,8 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
     )
   const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
   if (isRefusal(grant)) return grant
-  // `at-once` skips the other apps' budgets: the operator ordered all hosts down, and they may need each other to
-  // start.
+  // An `at-once` rollout ignores the other apps' budgets: the operator ordered all hosts down together, and the hosts
+  // may depend on each other to start.
   const isAtOnce = plan?.strategy === 'at-once' && (grant.kind === 'replace' || grant.kind === 'revert')
   const over = isAtOnce ? undefined : overOthersBudget(ledger, request, grant)
   if (over !== undefined) return over
@@ -82,7 +82,10 @@ function overOthersBudget(ledger: AppLedger, request: Request, grant: Grant): Re
   return undefined
 }
 
-/** Decides on a reboot or drain permit. Only a reboot waits for the host's rollouts, as they skip drained hosts. */
+/**
+ * Grants or refuses a reboot or drain permit. A reboot must wait for the rollouts of the host's apps to end. A drain
+ * need not, because rollouts skip drained hosts.
+ */
 function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): Grant | Refusal {
   const { reboot } = request
   const active = ledger.apps.find(app => apps.includes(app.layer) && !isOver(settled(app).phase))

@@ -22,7 +22,8 @@ export const archived = <T extends App>(app: T): T => ({
 })
 
 /**
- * Trims a history to `length`. Half of it is reserved for completed images, so restarts and failures cannot evict them.
+ * Trims a history to `length`. Up to half of the entries are reserved for the last successful rollout of each image, so
+ * that restarts and failed rollouts cannot evict those.
  */
 export function trimmed(history: readonly HistoryEntry[], length: number = MAX_APP_HISTORY): readonly HistoryEntry[] {
   const done = history.filter(({ end }) => end?.phase === 'done')
@@ -31,7 +32,7 @@ export function trimmed(history: readonly HistoryEntry[], length: number = MAX_A
   return history.filter(past => !dropped.includes(past))
 }
 
-/** Whether the app was undeployed, or has never run since its first rollout failed. */
+/** Whether the app was undeployed, or has no release because its first rollout failed. */
 export function isGone({ phase, target, stopped, history }: App): boolean {
   if (!isOver(phase) || target?.hold != null) return false
   return target === null ? stopped : history.some(past => past.image === target.image && isUndeployment(past.version))

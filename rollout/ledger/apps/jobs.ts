@@ -13,7 +13,10 @@ import { openRunOf, runOf } from './runs.ts'
 export const MAX_RUNS = 8
 /** The maximum number of jobs tracked per app: those of the current and the previous release, plus preDeploy. */
 export const MAX_JOBS = 2 * LIMITS.jobs + 1
-/** The maximum ranges of claimed times per job: one for the past, one for future times claimed with a wrong clock. */
+/**
+ * The maximum number of ranges in a job's `used` list: one for past runs, and one for future times that were claimed
+ * with a wrong clock.
+ */
 export const MAX_RANGES = 2
 /** The maximum difference between a claimed run's scheduled time and the proposer's clock. */
 const MAX_DISTANCE_MS = 2 * LIMITS.clockSkew
@@ -80,7 +83,7 @@ function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusa
   return Math.abs(due - now) > MAX_DISTANCE_MS ? refuse('expired', "the host's clock is wrong") : undefined
 }
 
-/** Records a run's result. A late result from the host replaces `lost`, but does not revive the failed rollout. */
+/** Records a run's result. A late result replaces `lost`, but a rollout that failed over the loss stays failed. */
 export function finish(before: AppState, plan: Plan | undefined, action: ActionOf<'finish'>): AppState | Refusal {
   const { job: name, due, node, id, outcome, code, now } = action
   const run = runOf(before, name, due)

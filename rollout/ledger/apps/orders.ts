@@ -35,7 +35,7 @@ export function resume(app: AppState, plan: Plan, reason: Reason): AppState | Re
   if (resumeTo === null)
     return refuse(isTooLate ? 'phase' : 'unchanged', `generation ${generation} is ${phase}, not paused`)
   if (isForward(resumeTo) && hasFailed(app, plan)) return refuse('denied', limitReached(plan))
-  // The stage may have finished during the pause, and no later action would advance it.
+  // Try to advance now: the stage may have finished during the pause, and no later action would notice.
   return advance({ ...app, phase: resumeTo, resumeTo: null, reason }, plan)
 }
 

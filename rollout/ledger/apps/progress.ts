@@ -43,7 +43,8 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   const going = { ...app, soakUntil: 0 as Millis, resumeTo: null, reason: operatorReason(plan.reason) }
   if (!isLastStage(app, plan))
     return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
-  // Fail the rollout if no host succeeded: finishing would stop the old hosts, or let later hosts skip preDeploy.
+  // Fail the rollout if no host succeeded. Marking it done would stop the app on its old hosts, or let hosts update
+  // later without preDeploy having run.
   const needsHost = (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan)
   if (needsHost && countSettled(app).ok === 0) {
     return giveUpForGood({ ...going, phase: 'rolling' }, plan, { code: 'no-host', detail: '' })
@@ -60,7 +61,10 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   }
 }
 
-/** Returns the app's placement once the plan is done. It applies only then, so new hosts serve before old ones stop. */
+/**
+ * Returns the app's placement after the plan. The placement changes only when the plan is done, so that new hosts serve
+ * before old ones stop.
+ */
 export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'placement' | 'assignment'> {
   if (isUndeployment(plan.version)) return { placement: null, assignment: null }
   if (plan.placement === undefined)
@@ -152,7 +156,8 @@ export function writtenOff(
 
 /**
  * Updates a rollout after reclaiming `permits` from a dead node. The image may have killed the node, so the rollout
- * gives up after losing more than K (`maxUnavailable`) hosts. At most K are down at once, so it loses at most 2K.
+ * gives up once more than K (`maxUnavailable`) hosts have died. Since at most K hosts update at once, a bad image kills
+ * at most 2K.
  */
 export function reclaimed(app: AppState, plan: Plan, permits: readonly Permit[], node: NodeId): AppState {
   const index = plan.roster.indexOf(node)

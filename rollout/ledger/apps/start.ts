@@ -12,11 +12,14 @@ import { advance, withoutFenced } from './progress.ts'
 import { settled, termsOf } from './target.ts'
 
 /**
- * The maximum numbers of undeployed apps that stay listed, so that hosts that were offline still purge their data, and
- * a redeploy puts pinned replicas back on the same hosts.
+ * How many undeployed apps stay listed in the ledger. `any` lets hosts that were offline still purge an app's data.
+ * `pinned` is for apps without failover, so that a redeploy puts their replicas back on the same hosts.
  */
 const KEPT_UNDEPLOYED = { any: 8, pinned: 32 }
-/** The maximum number of unlisted, undeployed apps whose names are kept, so that a returning host stops them. */
+/**
+ * How many names of undeployed apps are remembered after the apps are dropped from the ledger, so that a host that was
+ * offline still stops them.
+ */
 export const MAX_REMOVED = 1024
 /** The encoded size of all apps above which their history is trimmed, to leave room for permits and the next plan. */
 export const APPS_BYTES = 128 * 1024

@@ -4,7 +4,10 @@ import type { App, Hold, Target, Terms } from '../state.ts'
 
 // How the end of a rollout changes its app's target.
 
-/** The maximum length of each list in a target. If the oldest entry is dropped, its hosts keep their current image. */
+/**
+ * The maximum length of each list in a `Target`. When the oldest entry is dropped, the hosts that it applied to keep
+ * their current image.
+ */
 export const MAX_TARGET_ENTRIES = 16
 
 export const termsOf = ({ id, body }: Statement<Plan>): Terms => ({

@@ -147,7 +147,8 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
   const running = value.targets[body.layer] ?? null
   if (running !== body.previous)
     return refuse('conflict', `the plan was drafted when layer ${body.layer} ran a different image; draft it again`)
-  // Refuse a node whose write-off is only in the overflow: fleetd 0.1 would compute a different `writtenOff` below.
+  // Refuse a roster with a node whose write-off is recorded only in `overflow`. fleetd 0.1 ignores that field, so it
+  // would compute a different `writtenOff` below.
   const longGone = body.roster.find(node => isFenced(value, node) && !value.fenced.includes(node))
   if (longGone !== undefined) return refuse('fenced', `node ${longGone} was written off; draft the plan again`)
   const count = body.roster.length
@@ -303,7 +304,7 @@ function resume(value: LegacyValue, reason: string, now: Millis, plan: Plan | un
   if (plan !== undefined && isForward(value.resumeTo) && hasFailed(value, plan))
     return refuse('denied', limitReached(plan))
   const resumed: LegacyValue = { ...value, phase: value.resumeTo, resumeTo: null, reason, progressAt: now }
-  // The stage may have finished during the pause, and no later action would advance it.
+  // Try to advance now: the stage may have finished during the pause, and no later action would notice.
   return plan === undefined ? resumed : advance(resumed, plan)
 }
 

@@ -10,7 +10,7 @@ const WRITTEN_OFF = ' failed: it was written off while it was being replaced: '
 /**
  * Keeps the legacy reducer from denying an image when a host was only partitioned or written off (invariant I12). That
  * reducer denies nothing after a rollout has ended, so the voter ends the rollout first. Returns the action to commit
- * next. If its type differs from that of `action`, commit `action` afterwards.
+ * next. If that is an inserted `abort` or `undo`, the caller must commit the original `action` afterwards.
  */
 export function withoutDenial(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerAction {
   const isInconclusive = action.type === 'write-off' || ('inconclusive' in action && action.inconclusive)

@@ -8,7 +8,8 @@ import type { App, AppLedger, AppState, HistoryEntry, Permit, PlanLookup, Reason
 import { generationsOf } from './history.ts'
 import type { Generation, LegacyValue, PlanSummary } from './value.ts'
 
-// Converts a ledger of fleetd 0.1 or 0.2 to the per-app format: in memory for reads, and once for good in a write.
+// Converts a ledger of fleetd 0.1 or 0.2 to the per-app format. Reads convert a copy in memory, until a write converts
+// the stored ledger permanently.
 
 type Summaries = ReadonlyMap<Digest, PlanSummary>
 
@@ -56,7 +57,7 @@ export function convert(value: LegacyValue, summaries: readonly PlanSummary[]): 
   return { ...register, format: 3, permits, apps, removed: [], recovery: plan === null ? reason : '' }
 }
 
-/** Rebuilds a layer's target by replaying the generations after the last one that completed a different image. */
+/** Rebuilds a layer's target by replaying its generations since the last successful rollout of another image. */
 function targetOf(image: Digest | null, generations: readonly Generation[], summaries: Summaries): Target | null {
   if (image === null) return null
   const since = generations.slice(generations.findLastIndex(past => past.phase === 'done' && past.image !== image) + 1)

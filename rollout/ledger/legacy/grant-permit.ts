@@ -91,8 +91,9 @@ function grantHost(
 }
 
 /**
- * Grants a permit to converge or to reinstall, to any member. A serving host waits for a rollout of the same layer to
- * finish, and for a rollback of any other. The host itself checks the target, its selector and its windows.
+ * Grants any member a permit to converge or to reinstall. A host that is still serving must wait while this layer is
+ * being rolled out, or another layer is being rolled back. The host itself checks the target, the selector and the
+ * maintenance windows.
  */
 function grantConvergence(
   value: LegacyValue,

@@ -35,8 +35,8 @@ export const generationsOf = ({ older = [], history, phase }: LegacyValue): Gene
 ]
 
 /**
- * Selects the generations that determine each layer's target: its latest, and the first and last to complete the target
- * image. Those in between repeat the same image.
+ * Selects the generations that determine each layer's target: the layer's latest generation, and the first and last
+ * successful rollouts of the target image. Successful rollouts in between only repeat that image.
  */
 function decisive(value: LegacyValue): Generation[] {
   const all = generationsOf(value)

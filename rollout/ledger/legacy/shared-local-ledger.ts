@@ -3,8 +3,8 @@ import { genesis } from './apply.ts'
 import type { LegacyValue } from './value.ts'
 
 /**
- * Derives the initial per-app local ledger from the single one that fleetd 0.1 and 0.2 share between all apps. The
- * result refuses the same plans and images. The app of the last plan keeps the shared ledger itself.
+ * Derives the starting state for per-app local ledgers from the single local ledger of fleetd 0.1 and 0.2, so that the
+ * same plans and images stay refused. The app with the most recent plan continues with the old ledger instead.
  */
 export const initialAfter = ({ group, voters, generation, nextToken, denied, overflow }: LegacyValue): LocalLedger => ({
   value: { ...genesis(group, voters), generation, nextToken, denied, ...(overflow && { overflow }) },

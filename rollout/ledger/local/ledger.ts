@@ -8,8 +8,8 @@ import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
 import { singleNodePlan } from './single-node-plan.ts'
 
 /**
- * A node's local ledger for one app. The node is its only voter and proposer, so its own disk is the quorum. It has one
- * rollout and one permit at a time, so it keeps the format and the reducer of fleetd 0.1.
+ * A node's local ledger for one app. The node is the only voter and proposer, so a write to its own disk commits. The
+ * ledger holds one rollout and one permit at a time, so the format and the reducer of fleetd 0.1 are sufficient.
  */
 export interface LocalLedger {
   readonly value: LegacyValue

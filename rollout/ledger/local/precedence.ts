@@ -22,8 +22,8 @@ export interface LocalView {
 
 /**
  * Whether a plan applies to this node; undefined while its selector is being compiled. An intermittent device only has
- * to match the selector, since rosters omit devices that were never online or were reaped. Other hosts must be in the
- * roster; if not, they converge under the group's budget.
+ * to match the selector, since rosters omit devices that were never online or were reaped. Any other host must be in
+ * the roster. A host that is left out updates later, with a permit from the group's ledger.
  */
 export const binds = ({ roster, select }: Plan, { node, isIntermittent, matches }: LocalView): boolean | undefined =>
   roster.includes(node) || (isIntermittent && select !== undefined && matches(select))
@@ -50,7 +50,8 @@ export const laterPlans = ({ body: { generation, layer } }: Statement<Plan>, vie
     .map(({ body }) => body)
 
 /**
- * Whether the group's ledger overrides a local plan, by stopping or removing the app or by a group-coordinated plan.
+ * Whether the group's ledger has overridden a local plan: the app was stopped or removed, or has a newer plan with
+ * `coordination: group`.
  */
 function isTakenOver({ body }: Statement<Plan>, { group, plans }: LocalView): boolean {
   if (group === undefined || group.generation < body.generation) return false
@@ -95,7 +96,8 @@ export const followedLedgers = (view: LocalView): LocalLedger[] =>
 export function localKeyOf(view: LocalView, layer: string): string | undefined {
   const apps = followedLedgers(view).map(({ plan }) => plan!.body.layer)
   if (apps.includes(layer)) return layer
-  // A device that never reaches its group still needs permits to reinstall its other layers.
+  // Fall back to another app's local ledger: a device that never reaches its group still needs permits to reinstall
+  // this layer.
   const isFree = (plan: Statement<Plan>): boolean =>
     plan.body.layer !== layer || (plan.body.coordination === 'local' && !isDismissed(plan, view))
   return view.group === undefined && view.plans.every(isFree) ? apps.at(-1) : undefined
@@ -104,8 +106,8 @@ export function localKeyOf(view: LocalView, layer: string): string | undefined {
 const isWithdrawn = (phase: RolloutPhase | undefined): boolean => isUndone(phase) || phase === 'aborted'
 
 /**
- * Returns the new `dismissed` list, or undefined if it has no new entry. A withdrawn plan that has already started here
- * is ended by an order instead.
+ * Returns the new `dismissed` list, or undefined if it has no new entry. A withdrawn plan that has already started on
+ * this node is not dismissed: the group's abort or undo is applied to the local ledger instead.
  */
 export function plansToDismiss(view: LocalView): Digest[] | undefined {
   const { state, group, plans } = view

@@ -47,7 +47,8 @@ function nextStep(input: ReconcileInput, layer: string): ReconcileStep | undefin
   const { node, state, group, hasQuorum, plans, now } = input
   const own = localLedgerOf(state, layer)
   const following = plans.find(plan => plan.body.layer === layer && refusalOf(plan, input) === undefined)
-  // Gossip can deliver a plan that the group's ledger later refuses. If a quorum is reachable, wait until it accepts.
+  // Gossip can deliver a plan that the group's ledger later refuses. So if a quorum is reachable, start the plan only
+  // after that ledger has accepted it.
   if (following !== undefined && (!hasQuorum || phaseIn(group, following) !== undefined))
     return { type: 'begin', plan: following }
   if (!hasQuorum || group === undefined || own.plan === null) return undefined

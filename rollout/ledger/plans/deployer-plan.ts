@@ -8,7 +8,7 @@ const MAX_DEADLINE_MS = HOUR_MS
 /** The longest soak that a deployer may set. The app's hosts cannot reboot during a soak. */
 const MAX_SOAK_MS = 24 * HOUR_MS
 
-/** Describes the first fixed limit that a deployer's plan exceeds. The limits keep it from blocking other apps. */
+/** Describes the first fixed limit that a deployer's plan exceeds. The limits stop a deployer blocking other apps. */
 export function overDeployerLimits({ coordination, deadline, minHealthy, soak, analysis }: Plan): string | undefined {
   if (coordination === 'local') return "bypass the group's ledger with coordination: local"
   if (Math.max(deadline, minHealthy) > MAX_DEADLINE_MS) return 'set a deadline or minHealthy of more than 1h'

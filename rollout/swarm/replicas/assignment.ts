@@ -49,7 +49,7 @@ export function createAssignment(
 
 const digestOf = (assigned: readonly Digest[]): Digest => sha256(Buffer.from(assigned.toSorted().join('')))
 
-/** Summarises a holder's assigned images. Undefined while it lacks more than a report can list. */
+/** Summarises a holder's assigned images. Undefined if it lacks more images than a health report can list. */
 export function inventoryOf(assigned: readonly Digest[], isWhole: (image: Digest) => boolean): Inventory | undefined {
   const lacking = assigned.filter(image => !isWhole(image)).sort()
   return lacking.length > LIMITS.lackingCopies ? undefined : { of: digestOf(assigned), lacking }

@@ -33,9 +33,9 @@ const isOlder = (a: PushStatement, b: PushStatement): boolean =>
 const isDeletedDigest = ({ body }: PushStatement): boolean => body.pushed === null && body.reference.includes(':')
 
 /**
- * Creates a tag register. Beyond the total or per-node limit it evicts the oldest push, so one node cannot fill disks
- * or displace others. Records of deleted digests are evicted first: retention leaves one per image, and they must not
- * displace tags.
+ * Creates a tag register. Above the total or per-node limit it evicts the oldest push, so one node cannot fill disks or
+ * displace other nodes' pushes. Deletion records for digests are evicted first: image retention creates one for every
+ * image that it removes, and they must not displace tags.
  */
 export function createTagRegister(limits: { readonly pushes: number; readonly ofNode: number }): TagRegister {
   const repositories = new Map<string, Map<string, PushStatement>>()

@@ -128,7 +128,7 @@ test("reads an environment's group despite unrelated errors, but rejects a missp
   await expect(readDestinations(directory, 'staging')).rejects.toThrow('did you mean group?')
 })
 
-test('--env is completed from the deploy file', async () => {
+test("shell completion for --env lists the deploy file's environments", async () => {
   await read(withStaging())
   const { stdout } = await fleetctl(['__complete', 'deploy', directory, '--env', 's'])
   expect(stdout).toBe('staging\tgroup staging\n')

@@ -34,7 +34,7 @@ test.each([
   ['UTF-16', Buffer.from(`\ufeff${CLEAN}`, 'utf16le')],
   ['env as a list', CLEAN.replace('{ PORT: 8080 }', '[PORT=8080]')],
   ['empty keys', `${CLEAN}  checks:\nrollout:\n`],
-])('parses a deploy file with %s to the same settings as the standard form', async (_, content) => {
+])('parses a deploy file with %s to the same settings as a plainly formatted file', async (_, content) => {
   expect((await read(content)).written).toEqual({ command: 'echo café\n./serve\n', env: { PORT: '8080' } })
 })
 

@@ -18,12 +18,15 @@ test('the missing-replica message says whether failover is automatic', () => {
   expect(missingReplicas(worker(null, true, false))).toContain('replicas are not moved automatically')
 })
 
-test.each([null, 60_000])('attributes an unassigned replica to too few matching hosts (failover %s)', failover => {
-  expect(missingReplicas({ ...worker(failover, true), assigned: 1 })).toBe(
-    'worker in web has 1 of 2 replicas; too few available hosts match its placement',
-  )
-  expect(missingReplicas({ ...worker(failover, true, false), assigned: 2 })).not.toContain('too few')
-})
+test.each([null, 60_000])(
+  'reports too few matching hosts as the reason for an unassigned replica (failover: %s)',
+  failover => {
+    expect(missingReplicas({ ...worker(failover, true), assigned: 1 })).toBe(
+      'worker in web has 1 of 2 replicas; too few available hosts match its placement',
+    )
+    expect(missingReplicas({ ...worker(failover, true, false), assigned: 2 })).not.toContain('too few')
+  },
+)
 
 test('lists the hosts with too little memory for a replica', () => {
   const hosts = [{ name: 'n2', left: 100 * 2 ** 20 }]

@@ -34,7 +34,7 @@ test.each([
   ['a Dockerfile', { Dockerfile: 'FROM a\nEXPOSE 80' }, 'deploy.yaml', `.dockerignore\n${IGNORED}`],
   ['a Compose file', COMPOSE, 'deploy.a.yaml', `.env\n${IGNORED}`],
 ])(
-  'deploy --init for %s writes and references a schema file, and excludes it from builds',
+  'deploy --init for %s writes a schema file, links to it and excludes it from builds',
   async (_, files, name, ignored) => {
     const read = await projectAfter('--init', files)
     const [, path] = /^# yaml-language-server: \$schema=(\..+)\n/.exec(read(name)!)!

@@ -27,7 +27,7 @@ test('reports an unfinished response as a timeout, and not as an unreachable dae
   await expect(client.call('GET /v1/members')).rejects.toMatchObject({ code: 'timeout' })
 })
 
-test('makes no socket write after a large request body, because the daemon may already have closed', async () => {
+test('writes nothing after a large request body, since the daemon may have closed the connection', async () => {
   const client = await clientOf((request, response) => request.resume().once('end', () => response.end('{}')), 20_000)
   const write = vi.spyOn(Socket.prototype, 'write')
   onTestFinished(() => write.mockRestore())

@@ -15,7 +15,7 @@ function findings(invite: object, features = ['invites'], at = 0): string {
     .join('\n')
 }
 
-test('reports a one-time invite that two hosts used, until a host is revoked or the invite history expires', () => {
+test('reports a one-time invite used by two hosts, unless one is revoked or the invite history has expired', () => {
   const hosts = [host('x'), host('y')]
   expect(findings({ once: true, hosts })).toMatch(/^problem: .* admitted 2: x, y; fleetctl revoke id-y/)
   expect(findings({ hosts })).toBe('')

@@ -63,7 +63,7 @@ test('creates the fleet on the first host, gives each host a one-time invite and
   expect(world.pids().filter(isRunning)).toEqual([])
 })
 
-test('does not upgrade an existing member, and restores a missing context', async () => {
+test('does not upgrade a host that is already a member, and recreates a missing fleetctl context', async () => {
   await found(alpha)
   deb = world.deb('2.0.0')
   const { code, stdout } = await add(['alpha', '--group', 'web'])
@@ -102,7 +102,7 @@ test('fails if the host is already a member of another group', async () => {
 })
 
 test.each(['fleetd_1.0.0_amd64.deb', 'renamed.deb'])(
-  'skips the package %s when its version is already installed',
+  'does not install the package %s if the host already has that version',
   async name => {
     writeFileSync(join(alpha.root, 'version'), '1.0.0')
     deb = world.deb('1.0.0', name)
@@ -156,7 +156,7 @@ test("--new-fleet fails if its name is already used by another fleet's context",
 })
 
 test.each([[['beta']], [['beta', 'alpha']]])(
-  'adding %j keeps failing until the new host can reach the fleet',
+  'adding the hosts %j fails on every attempt until the new host can reach the fleet',
   async hosts => {
     await add(['alpha'])
     world.cutOff.add(beta.fake)
@@ -167,7 +167,7 @@ test.each([[['beta']], [['beta', 'alpha']]])(
   },
 )
 
-test("reaches the fleet through a connected member given as an argument if the context's host is down", async () => {
+test('if the context points to a host that is down, reaches the fleet through a member on the command line', async () => {
   const [gamma, delta] = [await world.host('gamma'), await world.host('delta')]
   await add(['alpha', 'beta', 'gamma'])
   rmSync(alpha.root, { recursive: true })
@@ -177,7 +177,7 @@ test("reaches the fleet through a connected member given as an argument if the c
   expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
 })
 
-test("re-adds the context's host after a reinstall, through another member given as an argument", async () => {
+test('if the context points to a reinstalled host, joins that host again through a member on the command line', async () => {
   await world.host('gamma')
   await add(['alpha', 'beta', 'gamma'])
   alpha.fake.authority = undefined
@@ -207,7 +207,7 @@ test('rejects a host that runs fleetd from a custom systemd unit, and installs n
   expect(installs(alpha)).toBe(0)
 })
 
-test('adds more hosts than the login concurrency limit without a Node warning', async () => {
+test('emits no Node.js warning when there are more hosts to add than concurrent SSH logins allowed', async () => {
   const warnings: Error[] = []
   const onWarning = (warning: Error) => warnings.push(warning)
   process.on('warning', onWarning)
@@ -223,7 +223,7 @@ test('does not create a fleet if any of the hosts to add is unreachable', async 
   expect([installs(alpha), existsSync(key)]).toEqual([0, false])
 })
 
-test("does not add the workstation's own fleetless daemon to the new fleet", async () => {
+test("does not add a daemon on the operator's workstation to the new fleet, even if it has no fleet yet", async () => {
   expect((await add(['alpha'], { FLEETD_DATA_DIR: join(beta.root, 'var/lib/fleetd') })).code).toBe(0)
   expect([alpha.fake.authority === undefined, beta.fake.authority]).toEqual([false, undefined])
 })

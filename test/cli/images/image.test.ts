@@ -74,7 +74,7 @@ test("build stores no image if the key is not a publisher's or the input is inva
   expect(await ctl.run(['--format', 'text', 'info'])).toMatchObject({ code: 1 })
 })
 
-test('build does not sign when a daemon without upload support builds different content', async () => {
+test('build signs nothing if a daemon too old for uploads finds different files at the source path', async () => {
   const buildThere = fake.handlers['POST /v1/images/build']
   fake.handlers['POST /v1/images/build'] = ({ body }, ...rest) =>
     buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)

@@ -257,7 +257,7 @@ test('leave on the last member does not advise running a command on another memb
   expect(stdout).not.toContain('another member')
 })
 
-test('status on an offline device says so once, whatever the number of groups', async () => {
+test('status prints "this device is offline" only once, however many groups there are', async () => {
   const lost = { epoch: 1, voters: [], recover: null, local: false, cutOff: true, offline: true }
   fake.handlers['GET /v1/voters'] = async () => ({ groups: ['db', 'web'].map(group => ({ ...lost, group })) })
   fake.handlers['GET /v1/apps'] = async () => ({ apps: [], unknown: ['db'] })
@@ -268,7 +268,8 @@ test('status on an offline device says so once, whatever the number of groups', 
 
 test('revoke selects a node by full name, ID or ID prefix and rejects a partial name', async () => {
   const [, beta, gamma] = fake.members
-  // Reject a name prefix: it could be the full name of another node that was just removed from the member list.
+  // `revoke` must not expand "bet" to "beta": the operator could mean a node named "bet" that has just been removed
+  // from the member list.
   const partly = await ctl.run(['revoke', 'bet', '--reason', 'stolen'])
   expect(partly).toMatchObject({ code: 1, stderr: expect.stringContaining('did you mean beta? Give the full name') })
   expect((await ctl.run(['revoke', 'beta', '--reason', 'stolen'])).code).toBe(0)

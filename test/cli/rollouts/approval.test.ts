@@ -7,7 +7,7 @@ test.each([
   [{ version: 'db:undeployed', placement: null }, 'removes db and keeps its data'],
   [{ purpose: 'restart' }, 'restarts db'],
   [{ coordination: 'local', strategy: 'at-once' }, 'no budget applies'],
-])('describes a plan with %j to its approver as: %s', (changes, effect) => {
+])('the approval summary of a plan with %j contains "%s"', (changes, effect) => {
   const text = describe(plan({ layer: 'db', ...changes }), [])
   expect(text).toContain(effect)
   expect(text).not.toContain('placement')

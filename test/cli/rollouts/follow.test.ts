@@ -24,7 +24,7 @@ async function* refused(): AsyncGenerator<unknown> {
   throw new FleetError('unavailable', 'no daemon answers')
 }
 
-test('measures the reconnect timeout from the disconnect, even during a long soak', async () => {
+test('starts the reconnect timeout at the disconnect, not at the last update before a long soak', async () => {
   let clock = 0
   vi.spyOn(performance, 'now').mockImplementation(() => clock)
   const soaking = async function* () {
@@ -48,7 +48,7 @@ test.for([
   { hosts: 'quick', pollMs: 20, polls: 101 },
   { hosts: 'slow', pollMs: 2_000, polls: 2 },
 ])(
-  'polls $hosts hosts $polls times during 100 rollout updates, and prints their final status',
+  'when hosts are $hosts to answer, makes $polls polls in 100 rollout updates and prints the final status',
   async ({ pollMs, polls }) => {
     let clock = 0
     vi.spyOn(performance, 'now').mockImplementation(() => clock)
@@ -72,7 +72,7 @@ test.for([
   },
 )
 
-test("prints a host's failure once in the progress, and once in the error", async () => {
+test("prints a host's failure once in the progress output and once in the final error message", async () => {
   const failing = { reason: 'web-1 failed: no disk', cause: { code: 'host-failed', name: 'web-1', detail: 'no disk' } }
   const context = contextOf([
     async function* () {

@@ -45,6 +45,9 @@ test.each([
   ['draining', 'draining under permit 1', 'm1: draining under permit 1'],
   ['starting', 'starting the new image', 'm1: starting the new image'],
   ['checking', '500 from /healthz', 'm1: checking: 500 from /healthz'],
-])("does not repeat the stage's name in the explanation of why a host is still %s", async (stage, reason, line) => {
-  expect(await linesDuring(stage, reason)).toContain(line)
-})
+])(
+  'does not print the stage name "%s" twice when it explains why a host is still in that stage',
+  async (stage, reason, line) => {
+    expect(await linesDuring(stage, reason)).toContain(line)
+  },
+)

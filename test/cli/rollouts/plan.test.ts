@@ -61,7 +61,7 @@ const past = (fill: string, more: Partial<RolloutDraft['lineage'][number]> = {})
   ...{ image: image(fill), version: `shop:${fill}`, barrier: false, reversible: true, ...more },
 })
 
-test('the plan lists the images that hosts must not skip, and warns if an image cannot be checked for that', () => {
+test('marks the earlier images that hosts must not skip, and warns if it cannot tell whether one may be skipped', () => {
   const drafted = draft(3, { lineage: [past('c', { barrier: true }), past('d', { reversible: null }), past('b')] })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(plan.lineage.map(({ version, barrier }) => `${version} ${barrier}`)).toEqual([
@@ -74,7 +74,7 @@ test('the plan lists the images that hosts must not skip, and warns if an image 
   ])
 })
 
-test('warns about unselected and future hosts when a plan selects part of a group', () => {
+test('a plan for part of a group warns about unselected hosts and about hosts that join later', () => {
   expect(warnings(compose(9, {}), draft(9, { unselected: 3 }))).toEqual([
     expect.stringMatching(/^3 hosts of group web not selected: .* a host that joins later starts with it$/),
   ])
@@ -237,7 +237,7 @@ test('orders hosts numerically by a tag and puts untagged hosts last', () => {
   expect(order).toEqual(expected)
 })
 
-test('the duration estimate sums the rounds, the soak times and the final analysis', () => {
+test('the estimated duration is the sum of the host update rounds, the soak times and the final analysis', () => {
   const request = { maxUnavailable: 2, minHealthy: 20_000, deadline: 60_000, analysis: 7_000 }
   // Updating ten nodes two at a time takes five rounds. Each round takes 10 s to start plus 20 s of minHealthy.
   expect(estimate(compose(10, request), NOON)).toEqual({ likely: 157_000, atMost: 307_000, begins: NOON })

@@ -227,7 +227,7 @@ test("status prints the rollout's phase, and --watch follows it until it ends", 
   expect(await ctl.json('rollout', 'list')).toMatchObject({ rollouts: [{ group: 'web' }] })
 })
 
-test('status prints an available status without waiting for the check of the voters', async () => {
+test('status prints the rollout status without waiting for a slow check of the voters', async () => {
   fake.handlers['GET /v1/voters'] = (_request, signal) => once(signal, 'abort').then(() => ({ groups: [] }))
   expect(await ctl.run(['--timeout', '1h', 'rollout', 'status'])).toMatchObject({ code: 0 })
 })
@@ -308,7 +308,8 @@ test("node write-off signs an order with the node's ID", async () => {
   expect((await ctl.run(['node', 'write-off', 'beta', '--reason', 'disk died'])).code).toBe(0)
   expect(fake.orders).toMatchObject([{ verb: 'write-off', node: fake.members[1]!.id, reason: 'disk died' }])
   expect((await ctl.run(['node', 'write-off', 'beta'])).code).toBe(2)
-  // A full node ID must work without a matching member, because a node can hold a permit after it leaves the list.
+  // A full node ID must be accepted even if it is not in the member list, because a node that was removed from that
+  // list can still hold a permit.
   const gone = nodeIdOf(generateKeyPair().publicKey)
   expect((await ctl.run(['node', 'write-off', gone, '--reason', 'disk died'])).code).toBe(0)
   expect(fake.orders.at(-1)).toMatchObject({ verb: 'write-off', node: gone })

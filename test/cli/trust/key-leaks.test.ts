@@ -23,7 +23,7 @@ test.each([
   ['with CRLF', content.replaceAll('\n', '\r\n')],
   ['with escaped line breaks', content.replaceAll('\n', '\\n')],
   ['in base64', Buffer.from(content).toString('base64').replace(/.{76}/g, '$&\n')],
-])('reads the key from FLEETCTL_KEY %s', async (_, value) => {
+])('reads a key that is stored in FLEETCTL_KEY %s', async (_, value) => {
   const { stdout } = await ctl.run(['--format', 'json', 'key', 'show'], { env: { FLEETCTL_KEY: value } })
   expect(JSON.parse(stdout)).toEqual({ publicKey: key.publicKey, file: '$FLEETCTL_KEY', encrypted: false })
 })

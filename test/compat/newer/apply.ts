@@ -5,8 +5,8 @@ export * from '../../../rollout/ledger/apply.ts'
 
 /**
  * Simulates a newer rollout/ledger/apply.ts that adds a `quota` field to the ledger and prints that field on each
- * action. The field is added only while this node is the sole voter, so the test can detect another voter dropping it
- * later.
+ * action. The field is added only while this node is the sole voter. If another voter drops it later, it stays missing,
+ * and the test detects that.
  */
 export const apply: typeof applyAsToday = (value, action, plan) => {
   const { quota } = value as { quota?: unknown }

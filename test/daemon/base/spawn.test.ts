@@ -66,7 +66,7 @@ describe.skipIf(lacks('root', 'setpriv'))('a program that runs as another user',
     expect(stdout).toMatch(/^Groups:\s*$/m)
   })
 
-  test('can grant only CAP_NET_BIND_SERVICE and block new privileges', async () => {
+  test('can be given CAP_NET_BIND_SERVICE as its only capability, with no_new_privs set', async () => {
     const stdout = await status({ lowPorts: true, noNewPrivileges: true })
     for (const set of ['Prm', 'Eff', 'Amb']) expect(stdout).toContain(`Cap${set}:\t0000000000000400\n`)
     expect(stdout).toContain('NoNewPrivs:\t1\n')
@@ -74,7 +74,8 @@ describe.skipIf(lacks('root', 'setpriv'))('a program that runs as another user',
 
   test('applies the environment only after dropping privileges', async () => {
     const child = await start(['/bin/true'], { account: NOBODY, env: { LD_PRELOAD: '/missing.so' } })
-    // The dynamic loader warns once per program that sees LD_PRELOAD, so one warning means that no root wrapper saw it.
+    // The dynamic loader prints one warning for each program started with this LD_PRELOAD. A single warning therefore
+    // proves that the wrapper programs, which run as root, did not get the variable.
     expect((await text(child.stderr!)).match(/missing\.so/g)).toHaveLength(1)
   })
 })

@@ -67,7 +67,7 @@ test('recovers after the system clock was temporarily set far into the future', 
   expect((await device.start())()).toBe(TODAY + DAY)
 })
 
-test('stays monotonic across restarts and clock changes within a year of the last signed time', async () => {
+test('never goes back after a restart, or a clock change that stays within a year of the last signed timestamp', async () => {
   const step = fc.oneof(
     fc.record({ type: fc.constant('set' as const), to: fc.integer({ min: -300, max: 300 }) }),
     fc.record({ type: fc.constant('pass' as const), ms: fc.nat(DAY) }),

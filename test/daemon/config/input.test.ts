@@ -65,7 +65,7 @@ test('defaults the advertised port to the listen port', async () => {
   await expect(load(['--listen', ':0', '--advertise', 'gw.example'])).rejects.toThrow('advertise needs HOST:PORT')
 })
 
-test('requires a token for an API address without a host, which binds all interfaces', async () => {
+test('requires a token for an API address such as ":7981", which binds all interfaces', async () => {
   await expect(load(['--api', ':7981'])).rejects.toThrow('0.0.0.0:7981 can be reached from other hosts')
 })
 

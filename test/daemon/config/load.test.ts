@@ -92,7 +92,7 @@ describe('configuration sources', () => {
     expect((await load([])).dataDir).toMatch(/^\/.*\/\.local\/share\/fleetd$/)
   })
 
-  it('prefers flags to environment variables, variables to files, and later files to earlier', async () => {
+  it('flags override environment variables, which override files, and later files override earlier ones', async () => {
     const first = file('a.yaml', 'name: first\nzone: first\ngroup: first\nprofile: wan\n')
     const second = file('b.yaml', 'name: second\nzone: second\ngroup: second\n')
     const config = await load(['--config', first, '--config', second, '--name', 'flag'], {
@@ -420,7 +420,7 @@ describe('validation errors', () => {
       )
   })
 
-  it('accepts a public API address with a token, and requires cert, key and token for TLS', async () => {
+  it('accepts a public API address with a token, and requires a certificate, a key and a token for TLS', async () => {
     expect((await load(['--api', '0.0.0.0:7981', '--api-token-file', 't'])).api).toEqual(['0.0.0.0:7981'])
     expect(await refusal(['--api-token-file', 't', '--api-key-file', 'k'])).toMatch(/must be set together/)
     expect(await refusal(['--api-cert-file', 'c', '--api-key-file', 'k'])).toMatch(/--api-token-file/)

@@ -203,7 +203,7 @@ test('fails a proposal that is queued too long, without trying another voter', a
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('forwards to a voter on fleetd 0.1 only the actions that this version supports', async () => {
+test('forwards an action to a voter on fleetd 0.1 only if fleetd 0.1 supports that action', async () => {
   oldReleases.add(ids[0]!)
   const release = { type: 'release', node: ids[3]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   for (const action of [report, release, { type: 'pause', reason: '', now: 1 as Millis } as const])
@@ -211,7 +211,7 @@ test('forwards to a voter on fleetd 0.1 only the actions that this version suppo
   expect(counts()).toEqual([1, 2, 0, 0])
 })
 
-test('a voter forwards its own permit release only if the ledger supports batching', async () => {
+test('a voter forwards the release of its own permit only if the ledger format supports batching', async () => {
   const release = { type: 'release', node: ids[1]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   expect(await propose(1, release)).toBeUndefined()
   cached = ledgerWith({}, 'per-app')
@@ -219,7 +219,7 @@ test('a voter forwards its own permit release only if the ledger supports batchi
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('a voter stops waiting for a stalled peer in time to propose its permit release itself', async () => {
+test('a voter that forwards its permit release to a stalled voter gives up in time to propose it directly', async () => {
   const release = { type: 'release', node: ids[2]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   cached = ledgerWith({}, 'per-app')
   peers[0]!.outcome = () => new Promise(() => undefined)

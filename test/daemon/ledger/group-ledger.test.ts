@@ -5,7 +5,7 @@ import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
-test('gossips a committed value even if a refused proposal in the same batch already saw that value', async () => {
+test('gossips a committed value even if it is already known from a refused proposal in the same batch', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
   const publish = vi.spyOn(NoticePublisher.prototype, 'publish').mockReturnValue()
   const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
@@ -70,7 +70,7 @@ test('a host that cannot get an announced value asks three neighbours before it 
   expect(asked).toEqual(['neighbour', 'neighbour', 'neighbour', 'voters'])
 })
 
-test("skips the quorum read when voter gossip confirms a neighbour's newer value", async () => {
+test("does not read from the voters if a voter's gossip confirms the newer value that a neighbour reported", async () => {
   const { view, asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await vi.advanceTimersByTimeAsync(4_000)
   view.value = newer
@@ -78,7 +78,7 @@ test("skips the quorum read when voter gossip confirms a neighbour's newer value
   expect(new Set(asked)).toEqual(new Set(['neighbour']))
 })
 
-test("reads from the voters when no voter gossip confirms a neighbour's newer value", async () => {
+test("reads from the voters if no voter's gossip confirms the newer value that a neighbour reported", async () => {
   const { asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await vi.advanceTimersByTimeAsync(10_000)
   expect(asked.at(-1)).toBe('voters')

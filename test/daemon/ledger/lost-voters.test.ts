@@ -7,7 +7,8 @@ import { plan } from '../../rollout/ledger/fixtures.ts'
 import { soon } from '../network/support.ts'
 import { diskWith, ids, ledgerPeers, now, type Peer } from './peers.ts'
 
-// Tests voter discovery and ledger recovery after losing the founder, the only initial voter that the policy names.
+// Tests voter discovery and ledger recovery after the fleet loses its first node (the founder), which is the only
+// initial voter that the policy names.
 
 const FOUNDER = ids[0]!
 const closed: LedgerValue = { ...genesis('web', [FOUNDER]), version: 7, generation: 3, successors: ids.slice(1, 4) }
@@ -109,7 +110,7 @@ test('counts unreachable voters of the next epoch as lost', async () => {
   expect(draft(found).lost.toSorted()).toEqual([FOUNDER, ids[2], ids[3]].sort())
 })
 
-test('refuses to recover from empty state if plans exist for the group', async () => {
+test('refuses a recovery if no copy of the ledger is reachable but the group is known to have plans', async () => {
   const stranger = await start(5)
   const found = await survey(stranger)
   expect(draft(found)).toMatchObject({ generation: 100, lost: [FOUNDER] })
@@ -118,7 +119,7 @@ test('refuses to recover from empty state if plans exist for the group', async (
   expect(() => draft(found, plans)).toThrow(/no reachable host has a copy of its ledger/)
 })
 
-test('refuses to prepare a recovery until the host has received the recovery that a voter accepted', async () => {
+test('refuses to draft a recovery while a voter has accepted an earlier one that this host has not received', async () => {
   const recovery = draftRecovery(second, {
     ...{ voters: [ids[1]!], lost: [ids[2]!, ids[3]!], members: [], planned: 3, now: now(), chance: 1 },
   })
@@ -133,7 +134,7 @@ test('refuses to prepare a recovery until the host has received the recovery tha
   expect((await survey(stranger)).newest.epoch).toBe(recovery.epoch)
 })
 
-test('rejects a recovery before signing if it would leave the ledger no room for a permit', () => {
+test('rejects a recovery before signing if the recovered ledger would be too large to add a permit to', () => {
   const overflow = { denied: new Uint8Array(62 * 1024), fenced: new Uint8Array() }
   const silent = new Map(second.voters.slice(1).map(node => [node, 'gone'] as const))
   const found = { newest: second, silent, abstaining: new Set(), hasLostState: false }

@@ -37,7 +37,7 @@ test('a voter gossips a value if the proposer gossiped only an older version', (
   expect(gossiped).toEqual([5])
 })
 
-test("further writes do not postpone a voter's fallback gossip when the proposer fails to gossip", () => {
+test('if the proposer fails to gossip, another voter gossips after a delay that later writes do not extend', () => {
   const { gossiped, publisher } = voter()
   for (const version of [5, 6]) {
     publisher.backUp(at(version))

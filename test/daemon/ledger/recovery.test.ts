@@ -37,8 +37,8 @@ const signed = (body: Recovery, key = peers.fleet.operator) =>
   openRecovery(authority, sign(RECOVERY, authority.fleet, now(), body, [key]).bytes)
 
 /**
- * Starts a host whose member list has every running member as alive and the nodes in `failed` as `listedAs`. `knew` is the
- * peer list stored on its disk.
+ * Starts a host whose member list shows every running member as alive, and gives the nodes in `failed` the status
+ * `listedAs`. `knew` is the peer list stored on the host's disk.
  */
 async function host(
   at: number,
@@ -126,12 +126,15 @@ test('an intermittent device suggests a recovery only if it can reach an always-
 test.each([
   { status: 'suspect', mayBeSlow: true },
   { status: 'failed', mayBeSlow: undefined },
-])('silent voters may only be slow until they have failed (status $status)', async ({ status, mayBeSlow }) => {
-  const survivor = await host(1, diskWith(last, first), { failed: ids.slice(2, 4), listedAs: status })
-  expect((await survivor.report())!.mayBeSlow).toBe(mayBeSlow)
-})
+])(
+  'reports unresponsive voters as possibly just slow, unless they are marked failed (status $status)',
+  async ({ status, mayBeSlow }) => {
+    const survivor = await host(1, diskWith(last, first), { failed: ids.slice(2, 4), listedAs: status })
+    expect((await survivor.report())!.mayBeSlow).toBe(mayBeSlow)
+  },
+)
 
-test('a recovery on a host isolated since startup treats all stored peers as lost', async () => {
+test('a host that has reached no peer since startup drafts a recovery that treats all its saved peers as lost', async () => {
   const alone = await host(1, diskWith(last, first), { knew: [ids[2]!, ids[4]!] })
   const { silent, recovery } = await alone.draft()
   expect(silent.map(({ node }) => node).sort()).toEqual(ids.slice(2, 5).sort())
@@ -158,7 +161,7 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   ['drops image', () => ({ denied: [] })],
   ['drops the write-off', ({ lost }) => ({ fenced: lost })],
   ['would reuse permit tokens', () => ({ nextToken: 1 })],
-])('a voter abstains under a recovery that %s, and drafts a valid replacement', async (fault, change) => {
+])('a voter refuses to vote after a recovery that %s, and drafts a valid recovery', async (fault, change) => {
   const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed({ ...recovery, ...change(recovery) }))
@@ -190,7 +193,7 @@ async function forgetfulFounder(loss: string) {
 }
 
 test.each(['deleted', 'damaged'])(
-  'a recovery keeps the sole voter instead of fencing it when its ledger file is %s',
+  "a recovery does not write off the sole voter when that voter's ledger file is %s",
   async loss => {
     const founder = await forgetfulFounder(loss)
     const { recovery, silent, rebuilt } = await founder.draft()
@@ -202,7 +205,7 @@ test.each(['deleted', 'damaged'])(
   },
 )
 
-test('a voter with corrupt state does not reinitialize from an old recovery', async () => {
+test('a voter with a corrupt ledger file does not rebuild the ledger from a day-old recovery statement', async () => {
   const founder = await forgetfulFounder('damaged')
   founder.recoveries.accept(signed({ ...(await founder.draft()).recovery, at: millis(now() - 86_400_000) }))
   expect(await founder.quorum.read(briefly())).toBeNull()

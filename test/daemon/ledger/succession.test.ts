@@ -64,7 +64,7 @@ test('new hosts accept a handover from a founder that was later revoked, if the 
   for (const { handovers } of fresh) expect(await handovers.firstVoter()).toBe(second.id)
 })
 
-test('the role of initial voter for new ledgers is handed on as each holder leaves and is revoked', async () => {
+test('the role of initial voter for new ledgers passes to a new host each time its holder leaves and is revoked', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const third = await join(2)
@@ -95,7 +95,7 @@ test("a member with a stolen, revoked key cannot forge the founder's first hando
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
-test("a new host postpones a handover while a member's confirmation is invalid, and accepts it later", async () => {
+test('a new host does not accept a founder handover while a member sends invalid confirmations, but does later', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]

@@ -92,15 +92,18 @@ test.each([
   ['at once', 0, false],
   ['much later', 10 * MINUTE_MS, false],
   ['after a restart', 0, true],
-])('a delayed change of voters cannot commit once its new voters have left %s', async (_, waitMs, restarts) => {
-  const { world, resume, restart, leave } = await delayedChange()
-  await vi.advanceTimersByTimeAsync(waitMs)
-  if (restarts) for (const id of [B, C]) restart(id)
-  for (const id of [B, C]) expect((await leave(id)).kept).toEqual([])
-  resume()
-  await vi.advanceTimersByTimeAsync(0)
-  expect(world.value).toMatchObject({ voters: [A], epoch: 2 })
-})
+])(
+  'a delayed proposal to add voters cannot commit if those members agreed and then left %s',
+  async (_, waitMs, restarts) => {
+    const { world, resume, restart, leave } = await delayedChange()
+    await vi.advanceTimersByTimeAsync(waitMs)
+    if (restarts) for (const id of [B, C]) restart(id)
+    for (const id of [B, C]) expect((await leave(id)).kept).toEqual([])
+    resume()
+    await vi.advanceTimersByTimeAsync(0)
+    expect(world.value).toMatchObject({ voters: [A], epoch: 2 })
+  },
+)
 
 test('a member that becomes a voter while leaving hands off its vote', async () => {
   const { world, resume, leave } = await delayedChange()
@@ -122,7 +125,7 @@ test('a member rejects an offer to become a voter if it cannot persist the offer
     await expect(request(B, 'voter-offer', encode(['web', 2]))).rejects.toThrow('disk full')
 })
 
-test('a request to become a voter in a nonexistent epoch neither blocks leaving nor replaces a real request', async () => {
+test('a voter offer for a nonexistent epoch neither stops a member from leaving nor replaces a real offer', async () => {
   const { world, leave, request } = await delayedChange()
   await request(B, 'voter-offer', encode(['web', 999]))
   expect((await leave(B)).kept).toEqual([])

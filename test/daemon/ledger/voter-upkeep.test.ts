@@ -8,7 +8,7 @@ import { ids, now } from './peers.ts'
 
 const succession = { spread() {}, leave() {} }
 
-test('a voter that lost its state retries the restore until it succeeds', async () => {
+test('a voter that lost its ledger state keeps trying to restore it until it succeeds', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const voters = ids.slice(0, 3)
@@ -46,7 +46,7 @@ test('a voter that lost its state retries the restore until it succeeds', async 
 test.each([
   ['is dropped if it stays silent', 'silent', true],
   ['keeps its seat if it answers', 'answers', false],
-  ['keeps its seat if it returns during the offers', 'returns', false],
+  ['stays a voter if it returns while replacements are being asked', 'returns', false],
 ])('a voter that is listed as failed %s', async (_, behaviour, isDropped) => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())

@@ -69,7 +69,7 @@ describe('advertised addresses', () => {
     expect(hostsOf(hostWith(lines, [via('eth0', { family: 'IPv6' })]))).toEqual(['fd00::1', '100.64.0.1', 'fd00::bad'])
   })
 
-  test('keeps an address per interface and family when trimming to the limit', () => {
+  test('keeps at least one address per interface and IP family when trimming the list to its limit', () => {
     const many = Array.from({ length: 30 }, (_, index) => `eth0 10.0.0.${index + 1}/24`)
     const hosts = hostsOf(hostWith([...many, 'eth0 fd00::1/64', 'wg0 10.3.0.1/24'], [via('eth0')]))
     expect(hosts).toHaveLength(16)

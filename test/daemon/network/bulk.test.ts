@@ -270,7 +270,7 @@ describe('bulk channels between nodes', () => {
       }
     }).then(({ count }) => count)
 
-  test('opens a separate connection on the same port and closes it on revocation', async () => {
+  test('opens a channel as a separate connection to the same port, and closes the channel if the peer is revoked', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     const before = await connectionsTo(b.network)
@@ -299,7 +299,7 @@ describe('bulk channels between nodes', () => {
     })
   }
 
-  test('keeps a link that is no longer needed open until its channel closes', async () => {
+  test('does not close an unneeded link to a peer until the bulk channel to that peer has closed', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     const channel = await a.network.openChannel(b.network.self, 'chunks', { signal: soon() })

@@ -54,7 +54,7 @@ async function sendEverything(sender: Libp2pMember, receiver: Libp2pMember) {
     await channel.send(message)
     await setImmediate()
   }
-  // Let the last message cross the proxy's socket and then the neighbour's. Each socket takes one event loop turn.
+  // Wait for the last message to pass through the proxy's socket and the neighbour's, at one event loop turn each.
   for (let round = 0; round < 4; round++) await setImmediate()
   return () => ({
     linkFrames: receiver.events.frames.map(({ text }) => text),

@@ -8,7 +8,7 @@ test.each([
   [10, 4_096],
   [256 * 1024, 16],
 ])(
-  'limits a peer that floods %i-byte messages to %i queued messages, without affecting other peers',
+  "when a peer floods %i-byte messages, queues only %i of them and still accepts other peers' messages",
   async (bytes, kept) => {
     const admit = createGossipBacklog()
     const useUpTurn = () => {

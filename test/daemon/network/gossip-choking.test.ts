@@ -9,7 +9,7 @@ import { silentLogger } from '../../../daemon/network/silent-logger.ts'
 const peers = await Promise.all([0, 1, 2, 3].map(async () => peerIdFromPrivateKey(await generateKeyPair('Ed25519'))))
 const names = peers.map(String)
 let pubsub: GossipSub
-/** A log of the node's sends, such as "message 7 to 2" (to peer 2). Each message is one byte, which is also its id. */
+/** What the node has sent: "message 7 to 2" is message 7, sent to peer 2. A message's only byte is also its id. */
 let sent: string[]
 
 function connect(peer: number) {
@@ -88,7 +88,7 @@ describe('choking: asking neighbours that send duplicates to send only message i
 describe('sending to a neighbour that has choked this node', () => {
   beforeEach(() => pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, true))
 
-  test('sends only message ids to the neighbour, on the second heartbeat', async () => {
+  test('sends the neighbour message ids instead of full messages, and only after two heartbeats', async () => {
     await receive(7, [0])
     await receive(255, [0])
     heartbeat()

@@ -48,7 +48,7 @@ test('resumes heartbeats within a second of a publish, and continues while the m
   expect(await beatsIn(30)).toBe(pubsub.opts.mcacheLength - 1)
 })
 
-test('expires the seen cache on time while idle', async () => {
+test('expires entries in the cache of seen messages on time, even while idle', async () => {
   await pubsub.publish('topic', Uint8Array.of(1))
   await expect(pubsub.publish('topic', Uint8Array.of(1))).rejects.toThrow('Duplicate')
   await beatsIn(21)

@@ -19,7 +19,7 @@ const grantOf = (bytes: Uint8Array) => {
   return { type: view.getUint8(1), flags: view.getUint16(2), stream: view.getUint32(4), length: view.getUint32(8) }
 }
 
-test('coalesces window updates to at least 128 KiB and passes other frames through', async () => {
+test('merges yamux window updates until they total at least 128 KiB, and passes other frames through', async () => {
   const grants = fc.array(
     fc.record({ stream: fc.integer({ min: 1, max: 3 }), length: fc.integer({ min: 1, max: 90_000 }) }),
   )

@@ -15,7 +15,7 @@ describe("a peer's endpoints", () => {
     })
   })
 
-  test("relies on a peer's loopback address only if the peer has no remote address", async () => {
+  test('assumes that a loopback address leads to the peer only if the peer has no remote address', async () => {
     const here = { host: '127.0.0.1', port: 7947 }
     expect(await find('127.0.0.1:7947')).toMatchObject({ certain: [here], local: [] })
     expect(await find('127.0.0.1:7947', '192.0.2.1:7947')).toMatchObject({
@@ -25,7 +25,7 @@ describe("a peer's endpoints", () => {
   })
 })
 
-test("sorts common bridge addresses and this host's own addresses last", () => {
+test("sorts common container and VM bridge addresses, and this host's own addresses, last", () => {
   const listed = at('172.17.0.1:1', '10.200.0.1:1', '192.168.122.1:1', '10.0.0.2:1', '[fd00::2]:1')
   expect(bridgesLast(listed, new Set(['10.200.0.1'])).slice(0, 2)).toEqual(at('10.0.0.2:1', '[fd00::2]:1'))
 })

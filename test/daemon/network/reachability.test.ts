@@ -99,13 +99,16 @@ describe('reachability checks', () => {
     throw new Error('no answer')
   }
 
-  test.each([0, 1])('reports unreachable within seconds even if dial-back request %i gets no reply', async lost => {
-    let count = 0
-    const { told, reachability } = world(new Map([[peer(), () => count++ === lost && silent()]]))
-    reachability.scheduleCheck()
-    await vi.advanceTimersByTimeAsync(9_000)
-    expect(told).toEqual([false])
-  })
+  test.each([0, 1])(
+    'reports unreachable within seconds even if the dial-back request at index %i gets no reply',
+    async lost => {
+      let count = 0
+      const { told, reachability } = world(new Map([[peer(), () => count++ === lost && silent()]]))
+      reachability.scheduleCheck()
+      await vi.advanceTimersByTimeAsync(9_000)
+      expect(told).toEqual([false])
+    },
+  )
 
   test('backs off from a peer that never answers', async () => {
     const { asked, reachability } = world(new Map([[peer(), silent]]))
@@ -126,7 +129,7 @@ describe('reachability checks', () => {
     ['silent', [false]],
     ['gone', [false, true]],
   ])(
-    'a node stays unreachable despite a dial-back from inside its NAT, while the outside peer is %s',
+    'a dial-back from inside the NAT does not mark a node as reachable when the peer outside the NAT is %s',
     async (how, later) => {
       const [inside, outside] = [peer(), peer()]
       const answers = new Map([inside, outside].map(id => [id, () => id === inside]))

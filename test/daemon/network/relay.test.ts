@@ -43,7 +43,7 @@ describe('relaying for an undialable member', () => {
   })
   afterAll(() => Promise.all(members.map(({ network }) => network.stop())))
 
-  test('advertises a relayed address through a peer that it dialled', () => {
+  test('the member advertises a relayed address, using a peer that it dialled as the relay', () => {
     const [own, through] = hidden.network.addresses() as [Address, Address]
     expect(own).toBe('/ip4/127.0.0.1/tcp/9')
     expect(parseRelayed(through)).toEqual({ relay: relay.id, at: relay.addresses[0] })
@@ -77,7 +77,7 @@ describe('relaying for an undialable member', () => {
     expect(relay.events.frames).toEqual([])
   })
 
-  test('a dial fails through a relay where the target has no reservation', async () => {
+  test('dialling through a relay fails if the target has no reservation on that relay', async () => {
     const [other, apart] = [await member({ relay: true }), await member({ relay: true })]
     const through = [`${other.addresses[0]}/p2p/${other.id}/p2p-circuit` as Address]
     await other.network.connect(relay.id, relay.addresses, soon())

@@ -41,7 +41,7 @@ async function host() {
   }
 }
 
-test('evicts the oldest unauthenticated inbound connection at the limit', async () => {
+test('closes the oldest unauthenticated inbound connection when there are too many of them', async () => {
   const connect = await host()
   const silent = Array.from({ length: LIMITS.arriving }, () => connect('inbound'))
   expect(silent.some(({ aborted }) => aborted)).toBe(false)

@@ -33,14 +33,14 @@ test.each([
   expect(abort).toHaveBeenCalledOnce()
 })
 
-test('loses no data when the byte limit is lifted mid-buffer', async () => {
+test('loses no data if the pre-admission byte limit is lifted while a buffer is partly read', async () => {
   const { source, lift } = metered(piecesOf(600, 100_000), 612, () => {})
   await source.next()
   lift()
   expect(await sizesOf(source)).toEqual([344, 100_000])
 })
 
-test('defers work for unadmitted peers to later event loop turns, in order, once its time slice is used', async () => {
+test("once unadmitted peers have used up a turn's time budget, defers their work to later turns, in order", async () => {
   let now = 0
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => now)
   onTestFinished(() => clock.mockRestore())

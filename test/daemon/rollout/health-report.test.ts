@@ -86,7 +86,7 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
   return { reports, hinted, change }
 }
 
-test('in a large fleet, sends one health report per update: the result, before the permit is released', async () => {
+test('in a large fleet, reports only the result of an update, and does so before the permit is released', async () => {
   const { reports, change } = await host(100)
   await change(...STEPS, { ...STEPS[4], wanted: null })
   expect(reports).toEqual(['running v2 passing'])
@@ -128,7 +128,7 @@ test('a host reports at once that it has withdrawn a service', async () => {
   expect(reports).toEqual(['draining v1 passing'])
 })
 
-test('announces a small image only to neighbours, once it is fully downloaded', async () => {
+test('announces a small image only after downloading all of it, and only to neighbours', async () => {
   const { reports, hinted, change } = await host(100)
   await change(STEPS[0]!)
   expect([...hinted]).toEqual([])
@@ -163,7 +163,7 @@ test('reports a stuck download even while the rollout progresses', async () => {
   expect(reports).toEqual(['fetching v1 passing'])
 })
 
-test('restarts the report delay when the download ends and unpacking begins', async () => {
+test('restarts the timer that delays the health report when the download ends and unpacking begins', async () => {
   const { reports, change } = await host(20)
   await change(...Array(12).fill(STEPS[0]), ...Array(12).fill({ ...STEPS[0], progress: 1 }))
   expect(reports).toEqual([])
@@ -175,7 +175,7 @@ test('a host reports only the result, not each step, when a rollout first instal
   expect(reports).toEqual(['running v2 passing'])
 })
 
-test('a replacement host reports a new layer immediately, so it is not mistaken for ready', async () => {
+test('a replacement host reports a new layer immediately, so that peers do not assume the host is ready', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change({ ...STEPS[0], health: 'unknown', updated: 0, replaces: { node: 'predecessor' } })
   expect(reports).toEqual(['fetching v1 unknown'])
@@ -187,7 +187,7 @@ test('outside a rollout a host reports a new layer at once', async () => {
   expect(reports).toEqual(['fetching v1 unknown'])
 })
 
-test('a host reports that it is replacing its system before it reboots', async () => {
+test('before it reboots, a host reports that it is replacing its operating system', async () => {
   const { reports, change } = await host(100, 1_000, { wholeHost: true })
   await change(...STEPS.slice(0, 3).map(step => ({ ...step, wholeHost: true })))
   expect(reports).toEqual(['draining v1 passing'])

@@ -19,7 +19,7 @@ const plan = signPlan({
 const { body } = plan
 const started = applied(ledgerWith(), { type: 'start', plan, now: NOW })
 const rolling = (at: number): LedgerValue => withRollout(started, { phase: 'rolling', wave: 1, progressAt: millis(at) })
-/** Returns the ledger value of a soak that began at time `at` on the writer's clock. */
+/** Returns a ledger value in which a soak began at time `at`, by the clock of the host that wrote the value. */
 const soaking = (at: number): LedgerValue =>
   withRollout(rolling(at), { phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) })
 
@@ -114,7 +114,7 @@ test('a partitioned host cannot pause a rollout that has since progressed', asyn
   stop()
 })
 
-test('keeps proposing to mark a rollout as stalled without quorum, despite duplicate ledger updates', async () => {
+test('while there is no quorum, keeps proposing to mark a rollout as stalled, despite duplicate ledger updates', async () => {
   const { asked, observe, stop } = host()
   const value = rolling(Date.now())
   for (let at = 0; at < HOUR; at += 5_000) {
@@ -143,7 +143,7 @@ test('does not count fleet downtime towards the progress deadline', async () => 
   await asksAfter(15 * MINUTE, host(), rolling(Date.now() - 12 * HOUR))
 })
 
-test('extends a soak by up to one deadline while an updated host fails its checks', async () => {
+test("extends a soak by at most the plan's health deadline while an updated host fails its checks", async () => {
   const value = withRollout(soaking(Date.now()), { ok: Uint8Array.of(1) })
   await asksAfter(body.soak + body.deadline, host(0, [{ layer: 'app', health: 'failing' }]), value)
 })

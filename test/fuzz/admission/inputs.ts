@@ -17,7 +17,7 @@ export const noise = (random: Random, bytes: number): Buffer =>
 export const mutated = (random: Random, valid: Uint8Array, maxBytes = 16_384): Uint8Array =>
   mutate(random, valid, [valid, DER_CLAIM], maxBytes)
 
-/** Repeats `unit` to a random size: just under one of the daemon's limits (its worst case), or far over them. */
+/** Repeats `unit` to a random size, either just under a limit of the daemon (the costliest case) or far above it. */
 export const flood = (random: Random, unit: Uint8Array): Buffer =>
   repeated(unit, random.pick([200, 200, 1_000, 1_000, 3_900, 15_000, 60_000, 1_000_000])!)
 

@@ -26,7 +26,7 @@ export interface Sockets {
   own(socket: Socket): void
 }
 
-/** Takes a connection to the stage under test, and returns the function that sends one malformed input there. */
+/** Advances a connection to the handshake stage under test. Returns a function that sends one malformed input. */
 export type Prepare = (sockets: Sockets) => Promise<() => void>
 type Path = (context: Context) => Prepare | Promise<Prepare>
 
@@ -104,7 +104,8 @@ const tls: Path = async ({ victim, random }) => {
     member.write(wire.yamuxHeader(wire.YAMUX.window, wire.YAMUX.fin, streamId, 0))
     return decodeOffer(decodeResponse(response))
   }
-  // Use the first offer's name, which an eavesdropper could learn. A second, unused offer keeps TLS enabled.
+  // Build ClientHellos, using the first offer's name as a PSK identity because an eavesdropper could learn that name.
+  // Request a second offer and leave it unused, so that the daemon keeps accepting TLS.
   const renew = async () => {
     const { name } = await askForOffer()
     await askForOffer()
@@ -120,7 +121,8 @@ const tls: Path = async ({ victim, random }) => {
     const hello = random.pick(await hellos)!
     const socket = connect()
     await once(socket, 'connect')
-    // Send the first byte early. It routes the connection to TLS, so a whole burst then reaches TLS at once.
+    // Send the first byte now, so that the daemon hands the connection to its TLS server. All inputs of a burst then
+    // reach that server at the same time.
     socket.write(hello.subarray(0, 1))
     return () => void socket.write(tlsInput(random, hello).subarray(1))
   }
@@ -167,8 +169,8 @@ const mdns: Path = async ({ victim, random }) => {
 /** Fuzzes the daemon's outgoing connections: anyone on the LAN can announce an address and reply with any data. */
 const dial: Path = async context => {
   const send = await multicaster()
-  // Each attempt answers the next dial to any address, because the daemon dials each address several times and
-  // remembers only a few addresses.
+  // An attempt announces one address, but answers the daemon's next dial to any of these addresses. Dials cannot be
+  // matched to announcements, because the daemon dials each address several times and remembers only a few addresses.
   const hosts = Array.from({ length: 250 }, (_, index) => `127.0.1.${index + 1}`)
   const identities = new Map(hosts.map(host => [host, newIdentity()]))
   const waiting = new Set<(socket: Socket) => void>()

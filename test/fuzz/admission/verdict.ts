@@ -26,7 +26,7 @@ export interface Outcome {
 
 export const MB = 1024 * 1024
 const MAX_STALL_MS = 100
-/** The growth allowed during a run. Less is noise, such as compiled code and the allocator's free lists. */
+/** The resource growth allowed per run. Smaller increases are noise, e.g. compiled code and allocator free lists. */
 const MAX_LIVE_GROWTH_BYTES = 2 * MB
 const MAX_RSS_GROWTH_BYTES = 20 * MB
 const MAX_DESCRIPTOR_GROWTH = 4

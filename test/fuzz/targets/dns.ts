@@ -48,7 +48,7 @@ export const dns: Target = {
     question('fleet', 'SOA'),
     question('example.org', 'ANY'),
     question(`${'a.'.repeat(120)}fleet`, 'A'),
-    // A name that points at itself, a truncated name, and a different opcode.
+    // A name whose compression pointer points at itself, a truncated name, and an opcode other than QUERY.
     Uint8Array.from([...header(1, 1), 0xc0, 12, 0, 1, 0, 1]),
     Uint8Array.from([...header(1, 1), 63, 97]),
     Uint8Array.from(header(0x28, 1)),

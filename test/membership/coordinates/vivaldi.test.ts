@@ -44,7 +44,8 @@ function learn(truth: Truth, seed: number): { average: number; largest: number }
   return { average: errors.reduce((sum, each) => sum + each, 0) / errors.length, largest: Math.max(...errors) }
 }
 
-// Topologies and bounds from Serf's performance tests. Serf uses one seed; other seeds can be a few times worse.
+// The topologies and error bounds come from Serf's performance tests. Those use a single random seed, and other seeds
+// can give errors that are a few times larger.
 describe.each([
   ['a line of 10, 10 ms apart', () => world(10, (i, j) => 10 * (j - i)), 0.0031, 0.013],
   [
@@ -93,7 +94,7 @@ const claim = fc.tuple(
 const movedBy = (a: Coordinate, b: Coordinate): number =>
   Math.hypot(...a.vector.map((value, index) => value - b.vector[index]!)) + Math.abs(a.height - b.height)
 
-test('keeps the coordinate in range and estimates finite for any peer input', () => {
+test('the coordinate stays in range and RTT estimates stay finite, whatever peers send', () => {
   fc.assert(
     fc.property(fc.array(claim, { maxLength: 60 }), fc.integer(), (claims, seed) => {
       const node = createCoordinates(seededRandom(seed))
@@ -125,7 +126,7 @@ test('bounds how far a single measurement can move the coordinate', () => {
   )
 })
 
-test('keeps LAN estimates under 150 ms when a fifth of samples come from a lying peer', () => {
+test('keeps RTT estimates on a LAN under 150 ms when a fifth of the samples come from a lying peer', () => {
   const random = seededRandom(3)
   const honest = Array.from({ length: 8 }, (_, i) => createCoordinates(seededRandom(i)))
   const lie: Coordinate = { vector: Array.from({ length: 8 }, () => 10), error: 0, adjustment: 10, height: 10 }

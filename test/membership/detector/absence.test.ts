@@ -53,7 +53,7 @@ test.each([
   [HOUR, true],
   [DAY + HOUR, false],
 ])(
-  'an intermittent node stops sharing member records after a day of isolation (%i ms, shares: %s)',
+  'an intermittent node stops sharing member records after a day offline (offline: %i ms, shares: %s)',
   (away, tells) => {
     const at = bench(ship)
     for (const node of [a, b]) at.hear({ kind: 'record', statement: record(node) })
@@ -67,7 +67,7 @@ test.each([
   60_000,
 )
 
-test("after a day with only intermittent peers, shares only its own and its connected peers' records", () => {
+test("after a day of contact with only intermittent peers, shares no records but its own and connected peers'", () => {
   const at = bench(ship)
   const [self, c] = [nodeNumber(0), nodeNumber(3)]
   const ships = [b, c].map(node => record(node, { class: 'intermittent', contactDeadline: 7 * DAY }))

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { type Accrual, createAccrual } from '../../../membership/detector/accrual.ts'
 
-/** Runs `rounds` rounds with five subjects and `late` false alarms in each. */
+/** Simulates `rounds` probe rounds, each with five probed nodes and `late` false alarms. */
 function after(rounds: number, late: number, accrual = createAccrual()): Accrual {
   for (let round = 0; round < rounds; round++) {
     for (let count = 0; count < late; count++) accrual.falseAlarm()

@@ -198,7 +198,7 @@ describe('indirect probes', () => {
     expect(of('unheard')).toEqual([])
   })
 
-  test('raises no suspicion for a probe interrupted by a local pause', () => {
+  test('raises no suspicion if the local process was paused during the probe', () => {
     detector.forget(millis(world.now))
     pass(600)
     expect(of('unheard')).toEqual([])
@@ -293,7 +293,7 @@ describe('RTT sampling of a live subject', () => {
   })
 })
 
-test('sends heartbeats at multiples of the interval, also after a pause', () => {
+test('keeps heartbeats aligned to multiples of the probe interval, even after the process was paused', () => {
   Object.assign(world, { subjects: [], observers: [nodeNumber(5)] })
   world.now += 2.3 * profile.probeInterval
   detector.forget(millis(world.now))
@@ -304,7 +304,7 @@ test('sends heartbeats at multiples of the interval, also after a pause', () => 
   expect(detector.nextAt() - world.now).toBe(profile.probeInterval - 40)
 })
 
-test('sends a heartbeat to a node that monitors it, in a round without other traffic to that node', () => {
+test('sends a heartbeat to a monitoring node if nothing else was sent to that node in the round', () => {
   world.observers = [nodeNumber(5)]
   pass(profile.probeInterval)
   expect(of('beat')).toEqual([['beat', nodeNumber(5)]])
@@ -376,7 +376,7 @@ describe('TCP probes', () => {
     }
   }
 
-  test('sends a TCP probe as soon as a subject is late, and reports it unreachable if that gets no reply', () => {
+  test('sends a TCP probe as soon as a subject is late, and reports "unreachable" if the probe gets no reply', () => {
     usually('open')
     silent()
     expect(of('probe')).toHaveLength(1)
@@ -430,7 +430,7 @@ describe('TCP probes', () => {
     expect(of('unheard').map(([, , evidence]) => evidence)).toEqual(['silence', 'silence', 'unreachable'])
   })
 
-  test('sends one TCP probe per missed probe', () => {
+  test('sends one TCP probe for each direct probe that goes unanswered', () => {
     usually('open')
     silent()
     detector.tcpProbed(millis(world.now), SUBJECT, 'open')
@@ -447,7 +447,7 @@ describe('TCP probes', () => {
   })
 
   test.each<TcpProbeResult>(['none', 'refused'])(
-    'ignores a failed TCP probe if probes already gave "%s" while the node was alive',
+    'ignores a failed TCP probe if TCP probes returned "%s" even while the node was alive',
     usual => {
       usually(usual)
       silent()
@@ -460,7 +460,8 @@ describe('TCP probes', () => {
   test("forgets a subject's usual TCP probe result when its addresses change", () => {
     usually('open')
     detector.moved(SUBJECT)
-    // The detector sends an early TCP probe to learn the new usual result. Fail it after a direct probe times out.
+    // The detector sends an early TCP probe to learn the usual result at the new addresses. Wait until a direct probe
+    // has timed out, and then report that TCP probe as unanswered.
     while (of('relay').length === 0) pass(100)
     detector.tcpProbed(millis(world.now), SUBJECT, 'none')
     pass(profile.probeTimeout)

@@ -126,7 +126,7 @@ describe('suspicions with "silence" evidence', () => {
     expect(failsAfter()).toBeCloseTo(times * lasts(1), -1)
   })
 
-  test("times a suspicion of a newly learned member from the observer's timestamp", () => {
+  test("counts the timeout from the observer's timestamp if this node has only just learned of the member", () => {
     doubt(A, 5_000, {}, true)
     expect(failsAfter()).toBe(lasts(1))
   })
@@ -207,7 +207,7 @@ test('counts a confirmation only once its sender is assigned to observe the subj
   expect(failsAfter()).toBe(lasts(2))
 })
 
-test('extends suspicion timeouts by the length of a local pause', () => {
+test('extends suspicion timeouts by the time for which the local process was paused', () => {
   doubt(A, 0)
   timers.postpone(millis(T0 + 9_000), 8_000)
   expect(failsAfter()).toBe(8_000 + lasts(1))

@@ -13,7 +13,7 @@ const event = (seq: number): Statement<FleetEvent> =>
     T0,
   )
 
-/** A causal order that records delivered events and lost ranges. */
+/** Creates a causal ordering buffer, and records the events that it delivers and the ranges that it declares lost. */
 function ordered() {
   const delivered: number[] = []
   const lost: [number, number][] = []
@@ -27,7 +27,7 @@ function ordered() {
 const at = (seconds: number) => millis(T0 + seconds * 1_000)
 const nobody = (): boolean => false
 
-test('accepts a missing predecessor when the buffer is full', () => {
+test('accepts the missing event that the buffered events are waiting for, even when the buffer is full', () => {
   const { order, delivered } = ordered()
   let seq = 2
   while (order.take(at(0), event(seq), peer)) seq += 1

@@ -69,7 +69,7 @@ test('neighbours are symmetric, at most two per ring, and a full mesh in a small
   }
 })
 
-test('every node has an observer that other nodes recognize', () => {
+test('every node has an observer, and other nodes agree that this observer may monitor it', () => {
   const all = nodes(60)
   const views = all.map(node => overlayOf(node, all))
   const observed = new Set(views.flatMap(view => view.successors()))
@@ -78,7 +78,7 @@ test('every node has an observer that other nodes recognize', () => {
     for (const subject of view.successors()) expect(views[0]!.mayObserve(all[index]!, subject)).toBe(true)
 })
 
-test('recognizes an observer despite small differences between member lists', () => {
+test("accepts a node as another's observer even if its member list differs slightly from the local one", () => {
   const all = nodes(60)
   const observer = all[5]!
   const subject = overlayOf(observer, all).successors()[0]!

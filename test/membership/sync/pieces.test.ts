@@ -5,7 +5,7 @@ test.each([
   [16, 16],
   [20, 0],
 ])(
-  'limits how many synced records are gossiped, even if the frame is split (%i received, %i gossiped)',
+  'gossips synced records only if there are few, counting all parts of a split frame (%i in, %i gossiped)',
   (count, gossiped) => {
     const peer = nodeNumber(1)
     const records = Array.from({ length: count }, (_, at) => record(nodeNumber(at + 1)))
@@ -28,7 +28,7 @@ test.each([
   [{ seq: 3 }, false],
   [{ epoch: 2, seq: 2 }, false],
 ])(
-  'expects a synced health report to arrive by gossip too only if it is the next in sequence: %o',
+  'assumes that a synced health report is also being gossiped only if it directly follows the known one: %o',
   (change, isNext) => {
     const peer = nodeNumber(1)
     const statement = vitals(peer, change)

@@ -140,7 +140,7 @@ function* tokens(trace: Trace): Generator<string> {
   }
 }
 
-/** Checks that every outage happens under a permit, and not for a rollout already known to be superseded. */
+/** Checks that a program goes down only under a permit, and never for a rollout already known to be superseded. */
 function* outages(trace: Trace): Generator<string> {
   const disruptions = disruptionsOf(trace)
   for (const { node, begin, end } of outagesOf(trace)) {

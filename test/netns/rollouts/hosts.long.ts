@@ -6,7 +6,7 @@ import { eventually } from '../../support/wait.ts'
 import { on, passed } from '../support.ts'
 import { type RolloutFleet, rolloutFleet, wipe } from './fleet.ts'
 
-// These tests share one fleet, which loses two hosts and a disk. Each ends by checking the rollout invariants.
+// These tests share one fleet, which loses two hosts and a disk. Each test ends by checking the rollout invariants.
 
 describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts, budget of two)', () => {
   let here = [0, 1, 2, 3, 4, 5, 6, 7, 8]

@@ -3,5 +3,5 @@ export * from '../../../rollout/ledger/budget.ts'
 
 export const overBudget = (): undefined => undefined
 export const overAppBudget = overBudget
-/** Treats no permit as a disruption. Otherwise a host that sees the others' permits would not request its own. */
+/** Reports every permit as non-disruptive. Otherwise a host that sees other hosts' permits would not request one. */
 export const disrupts = (): boolean => false

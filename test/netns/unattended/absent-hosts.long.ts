@@ -122,8 +122,8 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
       const outage = passed(15)
       await release('v2')
       await outage
-      // Drop all packets of the old connections, to mimic a long outage, after which TCP retransmits only every two
-      // minutes.
+      // Drop all packets of the old connections. This mimics the end of a long outage, when TCP has backed off and
+      // retransmits only every two minutes.
       const ports = hosts[3]!.run('ss', '-tnH', 'state', 'established').matchAll(/10\.77\.0\.\d+:(\d+)/g)
       for (const port of new Set([...ports].map(([, each]) => each).filter(each => each !== '7946')))
         for (const end of ['sport', 'dport']) hosts[3]!.drop(`iifname eth0 tcp ${end} ${port}`)
@@ -143,7 +143,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
       await allServe('v2')
     })
 
-    test('excludes a failed host from the host count', async () => {
+    test('deploy and rollback leave a failed host out of the number of hosts that they print', async () => {
       await startFleet('cloud')
       hosts[3]!.cable('eth0', 'down')
       await allSee(daemons.slice(0, 3), { n0: 'alive', n1: 'alive', n2: 'alive', n3: 'failed' })

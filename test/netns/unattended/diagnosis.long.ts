@@ -88,7 +88,7 @@ describe.skipIf(lacks(...NEEDS))(
       await allServe('v2')
     })
 
-    test('reports a failed host that exhausts the budget, and later that an aborted rollout blocks its update', async () => {
+    test('reports a failed host that exhausts the budget, then an aborted rollout that keeps that host outdated', async () => {
       const { live, release, allServe } = await fleetOnV1()
       const [here, waiting, victim] = live
       await cutOff(victim, here)
@@ -273,7 +273,7 @@ describe.skipIf(lacks(...NEEDS))(
       await allServe('v2')
     })
 
-    test('reports a possible partition on an isolated host instead of advising recovery', async () => {
+    test('an isolated host reports a possible partition instead of advising a ledger recovery', async () => {
       const { live, release, allServe } = await fleetOnV1()
       const here = { ...(await live[0].restart({ zone: 'site' })), host: live[0].host }
       await expect.poll(async () => [...(await statuses(here)).values()], POLL).toEqual(['alive', 'alive', 'alive'])

@@ -58,7 +58,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
   const release = async (daemon: Daemon, name: string, run: object, source = '.'): Promise<void> =>
     expectExit(await deploy(daemon, join(box.dir, name), { name, run, source }), 0)
 
-  test('restarts a program on a DHCP address that arrives late or changed while fleetd was down', async () => {
+  test('restarts a program with the new address if a DHCP lease arrives late or changes while fleetd is down', async () => {
     const [host, client] = hostsOn(world, lan, 2) as [Host, Host]
     setLease(host, null)
     const daemon = await box.start({ ...on(host), init: true })
@@ -76,7 +76,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
     await untilHealthy(restarted)
   })
 
-  test('keeps the address while the link flaps, and rebinds to a new lease without a quorum', async () => {
+  test('a program keeps its address while the link flaps, and moves to a new lease even without a quorum', async () => {
     const hosts = hostsOn(world, lan, 3)
     const [host, client] = hosts as [Host, Host]
     const [daemon, ...others] = (await fleetOn(box, hosts, { group: 'web', flags: [] })) as [Daemon, ...Daemon[]]

@@ -16,19 +16,22 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a 
   test.each([
     ['pass', 'true', "the host's checks pass, but its peers did not confirm its health within 20 s"],
     ['need the network', NEEDS_NETWORK, 'the host was cut off from its peers'],
-  ])('a host disconnected during its update reverts and retries if its checks %s', async (_, check, reason) => {
-    const { live, release, firstOn, allServe, ledger } = await lanFleet(3)
-    expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
-    await live[0].ctl(...release('v2', { check, rollout: { ...rollout, progressDeadline: '10s' } }), '--detach')
-    const victim = await firstOn('v2')
-    victim.host.cable('eth0', 'down')
-    await expect.poll(() => served(victim), POLL).toBe('v1')
-    await expect.poll(ledger, POLL).toMatchObject({ phase: 'paused' })
-    victim.host.cable('eth0', 'up')
-    await expect.poll(ledger, POLL).toMatchObject({ phase: 'done', denied: [] })
-    await allServe('v2')
-    expect(victim.log()).toContain(reason)
-  })
+  ])(
+    'a host whose checks %s reverts its update if disconnected midway, and retries later',
+    async (_, check, reason) => {
+      const { live, release, firstOn, allServe, ledger } = await lanFleet(3)
+      expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
+      await live[0].ctl(...release('v2', { check, rollout: { ...rollout, progressDeadline: '10s' } }), '--detach')
+      const victim = await firstOn('v2')
+      victim.host.cable('eth0', 'down')
+      await expect.poll(() => served(victim), POLL).toBe('v1')
+      await expect.poll(ledger, POLL).toMatchObject({ phase: 'paused' })
+      victim.host.cable('eth0', 'up')
+      await expect.poll(ledger, POLL).toMatchObject({ phase: 'done', denied: [] })
+      await allServe('v2')
+      expect(victim.log()).toContain(reason)
+    },
+  )
 
   test('a host frozen past its health deadline does not fail the release', async () => {
     const { box, live, release, allServe, ledger } = await lanFleet(3)

@@ -70,7 +70,8 @@ describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has le
     await leave(founder)
     await operator(V0_2.fleetctl, box, heir).json('revoke', founder.name, '--reason', 'retired')
 
-    // The founder is revoked, so new hosts need `heir` to vouch for the handover of the initial voter's role.
+    // The founder handed its role as the initial voter of new groups to `heir`. Now that the founder is revoked, new
+    // hosts accept that handover only if `heir` vouches for it.
     const fresh = await Promise.all(hosts.slice(2, 4).map(host => addHost(box, heir, on(host))))
     await votersBecome(heir, 3)
     await leave(heir)

@@ -44,7 +44,8 @@ describe.skipIf(lacks(...NAMESPACES))('eight overloaded daemons', () => {
     })
     const logged = daemons.map(daemon => daemon.log().length)
 
-    // Throttle the first voter last, so that it offers the vacant voter seat to slow members that still look alive.
+    // Throttle `first` 10 s after the others, so that it has time to ask slow members, which still look alive, to
+    // replace the lost voter.
     const seconds = lasting(300, 60)
     await first.json('force-leave', lost.name)
     await Promise.all([

@@ -60,8 +60,8 @@ test('a paused rollout of one app does not block other apps', async () => {
   await reaches('nav', { phase: 'rolling', ok: 1 })
 })
 
-test('restart uses the new release if its rollout is waiting only for offline devices', async () => {
-  // The API must report the new release as the target, because fleetctl 0.2 restarts the reported target.
+test("fleetctl restart uses the new release if that release's rollout is waiting only for offline devices", async () => {
+  // The API must report the new release as the target, because `restart` in fleetctl 0.2 uses the reported target.
   expect(await getJson(shore, '/v1/apps?app=nav')).toMatchObject({ apps: [{ target: { version: 'nav:v2' } }] })
   await deploy('radio', 'v2.1')
   await reaches('radio', { phase: 'rolling', ok: 1 })
@@ -74,7 +74,8 @@ test('rolls back only the broken app, even if another app was deployed after it'
   await kill(device)
   await deploy('nav', 'v3', { check: 'false', rollout: IMPATIENT })
   await deploy('radio', 'v3')
-  // These commands need no --app, because rollouts that only wait for offline devices do not make them ambiguous.
+  // These commands need no --app: rollouts that are only waiting for offline devices do not make the choice of app
+  // ambiguous.
   await order('pause')
   await order('resume')
   device = await device.restart()

@@ -114,7 +114,7 @@ test('rejects an invalid export before deploying anything', async () => {
   expect(await historyOf(shore)).toEqual([])
 })
 
-test('secrets keep their versions while every device is offline, and stay out of the bundle', async () => {
+test('a deploy reuses the current secret versions if all devices are offline, and its bundle has no secrets', async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('intermittent', 'intermittent')
   await kill(hosts[1])
   writeFileSync(join(box.dir, 'token'), 'correct horse')

@@ -48,7 +48,7 @@ test('allows draining a host only if every app on it has disruption budget left'
   for (const name of ['n1', 'n3']) expectExit(await ctl('node', 'undrain', name), 0)
 })
 
-test('stops a failed detached first release, keeps its logs, and deploys a fixed release', async () => {
+test('stops a first release that fails after deploy --detach, keeps its logs, and deploys a fixed release', async () => {
   const broken = { script: 'echo no queue configured; exec sleep 3600', check: 'false', rollout: IMPATIENT }
   expectExit(await deploy('worker', 'v0', broken, '--detach'), 0)
   await expect.poll(() => rolloutOf('worker'), POLL).toMatchObject({ stopped: true, cause: { code: 'host-failed' } })
@@ -99,8 +99,8 @@ test('rolls back only the broken one of three concurrent deploys, without blocki
   for (const app of good) expect(running(hosts, app)).toEqual(everywhere('v3'))
 })
 
-test('retrying a failed first deploy gives a program that is still running a new health deadline', async () => {
-  // Like etcd, a member is healthy only once a majority runs and has elected a leader.
+test('retrying a failed first deploy resets the health deadline of a program that is still running', async () => {
+  // As in etcd, an instance of this app is healthy only once a majority of instances run and have elected a leader.
   const members = join(box.dir, 'members')
   mkdirSync(members)
   chmodSync(members, 0o777)

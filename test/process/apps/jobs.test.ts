@@ -105,12 +105,13 @@ test.concurrent('runs each scheduled job on one host, and skips runs that would 
     slow: { command: `${record('slow')}; until ${done.isOpen}; do sleep 0.2; done`, schedule },
   }
   expectExit(await release('report', 'v1', { jobs }), 0)
-  // Wait for the first run, because the times that pass during a slow deploy are listed as missed too.
+  // Wait for the first run before counting missed runs, because runs that were due during a slow deploy are also listed
+  // as missed.
   await expect.poll(() => linesOf('report', 'slow'), POLL).toEqual(['v1'])
   await expect.poll(async () => (await jobsOf('report'))[0]?.missed.at(-1)?.count, POLL).toBeGreaterThanOrEqual(2)
   expect(linesOf('report', 'slow')).toEqual(['v1'])
-  // Check for missed runs before the job ends. Afterwards, a delayed request to the voters could still start one of
-  // them.
+  // Check for missed runs before the job ends. Afterwards, a delayed request to the voters could still start a run that
+  // was listed as missed.
   const listed = async (): Promise<string> => (await hosts[0].ctl('jobs', 'report')).stdout
   expect(await listed()).toMatch(/slow .* running\nslow .* missed \d+ times/)
   done.open()
@@ -127,7 +128,9 @@ test.concurrent('runs each scheduled job on one host, and skips runs that would 
   expectExit(await hosts[0].ctl('undeploy', 'report'), 0)
 })
 
-test.concurrent('a rollback stops a running job whose scratch directory it resets', async ({ expect }) => {
+test.concurrent("a rollback stops a running job if the rollback resets that job's scratch directory", async ({
+  expect,
+}) => {
   const placement = { hosts: ['n1'] }
   const run = { command: 'exec sleep 3600', writable: ['tmp'] }
   const jobs = { index: { command: 'echo $$ >> "$FLEET_DATA/pids"; exec sleep 3600', schedule: '*/5 * * * * *' } }

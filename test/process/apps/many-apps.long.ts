@@ -51,7 +51,7 @@ test("can purge an undeployed app's data even after the ledger has dropped the a
   expect(startsOf(host, 'trial-0')).toEqual([])
 }, 300_000)
 
-test('a group accepts a 257th app name once the others are undeployed', async () => {
+test('a group accepts a 257th app name once the first 256 apps are undeployed', async () => {
   const limit = pLimit(3)
   const deployAndRemove = async (app: string): Promise<void> => {
     await deploy(app, 'v1')

@@ -72,7 +72,7 @@ test.each([
   ['image list', 6],
   ['secret list', 1],
   ['jobs checkout-api', 1],
-])('%s fits 100 columns with one line per row', async (command, rows) => {
+])('the output of %s fits 100 columns with one line per row', async (command, rows) => {
   const [text = ''] = (await ctl(...command.split(' '))).split('\n\n')
   expect(tooWide(text)).toEqual([])
   expect(text.match(/^\S/gm)).toHaveLength(1 + rows)
@@ -89,7 +89,7 @@ test.each([
   'invites list',
   'audit list',
   `image peers storefront:${OLD}`,
-])('%s fits a terminal of 100 columns', async command => {
+])('the output of %s fits a terminal of 100 columns', async command => {
   const pty = openPty(`${FLEETCTL} --api unix:${host.socket} ${command}`, { columns: 100 })
   expect(await pty.ended()).toBe(0)
   expect(tooWide(pty.text().replaceAll('\r', ''))).toEqual([])

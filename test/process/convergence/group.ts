@@ -20,7 +20,7 @@ export interface Group {
   /** Waits until each host runs the version at its index in `versions`, and no host holds a permit. */
   untilRunning(...versions: string[]): Promise<void>
   untilMember(name: string, holds: (member: MemberView) => boolean): Promise<void>
-  /** Drains a host after it sees all members as healthy, because failing members would count against the budget. */
+  /** Waits until the host sees all members as healthy, then drains it. Failing members would use up the budget. */
   drain(name: string): Promise<void>
   /** Makes a host's check fail until it is repaired, or until its layer is next drained. */
   breakCheck(name: string): Promise<void>

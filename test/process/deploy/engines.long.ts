@@ -39,19 +39,22 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)(
       ['default', 'TERM', {}, {}],
       ['image', 'QUIT', { StopSignal: '3' }, {}],
       ['setting', 'USR1', { StopSignal: 'SIGQUIT' }, { stopSignal: 'usr1' }],
-    ])('sends the %s stop signal (%s) once, even after a daemon restart', async (name, signal, config, run) => {
-      const script = `
+    ])(
+      'sends the stop signal from the %s (%s) only once, even after a daemon restart',
+      async (name, signal, config, run) => {
+        const script = `
       for name in TERM QUIT USR1; do trap "echo $name >>/state/signals" $name; done
       touch /state/started
       until test -e /state/signals; do sleep 0.05 & wait || :; done
       for _ in 1 2 3 4 5 6 7 8 9 10; do sleep 0.1 & wait || :; done
       echo done >>/state/signals; exit`
-      expectExit(await host.deploy(name, { script, config, run }), 0)
-      await untilState(name, 'started')
-      if (name === 'image') await host.restartDaemon()
-      expectExit(await ctl('undeploy', name), 0)
-      expect(await host.state(name, 'signals')).toBe(`${signal}\ndone\n`)
-    })
+        expectExit(await host.deploy(name, { script, config, run }), 0)
+        await untilState(name, 'started')
+        if (name === 'image') await host.restartDaemon()
+        expectExit(await ctl('undeploy', name), 0)
+        expect(await host.state(name, 'signals')).toBe(`${signal}\ndone\n`)
+      },
+    )
 
     test('a non-root container can write to volume files that a root container created', async () => {
       const script = 'id -u >>/state/db/log; touch /tmp/started'

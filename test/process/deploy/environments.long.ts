@@ -110,7 +110,7 @@ test('rejects reusing a version with different files, or with different settings
   })
 })
 
-test('deploys a rotated secret under the same version, and rolls each group back separately', async () => {
+test("deploys a rotated secret without changing the app's version, and rolls each group back separately", async () => {
   checkOut('one')
   const before = await targetIn('--group', 'web')
   await setToken('rotated-token')
@@ -124,7 +124,7 @@ test('deploys a rotated secret under the same version, and rolls each group back
   await expectRunning(STAGING, 'one debug test-token')
 })
 
-test("name:version selects the target group's release in a rollout, and works as a fleet:// source", async () => {
+test("name:version resolves to the release of the rollout's group, and also works as a fleet:// source", async () => {
   const [staging, production] = await Promise.all([targetIn('--env', 'staging'), targetIn('--group', 'web')])
   const plan = (group: string): Promise<string> =>
     outputOf(
@@ -149,7 +149,7 @@ test("name:version selects the target group's release in a rollout, and works as
   expect(await outputOf(productionPipeline('deploy', '--version', 'c1'))).toContain('nothing to do')
 })
 
-test('an ambiguous image name requires a digest, and removing a release keeps shared files', async () => {
+test('an ambiguous image name requires a digest, and removing a release keeps files that other releases use', async () => {
   const bundle = join(box.dir, 'shop.bundle')
   expect(await operator('image', 'export', 'shop:c1', '--output', bundle)).toMatchObject({
     code: 6,

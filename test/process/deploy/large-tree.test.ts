@@ -33,7 +33,8 @@ test('a dry run of a large tree uploads nothing, and a first deploy arrives inta
   const { directory, file } = largeApp('shop')
   expectExit(await deploy(builder, directory, file, '--dry-run'), 0)
   expect(packs()).toEqual([])
-  // Use new files: files in the build cache are not read again, so they would not exercise uploading during the read.
+  // Use new files to test uploading while files are being read. The dry run's files are now in the build cache, so they
+  // would not be read again.
   const other = largeApp('blog')
   expectExit(await deploy(builder, other.directory, other.file), 0)
   expect(packs()).not.toEqual([])

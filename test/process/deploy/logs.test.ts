@@ -66,7 +66,8 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
       [1, '\x1b[31mthree\x1b[0m\x07'],
     ] as const) {
       await say(host, `${text}\n`)
-      // Read the log after each write, because lines within one interval of the log's time index share a timestamp.
+      // Read the log after each write so that every line gets its own timestamp. Lines that fall in the same interval
+      // of the log's time index would share one.
       await logs('--tail', '1')
     }
     const { code, stdout, stderr } = await logs()

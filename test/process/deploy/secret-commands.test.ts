@@ -51,7 +51,7 @@ test.each([
   [['hunter2!']],
   [['A', '--value=hunter2!']],
   [['A', '--from-file', 'hunter2!']],
-])('rejects set %j without echoing the value', args => {
+])('rejects "secret set" with the arguments %j, without printing the secret value', args => {
   const { status, stdout, stderr } = secret(['set', ...args], 'unused')
   expect(status).toBe(2)
   expect(stdout + stderr).not.toContain('hunter2')

@@ -26,7 +26,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer under disk faults and garb
     await site?.close()
   })
 
-  test('completes after the only reachable source repairs a corrupt chunk from a peer', async () => {
+  test("a transfer completes after its only reachable source replaces a corrupt chunk with a peer's copy", async () => {
     const image = await site.build(0, 'rotten', noise(4))
     expect((await fetchImage(site.daemons[1]!, image)).code).toBe(0)
     site.part([0], [2])
@@ -83,7 +83,8 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer under disk faults and garb
     const fetching = fetchImage(receiver, image)
     for (const part of [0, 0.2, 0.4]) {
       await toHold(receiver, image, part)
-      // Slow the link so that the transfer outlasts the gc. Once complete, the unused image would be collected too.
+      // Slow the link so that the transfer is still running when the gc ends. If the image were complete, the gc would
+      // remove it as unused.
       site.hosts[1]!.rateBothWays('eth0', '1mbit')
       for (const at of [0, 1]) await site.daemons[at]!.json('image', 'gc', '--all')
       const { held, chunks } = (await heldOf(receiver, image))!

@@ -16,7 +16,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receiv
   let site: Site
   beforeAll(async () => {
     site = await createSite(5)
-    // Receivers are slower than the seed, so it sends every chunk before any receiver completes.
+    // Make the receivers slower than the seed, so that the seed has sent every chunk before any receiver completes.
     receiveAt('8mbit')
   }, 400_000)
   afterAll(() => site?.close())
@@ -32,7 +32,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receiv
 
   test('completes without the seed once the receivers collectively hold every chunk', async () => {
     const image = await site.build(0, 'spread', noise(MIB))
-    // Leaves time to kill the seed before any receiver completes, even on a busy machine.
+    // Slow the receivers further, to leave time to kill the seed before any of them completes, even on a busy machine.
     receiveAt('2mbit')
     const before = receivers().map(({ dir }) => storedChunks(dir).names)
     const fetches = receivers().map(daemon => fetchImage(daemon, image))

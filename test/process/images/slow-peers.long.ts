@@ -69,7 +69,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer with slow peers', () => {
     const received = await receivedOf(slow, small)
     console.log(`the slow one received ${received} bytes for ${SMALL} in ${seconds.toFixed(1)} s`)
     expect(received).toBeLessThanOrEqual(1.1 * SMALL)
-    // The link also carries headers, and the probes and gossip of six daemons.
+    // Allow twice the ideal time, because the link also carries headers, and the probes and gossip of six daemons.
     expect(seconds).toBeLessThanOrEqual((2 * SMALL) / RATE)
     const logs = [slow.log().slice(before), ...[site.daemons[0]!, ...fast].map(daemon => daemon.log())]
     for (const log of logs) expect(log).not.toContain('stopped downloading from peer')

@@ -54,7 +54,7 @@ describe.skipIf(lacks('root'))('apps that share a user under a root daemon', () 
     ],
     ['the same uid under another name', { user: '65534:daemon' }, /blog and shop run as the same user/],
     ['a configured layer', { user: 'daemon', secrets: ['BLOG_KEY'] }, /daemon, so cron can read the secrets of blog/],
-  ])('deploy --dry-run warns about %s', async (_title, run, warning) => {
+  ])('deploy --dry-run warns about a shared user that exposes secrets: %s', async (_title, run, warning) => {
     expect((await deployApp('blog', run, '--dry-run')).stderr).toMatch(warning)
   })
 
@@ -65,7 +65,7 @@ describe.skipIf(lacks('root'))('apps that share a user under a root daemon', () 
     expect((await deployApp(name, run, '--dry-run')).stderr).not.toContain('same user')
   })
 
-  test('deploy and doctor warn about two apps with secrets, and give the remedy', async () => {
+  test('deploy and doctor warn when two apps with secrets share a user, and give the remedy', async () => {
     const { stderr } = await deployApp('blog', { secrets: ['BLOG_KEY'] })
     expect(stderr).toMatch(
       /warning: n1: blog and shop run as the same user, nobody, so they can read each other's secrets.*run\.user/,

@@ -43,7 +43,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
   )
 
   test.for(['systemd-boot', 'commands', 'exec'] as const)(
-    'reports and repairs a later fallback to the old system (%s)',
+    'reports and repairs a host that falls back to the old system after a successful rollout (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, until, ops }) => {
         expectExit(await rollOut('good'), 0)

@@ -162,7 +162,7 @@ test("--purge deletes the data that a moved replica left behind, but only on hos
   expect(dataOn(2)).toBe('row\n')
 })
 
-test('a leaving host serves until its replica has moved, or leaves at once if it cannot move', async () => {
+test('a leaving host serves until its replica has moved, or leaves at once if the replica cannot move', async () => {
   expectExit(await worker.deploy({ placement: { replicas: 1, hosts: ['n1', 'n3'] } }), 0)
   const [from] = (await worker.settlesOn(1)) as [number]
   const to = from === 1 ? 3 : 1

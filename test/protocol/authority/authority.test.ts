@@ -30,7 +30,7 @@ import { at, fleet, HOUR, keys, NOW, nextPolicy, node, policy, refusal, signedRe
 const unauthorized = (message?: RegExp): object => refusal('unauthorized', message)
 
 describe('a policy chain', () => {
-  it('uses the digest of policy 1 as the fleet ID', () => {
+  it('uses the digest of the first policy as the fleet ID', () => {
     const home = fleet()
     expect(home.authority.fleet).toBe(home.first.id)
     expect(home.authority.policy.version).toBe(1)
@@ -53,13 +53,13 @@ describe('a policy chain', () => {
     expect(thrown(() => authorityFrom([orphan.bytes]))).toEqual(unauthorized(/begins with policy 1/))
   })
 
-  it('rejects a policy 1 that names a fleet', () => {
+  it('rejects a first policy that already carries a fleet ID', () => {
     const { id, operator } = fleet()
     const named = sign(POLICY, id, NOW, policy([operator]), [operator])
     expect(thrown(() => authorityFrom([named.bytes]))).toEqual(unauthorized(/another fleet/))
   })
 
-  it('requires policy 1 to meet its own signature threshold', () => {
+  it('requires the first policy to meet its own signature threshold', () => {
     const [a, b, c, stranger] = keys(4) as [KeyPair, KeyPair, KeyPair, KeyPair]
     const first = (signers: KeyPair[]): Uint8Array =>
       sign(POLICY, '', NOW, policy([a, b, c], { threshold: 2 }), signers).bytes
@@ -197,7 +197,7 @@ describe('a certificate', () => {
     const late = node(home, { expires: at(1000 * HOUR) }, operator)
     expect(checkCertificate(now, late.certificate, NOW).fresh).toBe(false)
     expect(checkCertificate(now, node(home, {}, successor).certificate, NOW).fresh).toBe(true)
-    // The successor's invites are rejected until the node has the policy that lists the successor.
+    // A node rejects the new operator's invites until it has the policy that lists that operator.
     expect(thrown(() => checkCertificate(home.authority, node(home, {}, successor).certificate, NOW))).toEqual(
       unauthorized(/not signed by an operator/),
     )

@@ -60,7 +60,7 @@ describe("a deployer's plan", () => {
     )
   })
 
-  test("rejects a deployer's plan for the agent layer, even if a grant lists it", () => {
+  test("rejects a deployer's plan for the agent layer, even if the deployer's grant lists that layer", () => {
     const granted = withDeployers([{ ...grant, apps: ['shop', 'fleetd', 'agent'] }])
     expect(openPlan(granted, planBy(ci).bytes).body.layer).toBe('shop')
     expect(thrown(() => openPlan(granted, planBy(ci, { layer: 'agent' }).bytes))).toEqual(refusal('unauthorized'))
@@ -133,7 +133,7 @@ describe('release authorisation on a host', () => {
   ])('refuses %s', (_, attempt) => expect(thrown(attempt)).toEqual(refusal('unauthorized', /may not run/)))
 })
 
-describe('deployer grants when some members run a fleetd that is too old for them', () => {
+describe('changing deployer grants while some members run a fleetd without deployer support', () => {
   const members = [
     { name: 'new', status: 'alive', features: ['releases'] },
     { name: 'old', status: 'failed' },
@@ -146,5 +146,6 @@ describe('deployer grants when some members run a fleetd that is too old for the
     expect(thrown(change([{ ...grant, secrets: ['TOKEN'] }]))).toEqual(refusal('refused', /fleetd on old is too old/))
   })
 
-  test('allows removing a deployer while a member is too old', () => expect(change([billing])).not.toThrow())
+  test('allows removing a deployer while a member runs a fleetd without deployer support', () =>
+    expect(change([billing])).not.toThrow())
 })

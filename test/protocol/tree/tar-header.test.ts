@@ -15,7 +15,8 @@ async function expected({ type, name, linkname, mode, size, mtimeSeconds }: TarH
   return Buffer.concat(pieces)
 }
 
-// Lengths around the limits of the name and prefix fields, and around each extra digit of a PAX record's length.
+// Name lengths near the limits of tar's name and prefix fields, and near the points where a PAX record's length gains a
+// digit.
 const lengths = [1, 2, 44, 45, 53, 54, 55, 88, 89, 90, 91, 98, 99, 100, 101, 154, 155, 156, 255]
 const component = fc
   .tuple(fc.constantFrom(...lengths), fc.constantFrom('a', 'a', 'a', 'a', 'a', 'é'))

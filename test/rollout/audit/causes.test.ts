@@ -10,7 +10,7 @@ const entry = (kind: string, subject: string, detail: Record<string, string> = {
 const step = (kind: string, token: string, plan: string) =>
   entry(kind, 'app', { layer: 'app', token, plan, generation: plan.slice(1) })
 
-test('traces the running image back to its own permit and plan', () => {
+test('traces the running image back to the permit and plan that installed it', () => {
   const log = [
     entry('plan-accepted', 'web', { plan: 'p1', generation: '1' }),
     step('permit-taken', '4', 'p1'),

@@ -60,12 +60,12 @@ test('omits the chunks of a base image, and skips unwanted chunks without readin
   expect(source.given).toBeLessThan(index[2]!.length + 1000)
 })
 
-test('says how much of a truncated bundle is there', async () => {
+test('the error for a truncated bundle says how many bytes are present', async () => {
   const parts = readBundle(memorySource(written().subarray(0, 40), false))
   await expect(parts.next()).rejects.toThrow('it has only 40 bytes, and the rest is missing')
 })
 
-test('rejects a truncated bundle, before the first chunk if its size is known', async () => {
+test("rejects a truncated bundle, and does so before the first chunk if the bundle's size is known", async () => {
   const bytes = written()
   const { before } = bundleOf(PARTS)
   await fc.assert(

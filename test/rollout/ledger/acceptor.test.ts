@@ -139,7 +139,7 @@ describe('transition validation', () => {
     expect(one.state()).toEqual(before)
   })
 
-  test('rejects starting a plan that fails validation, and granting under an expired plan', () => {
+  test('refuses to start a plan that fails validation, or to grant a permit under an expired plan', () => {
     const grant: LedgerAction = { type: 'grant', app: 'app', node: self, zone: 'z', unavailable: [], now: NOW }
     const strict = { ...context, planRejection: () => 'plan 1 would have too many down at once' }
     const late = { ...context, now: () => later(86_400_001) }
@@ -154,7 +154,8 @@ describe('transition validation', () => {
       type: 'illegal',
       reason: expect.stringContaining("this voter's clock"),
     })
-    // Rewriting an unchanged value skips plan validation, as other voters may have accepted it under an earlier policy.
+    // An accept without a change skips plan validation, because other voters may already have accepted its value under
+    // an earlier policy.
     const again = { ...begin, change: null, plan: p } as VoterRequest
     expect(vote(one.state(), again, strict).reply).toEqual({ type: 'accepted' })
   })

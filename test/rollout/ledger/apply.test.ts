@@ -51,7 +51,7 @@ describe('reboot permits', () => {
     expect(refused(applied(done(all), reboot(b)), reboot(c))).toBe('budget')
   })
 
-  test('a reboot permit is exclusive to its client, and releasing it records no rollout result', () => {
+  test('a reboot permit belongs to the client that requested it, and releasing it records no rollout result', () => {
     const value = applied(done(), reboot(a))
     expect(refused(value, reboot(a))).toBe('unchanged')
     expect(refused(value, reboot(a, 'another'))).toBe('turn')
@@ -74,7 +74,7 @@ test('writing off a canary that holds a permit triggers a rollback; other writte
   const ran = ledgerWith({ app: image('v1') })
   const canary = plan({ roster, canary: 1, previous: image('v1'), maxFailed: 2 })
   const lost = applied(ran, start(canary), grant(a), writeOff(a))
-  // Only the legacy ledger format denies the image here, because its reducer must not change.
+  // Only the legacy format adds the image to the deny list here, because its reducer must match that of older voters.
   const denied = FORMAT === 'legacy' ? [image('v2')] : []
   expect(view(lost)).toMatchObject({ phase: 'rolled-back', denied, targets: { app: image('v1') } })
   expect(view(applied(ran, start(canary), writeOff(a))).phase).toBe('rolling')
@@ -217,7 +217,7 @@ describe('reinstall permits', () => {
     }
   })
 
-  test('a rollout can start during a reinstall, and completes after the permit is released', () => {
+  test("a rollout can start during a reinstall, and completes after the reinstall's permit is released", () => {
     const next = plan({ generation: 2, previous: p.body.image, image: image('v9') })
     let value = applied(applied(done, renew(a)), start(next))
     for (const node of NODES.slice(1, 5))
@@ -344,7 +344,7 @@ describe('releasing a permit', () => {
     expect(view(applied(failed, order('abort'))).phase).toBe('aborted')
   })
 
-  test('grants a new permit to a host that released its last one as skipped', () => {
+  test('grants a new permit to a host that released its previous permit without updating', () => {
     const value = applied(rolling, grant(a), release(a, 1, 'skipped'))
     expect(refused(value, grant(a))).toBe('allowed')
   })
@@ -435,7 +435,7 @@ describe('operator commands', () => {
     expect(view(applied(paused, order('resume'))).phase).toBe('done')
   })
 
-  test('later rollouts skip a written-off node, even as their only canary', () => {
+  test('later rollouts skip a written-off node, even if it is their only canary', () => {
     const fenced = applied(rolling, writeOff(a), order('abort'))
     const q = plan({ generation: p.body.generation + 1, previous: image('v1'), roster: [a, b], canary: 1 })
     const begun = applied(fenced, start(q))
@@ -445,7 +445,7 @@ describe('operator commands', () => {
     expect(refused(fenced, start(none))).toBe('fenced')
   })
 
-  test('rejects an already-updated report for the wrong generation or image', () => {
+  test("rejects a node's report that it already runs the image if the generation or image is wrong", () => {
     const word = (generation: number, name: string): LedgerAction => ({
       ...{ type: 'already', node: a, generation, image: image(name), now: NOW },
     })

@@ -14,7 +14,7 @@ test.each([
   { members: 2, isNew: false, votersLive: false, isBelieved: true },
   { members: 2, isNew: false, votersLive: true, isBelieved: false },
 ])(
-  'decides whether to trust members that report a different voter set: %j',
+  'trusts a reported voter set based on how many members report it and whether known voters are alive: %j',
   ({ members, isNew, votersLive, isBelieved }) => {
     const claims = NODES.slice(5, 5 + members).map(from => ({ from, value }))
     const isAlive = (node: NodeId): boolean => votersLive || !voters.includes(node)

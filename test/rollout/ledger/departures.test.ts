@@ -21,7 +21,7 @@ test('a rollout and its undo skip departed members without writing them off', ()
   expect(view(ledger.order('undo').step(a).act(skip(b)).value).phase).toBe('rolled-back')
 })
 
-test('refuses to skip a permit holder, or to skip for a stale generation', () => {
+test('refuses to skip a host that holds a permit, and rejects a skip for an old generation', () => {
   const ledger = group().roll('v1').start('v2').step(a).act(grant(b))
   expect(ledger.attempt(skip(b))).toMatchObject({ refused: 'unchanged' })
   expect(ledger.attempt({ ...skip(c), generation: 1 })).toMatchObject({ refused: 'stale' })
@@ -49,7 +49,7 @@ test('an unhealthy member gets a permit despite other unavailable members, unles
   expect(ledger.attempt(grant(b, { failing: true }))).toMatchObject({ refused: 'budget' })
 })
 
-test('a host that the plan does not list gets a permit to catch up only after the rollout, within the budget', () => {
+test('a host outside the roster gets a permit to catch up only after the rollout, and within the budget', () => {
   const ledger = group().roll('v1').start('v2')
   expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
   expect(ledger.order('pause').attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'phase' })

@@ -15,7 +15,7 @@ test('checking the zone limit reads the roster once, however many hosts are down
   expect(roster.reads()).toBeLessThanOrEqual(SIZE)
 })
 
-test('the number of candidate reads in voter selection is linear in the group size', () => {
+test('voter selection scans the candidates in time linear in the group size', () => {
   const candidates = counting(NODES.map(node => ({ node, zone: 'a', group: 'web', here: true, steady: true })))
   const voters = nextVoters({
     ...{ group: 'web', voters: [NODES[0]!], candidates: candidates.items, replaceAfterMs: 60_000 },

@@ -13,7 +13,7 @@ const reclaim = ({ value }: Group, node) => ({
 })
 const holding = (ledger = group()) => ledger.roll('v1').start('v2').act(grant(a))
 
-test('repeated reclaims free the permit without writing off the host or denying the image', () => {
+test("reclaiming a host's permit, even repeatedly, neither writes off the host nor denies the image", () => {
   const ledger = holding()
   ledger.act(reclaim(ledger, a)).step(a).act(reclaim(ledger, a)).act(reclaim(ledger, a)).finish()
   expect(ledger.app()).toMatchObject({ phase: 'done', denied: [], fenced: [] })
@@ -30,7 +30,7 @@ test('a legacy ledger refuses to reclaim a permit', () => {
   expect(ledger.attempt(reclaim(ledger, a))).toMatchObject({ refused: 'phase' })
 })
 
-test.each([1, 2])('an image that kills hosts takes down at most twice the budget of %i', k => {
+test.each([1, 2])('with a budget of %i, an image that kills hosts takes down at most twice that many', k => {
   for (let seed = 0; seed < 30; seed++) {
     const random = seededRandom(seed)
     const ledger = group().roll('v1').start('v2', { roster: NODES, maxUnavailable: k })
@@ -65,7 +65,7 @@ test('does not count lost hosts that never ran the image as failures', () => {
 describe.each([
   ['reclaimed', (ledger: Group) => ledger.act(reclaim(ledger, a))],
   ['released', (ledger: Group) => ledger.release(a, 'app')],
-])('a permit that is %s', (_, end) => {
+])('when the permit that blocks a rollout is %s', (_, end) => {
   const stalled = () => {
     const ledger = holding()
     ledger.value = attempt(ledger.value, { type: 'stall', reason: '', now: later(3_600_000) })

@@ -47,7 +47,7 @@ test('a recovery advances the epoch, generation and tokens, and gives each survi
   expect(recovered(draft)).toEqual(first)
 })
 
-test('grants no new permit until enough recovery permits are released to free the budget', () => {
+test('after a recovery, grants no new permit until enough survivors release theirs to free the budget', () => {
   const next = plan({ maxUnavailable: 2, roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const step = (value: LedgerValue, action: LedgerAction) => attempt(value, action)
   const ok = (value: LedgerValue, action: LedgerAction): LedgerValue => {
@@ -131,7 +131,7 @@ test("refuses to install a recovered epoch without the operator's signed recover
   expect(vote(null, after, context(5, higher)).reply).toEqual({ type: 'moved', first: higher })
 })
 
-test('a node releases a recovery permit instead of using it for a replacement', () => {
+test('a node releases the permit that it got from a ledger recovery, instead of updating under it', () => {
   const next = plan({ roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const machine = createReplacement({
     ...{ node: NODES[3]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },

@@ -3,7 +3,7 @@ import { countSettled, hasBit, type LedgerAction } from '../../../rollout/index.
 import { image, NODES, NOW, plan } from './fixtures.ts'
 import { applied, attempt, ledgerWith, view } from './formats.ts'
 
-// A successor inherits the roster position of the host that it replaces.
+// Tests that a replacement host inherits the roster position of the host that it replaces.
 
 const p = plan({ previous: image('v1'), roster: NODES.slice(0, 2), maxFailed: 1 })
 const [old, other, fresh] = NODES as [(typeof NODES)[number], (typeof NODES)[number], (typeof NODES)[number]]

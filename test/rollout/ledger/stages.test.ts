@@ -276,7 +276,7 @@ describe('stall detection', () => {
   })
 })
 
-test('any action sequence respects the budget, zone limit and wave order, and keeps failures', () => {
+test('any action sequence respects the budget, zone limit and wave order, and never forgets a failed host', () => {
   const zones = { cap: 1, names: ['a', 'b', 'c'], of: [0, 1, 2, 0, 1] }
   const shapes: Statement<Plan>[] = [
     plan({ ...WAVES, zones, maxUnavailable: 2 }),
@@ -313,7 +313,8 @@ test('any action sequence respects the budget, zone limit and wave order, and ke
         expect(next.permits.length).toBeLessThanOrEqual(under.body.maxUnavailable)
         expect(crowdedZones(next, under.body)).toEqual([])
         if (taken.do === 'soaked') expect(now).toBeGreaterThanOrEqual(view(value).soakUntil)
-        // A stage ends by soak or promotion. With no soak or no later hosts, it ends when its last host finishes.
+        // A wave ends when its soak is over or an operator promotes it. If the plan has no soak or no hosts remain, the
+        // wave ends as soon as its last host finishes.
         const left = under.body.roster.some(
           (_, at) => ![view(next).ok, view(next).failed, view(next).writtenOff].some(bits => hasBit(bits, at)),
         )

@@ -37,7 +37,7 @@ test.each([
   ['two witnesses and two members without it', [real.id, real.id, null, null], true],
   ['two witnesses for it and one for a rival', [real.id, real.id, rival], true],
   ['two witnesses for it and two for a rival', [real.id, real.id, rival, rival], false],
-])("decides whether to accept a revoked signer's handover with %s", (_who, answers, isAccepted) => {
+])('accepts a handover signed by a revoked key only if enough members confirm it (%s)', (_who, answers, isAccepted) => {
   const witnesses = new Map(answers.map((answer, at) => [[liar, second, third, fourth][at]!, answer]))
   expect(mayExtend(knowing([founder]), [], real, witnesses)).toBe(isAccepted)
 })
@@ -52,12 +52,12 @@ interface Host {
   /** The nodes that this host knows to be revoked. */
   readonly revoked: Set<NodeId>
   readonly begun: Set<string>
-  /** Whether the host has been a member long enough to testify against a handover that it has not seen. */
+  /** Whether the host has been a member long enough to know every real handover, so that it can dispute others. */
   isUpToDate: boolean
 }
 
 /**
- * Runs one random schedule and returns the first violation. It keeps the assumptions of docs/internals/threat-model.md:
+ * Runs one random schedule and returns the first violation. The schedule stays within docs/internals/threat-model.md:
  * one member lies, a key is misused only after every host has learned of its revocation, and one honest member is up to
  * date.
  */

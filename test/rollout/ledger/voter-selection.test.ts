@@ -43,7 +43,7 @@ const electorate = (
 const all = (...indices: number[]): VoterCandidate[] => indices.map(index => steady(index))
 const nodes = (...indices: number[]): NodeId[] => indices.map(index => NODES[index]!)
 
-test('one voter becomes three and then five as members appear', () => {
+test('the voter set grows from one to three and then five as members join', () => {
   expect(grow('web', one, [steady(0)])).toBeUndefined()
   expect(grow('web', one, [steady(0), steady(1)])).toBeUndefined()
   expect(grow('web', one, [steady(0), steady(1), steady(2)])).toEqual(NODES.slice(0, 3))
@@ -90,7 +90,7 @@ test('does not change the voters unless a majority of them is reachable', () => 
   expect(grow('web', one, all(1, 2, 3), [0])).toBeUndefined()
 })
 
-test('with all voters reachable, only grows the set or improves zone spread, using stable members', () => {
+test('if all voters are reachable, picks only stable members, to grow the voter set or spread it over zones', () => {
   fc.assert(
     fc.property(
       fc.shuffledSubarray([1, 3, 5] as const, { minLength: 1, maxLength: 1 }),
@@ -128,7 +128,7 @@ test('a reachable intermittent voter does not prevent adding voters', () => {
 const THREE = nodes(0, 1, 2)
 const FIVE = nodes(0, 1, 2, 3, 4)
 
-test('the set shrinks when a voter is gone and no member can replace it', () => {
+test('the voter set shrinks when a voter is gone and no member can replace it', () => {
   expect(grow('web', FIVE, all(0, 1, 2, 3), [4])).toEqual(THREE)
   expect(grow('web', THREE, all(0, 1), [2])).toEqual(one)
 })
@@ -153,7 +153,7 @@ test('a failed voter is replaced after the delay, and sooner if one more failure
   expect([ofThree(DELAY_MS / 4 - 1), ofThree(DELAY_MS / 4)]).toEqual([undefined, nodes(0, 1, 3)])
 })
 
-test('waits longer to remove a failed voter that has no replacement, and keeps an intermittent voter', () => {
+test('without a replacement, waits longer to remove a failed voter, and never removes an intermittent one', () => {
   const after = (ms: number, ...more: VoterCandidate[]) =>
     nextVoters(electorate(THREE, [...all(0, 1), ...more], [], { 2: ms }))
   expect([after(5 * DELAY_MS - 1), after(5 * DELAY_MS)]).toEqual([undefined, one])
@@ -230,13 +230,13 @@ test('a group of three borrows a voter from another group until its failed membe
   expect(grow('web', nodes(0, 1, 3), [...all(0, 1, 2), ...borrowed(3, 4, 5)])).toEqual(THREE)
 })
 
-test('a voter that is briefly unreachable does not shrink the set', () => {
+test('a voter that is briefly unreachable does not shrink the voter set', () => {
   const members = [...all(0, 1, 2), { ...steady(3), here: false, steady: false }]
   const after = (ms: number) => nextVoters(electorate(FIVE, members, [], { 3: ms, 4: DELAY_MS }))
   expect([after(1_000), after(DELAY_MS / 4)]).toEqual([undefined, THREE])
 })
 
-test('skips unresponsive members only if the voter set keeps its size', () => {
+test('excludes unresponsive members from a new voter set, unless that would shrink the set', () => {
   const without = (...silent: number[]) =>
     chooseWithoutSilent(nextVoters, electorate(THREE, all(0, 1, 2, 3, 4, 5)), nodes(...silent))
   expect(without(3)).toEqual(nodes(0, 1, 2, 4, 5))

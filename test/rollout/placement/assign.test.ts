@@ -21,7 +21,7 @@ test.each([
   ['lost', ['b'], []],
   ['vacating', ['b'], ['a']],
 ] as const)(
-  'the replica of a host that is %s is assigned to %j, unless it is pinned',
+  'when host a is %s, its replica is assigned to %j, but a pinned replica stays on a',
   (state, assignment, outgoing) => {
     const hosts = [serving('a', { state }), host('b')]
     expect(assign(1, ['a'], hosts)).toEqual({ assignment, outgoing })
@@ -37,7 +37,7 @@ test('keeps a migrating replica until a replacement is serving', () => {
   expect(assign(1, ['a'], [from, host('b', { matches: false })]).assignment).toEqual(['a'])
 })
 
-test('scaling down keeps the replicas that serve', () => {
+test('scaling down keeps serving replicas in preference to those that are not serving', () => {
   expect(assign(1, ['a', 'b'], [host('a', { replica: 'present' }), serving('b', { load: 9 })]).assignment).toEqual([
     'b',
   ])

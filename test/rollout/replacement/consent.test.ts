@@ -60,7 +60,7 @@ test('consent does not apply to another plan or after it expires', () => {
   expect(ran(world)).toEqual([v2, v2, v2])
 })
 
-test('consent that ends during the drain cancels the update, and a rollback needs no consent', () => {
+test('cancels an update if consent ends during the drain, but rolls back without consent', () => {
   const world = guarded()
   const [host] = world.hosts as [World['hosts'][number]]
   world.submit(planFor(world, { image: v2 }))
@@ -77,7 +77,7 @@ test('consent that ends during the drain cancels the update, and a rollback need
   expect(ran(world)).toEqual([v1, v1, v1])
 })
 
-test('a manual taint reinstalls without consent, but a drift taint waits for it', () => {
+test('a slot tainted by an operator is reinstalled without consent, but one tainted by drift needs consent', () => {
   const world = guarded()
   for (const host of world.hosts) world.consent(host, until(world, 600))
   world.submit(planFor(world, { image: v2 }))

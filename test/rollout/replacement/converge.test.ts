@@ -192,7 +192,7 @@ test('a host does not converge to an image whose undo was aborted', () => {
   expect(host.all('flip')).toEqual([])
 })
 
-test('cancels a pending update when the rollout is undone, even if the image is the same', () => {
+test('cancels a pending update when a newer rollout of the same image is undone', () => {
   const host = straggler()
   host.input({ type: 'health', health: 'failing', reason: 'http 500' })
   host.run(MINUTE, 'reread')

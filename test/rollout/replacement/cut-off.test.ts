@@ -174,13 +174,13 @@ describe('crash loop detection', () => {
     return host
   }
 
-  test('fails and denies the image after five exits over ten seconds', () => {
+  test('fails the update and denies the image after five exits in ten seconds', () => {
     const { ledger, attempt } = firstHost()
     expect(attempt([...exits(5, 2_000), IN_CONTACT]).reason).toBe('5 exits in 10 s: the program ended (exit 1)')
     expect(ledger.value.denied).toEqual([image('v2')])
   })
 
-  test('fails after three exits if its command cannot be run', () => {
+  test("fails the update after three exits if the program's command cannot be run", () => {
     const { reason } = firstHost().attempt([...exits(3, 200, { cause: 'bad-command' }), IN_CONTACT])
     expect(reason).toMatch(/^the command cannot be run/)
   })
@@ -193,11 +193,11 @@ describe('crash loop detection', () => {
     ['the plan has a long deadline', exits(9, 5_000), { deadline: 600_000 }],
     ['the host was cut off', [CUT_OFF, ...exits(9, 2_000)], {}],
     ['other hosts of its quorum have no permit yet', exits(9, 2_000), { strategy: 'at-once', maxUnavailable: 3 }],
-  ] as const)('does not fail early if %s', (_, inputs, terms) => {
+  ] as const)('does not fail the update before its deadline if %s', (_, inputs, terms) => {
     expect(flipped(terms).step(...inputs)).not.toContainEqual(CHECK)
   })
 
-  test('in an at-once rollout, waits ten more seconds after every host has a permit', () => {
+  test('in an at-once rollout, reports a crash loop only ten seconds after every host has a permit', () => {
     const { ledger, step, observe } = flipped({ strategy: 'at-once', maxUnavailable: 3 })
     step(...exits(6, 2_000))
     ledger.act(grant(NODES[1]!)).act(grant(NODES[2]!))
@@ -213,7 +213,7 @@ describe('crash loop detection', () => {
     expect(ledger.app().denied).toEqual([])
   })
 
-  test('does not fail a system layer before the deadline', () => {
+  test("does not fail a system layer's update before its deadline, despite repeated exits", () => {
     const { flip, step } = firstHost(
       {},
       { system: { isRestorable: false, hasTrial: false, isOnTrial: false, report: null } },
@@ -222,7 +222,7 @@ describe('crash loop detection', () => {
     expect(step(...exits(3, 200, { cause: 'bad-command' }))).not.toContainEqual(CHECK)
   })
 
-  test('continues if the program recovers during the connectivity check, and rechecks at the deadline', () => {
+  test('keeps the image if the program recovers during the connectivity check, which repeats at the deadline', () => {
     const { step } = flipped()
     expect(step(...exits(5, 2_000), PASSING, IN_CONTACT).map(({ type }) => type)).not.toContain('persist-intent')
     expect(step(FAILING, DEADLINE_MS)).toContainEqual(CHECK)

@@ -169,7 +169,7 @@ test('finishes verification under the original plan when a newer plan starts', (
   })
 })
 
-test('retries peer confirmation with a backoff of up to one second', () => {
+test('asks peers again to confirm that the host is healthy, with a backoff of up to one second', () => {
   const waitAfter = (healthyForMs: number): number => {
     const machine = restarted('v2', { ...INTENT, minHealthy: millis(0) })
     machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
@@ -224,7 +224,7 @@ test('after a restart, a new image is verified and rolled back even if no voter 
   }
   expect(stages(restarted('v2'))).toBe('verifying')
   expect(stages(restarted('v2', { ...INTENT, failure: 'http 500' }))).toBe('reverting')
-  // The host must not go down under a permit that it may have lost.
+  // A host that has not switched images yet waits for the voters, because it may have lost its permit.
   expect(stages(restarted('v1'))).toBe('resuming')
   const machine = restarted('v2')
   stages(machine)

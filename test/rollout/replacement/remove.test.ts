@@ -27,7 +27,7 @@ test.each([
   ],
   ['failed in its first rollout', failed()],
   ['failed again with another image', failed().start('v2', { onFailure: 'stop' }).step(b, 'rolledback')],
-])('an app that %s stops after a quorum read, with no permit', (_, ledger) => {
+])('an app that %s is stopped after a quorum read, without taking a permit', (_, ledger) => {
   const { machine, step, observe } = stepper()
   expect(observe(ledger)).toEqual(['reread'])
   expect(step(read(ledger))).toEqual(['remove'])
@@ -69,7 +69,7 @@ test('an outdated quorum read neither stops the app nor cancels its removal', ()
   expect(step({ type: 'reread', asked: later(60_000), value: movedAgain.value }, 60_000)).toEqual(['remove'])
 })
 
-test('removes an app that moved to another host during a slow ledger read after a restart', () => {
+test('removes an app that moved to another host while the restarted daemon was still reading the ledger', () => {
   const { step, observe } = stepper(true, { act: 'release', token: 1, outcome: 'ok', reason: '' })
   const before = group().roll('v1', placedOn(a))
   expect(observe(before)).toEqual(['reread'])
@@ -108,7 +108,7 @@ test('a host in a protected group waits for operator consent before removing an 
   expect(step({ type: 'consent', consent: { ...consent, until: later(1_000) } })).toEqual(['reread'])
 })
 
-test('an assigned host installs the target even if its plan selected other hosts', () => {
+test("a host that is assigned a replica installs the app, even if the app's plan selected other hosts", () => {
   const { step, observe } = stepper()
   step({ type: 'removed' })
   const ledger = group().roll('v1', { ...placedOn(b), select: [['rack', 'b']] })

@@ -165,7 +165,10 @@ export function createCloud(
   const input = (instance: Instance, next: ReplacementInput): void => {
     for (const effect of instance.machine.step(cloud.now, next)) perform(instance, effect)
   }
-  /** Returns the health of the instance's successor, if any, or else its own, as in daemon/rollout/layer/layer.ts. */
+  /**
+   * Returns the health of the instance's successor, or of the instance itself if it has no successor, as in
+   * daemon/rollout/layer/layer.ts.
+   */
   const health = (instance: Instance): ReplacementInput => {
     const about = instance.launch?.instance ?? instance
     const well = about.exists && (isWell(about) || (hasty && about !== instance))

@@ -90,7 +90,7 @@ test.each([
   ['one failure', { times: 1, failure: 'it fell back' }, false],
   ['three repairs', { times: 3, failure: null }, false],
   ['two repairs', { times: 2, failure: null }, true],
-])('applies the boot attempt limit after %s, and resets it for a new plan', (_, tried, boots) => {
+])('stops booting an image after one failure or three attempts, until a new plan starts (%s)', (_, tried, boots) => {
   const ledger = group('per-app').roll('v1').roll('v2')
   const attempts = { plan: ledger.plan().id, image: image('v2'), ...tried }
   const { step, observe } = hostWith('v1', { attempts })
@@ -121,7 +121,7 @@ test('undoing the first system rollout also reverts a host outside the roster', 
   expect(desiredImage({ ...input, current: INSTALLED_SYSTEM })).toMatchObject({ type: 'stay' })
 })
 
-test("a failure that may not be the image's fault does not deny the image on a device or in its group", () => {
+test("if a device's failure may not be the image's fault, neither the device nor its group denies the image", () => {
   const ledger = group('per-app').roll('v1')
   const plan = ledger.draft('v2', { coordination: 'local', strategy: 'at-once', maxUnavailable: 3 })
   ledger.act({ type: 'start', plan })
@@ -143,7 +143,7 @@ test("a failure that may not be the image's fault does not deny the image on a d
   expect([own.value, ledger.value].map(value => isDenied(value, image('v2')))).toEqual([false, false])
 })
 
-test('a new system is healthy only if the previously healthy apps pass or were removed', () => {
+test('a new system is healthy only if each previously healthy app passes its checks or was removed', () => {
   const intent = intentOf({ before: { healthy: ['shop'], hadPeers: true } })
   const healthWith = apps => systemHealth(PASSING, apps, intent).health
   expect(healthWith({ shop: PASSING, broken: FAILING })).toBe('passing')
@@ -180,7 +180,7 @@ test('undrains a previously updated host if the next trial boot cannot be set up
   expect(step(PERSISTED)).toContainEqual({ type: 'undrain' })
 })
 
-test('does not report a host as updated during a trial boot without a permit', () => {
+test('a host on a trial boot that holds no permit does not report itself as already updated', () => {
   const { observe, step } = hostWith('v2', { hasTrial: true, isOnTrial: true })
   step(PASSING)
   expect(observe(group('per-app').roll('v1').start('v2')).map(({ type }) => type)).not.toContain('already')

@@ -8,7 +8,7 @@ import { group } from '../ledger/group.ts'
 const OUTSIDER = NODES[6]!
 const RACK_B = { select: [['rack', 'b']] as [string, string][] }
 
-/** Returns the next action of a host that runs `version` and is not in rack b. By default it is in no roster. */
+/** Returns the next action of a host that runs `version`. The host is not in rack b, nor by default in any roster. */
 function moveOf(ledger: ReturnType<typeof group>, version: string | null, rest = {}) {
   const { node = OUTSIDER } = rest as { node?: typeof OUTSIDER }
   return nextMove({
@@ -85,7 +85,7 @@ describe('a host that the plan does not list', () => {
 })
 
 describe('conditions that block convergence', () => {
-  test('an unselected host keeps its image, unless an earlier plan for the target selected it', () => {
+  test('a host that the last plan does not select updates only if an earlier plan for that image selected it', () => {
     expect(moveOf(group().roll('v1').roll('v2', RACK_B), 'v1')).toMatchObject(stays(/does not select this node/))
     expect(moveOf(group().roll('v1').roll('v2').roll('v2', RACK_B), 'v1')).toMatchObject(goesTo('v2'))
   })
@@ -135,7 +135,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(group().roll('v1').roll('v2'), 'v1', { consent })).toMatchObject(waits(/consent/))
   })
 
-  test('a host does not converge to a denied image unless it is forced', () => {
+  test('a host does not converge to a denied image unless the plan is forced', () => {
     const ledger = group().roll('v1').roll('v2').start('v2').step(NODES[0]!, 'rolledback')
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/has failed in this group/))
     expect(moveOf(ledger.roll('v2', { force: true }), 'v1')).toMatchObject(goesTo('v2'))

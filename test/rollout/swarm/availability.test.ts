@@ -7,7 +7,10 @@ const CHUNKS = 11
 test('incremental chunk counts match a full recount as peers join, leave, gain and lose chunks', () => {
   const act = fc.record({
     what: fc.constantFrom('join', 'leave', 'gained', 'lost'),
-    /** Favours transitions between complete and incomplete peers, where counting errors are most likely. */
+    /**
+     * The peer's chunk bitmap. It is often full, because counting errors are most likely when a peer changes between
+     * having all chunks and having only some.
+     */
     bits: fc.oneof(fc.constant([0xff, 0xff]), fc.constant([0xff, 0x03]), fc.tuple(fc.nat(255), fc.nat(255))),
     near: fc.boolean(),
     peer: fc.nat(),

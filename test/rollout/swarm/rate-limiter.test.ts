@@ -108,7 +108,7 @@ test('stops metered traffic at the budget until the next window, and exempts unm
     spent += far
     expect(near).toBe(4_000)
   }
-  // A remainder too small for a message stays unspent.
+  // The last bytes of the budget stay unspent if they are too few for a message.
   expect(spent).toBeGreaterThan(10_000 - 512)
   expect(spent).toBeLessThanOrEqual(10_000)
   expect(round(60_000)[0]).toBe(4_000)

@@ -7,7 +7,7 @@ import { someChunks } from '../../sim/swarm-world.ts'
 
 const TICK = 50
 /** The granularity of send credit and progress reports, in bytes. */
-const INDEX_PART_BYTES = 1_400
+const CREDIT_STEP_BYTES = 1_400
 
 function fetchOver(link: {
   rate: number
@@ -69,7 +69,7 @@ function fetchOver(link: {
       received += bytes
       const [first] = queue
       first!.left -= bytes
-      if (first!.left % INDEX_PART_BYTES < bytes) feed({ type: 'heard', peer })
+      if (first!.left % CREDIT_STEP_BYTES < bytes) feed({ type: 'heard', peer })
       if (first!.left > 0) continue
       queue.shift()
       have.add(first!.index)

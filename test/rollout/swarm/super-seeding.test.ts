@@ -25,7 +25,7 @@ test('super-seeding gives each chunk to only one downloader, but always serves o
   )
 })
 
-test('falls back to ordinary requests after one round trip if the seed gave every chunk to an unreachable peer', () => {
+test('a downloader stops super-seeding requests after one reply if all chunks went to an unreachable peer', () => {
   const chunks = someChunks(1, 2 ** 24)
   const superSeeder = createSuperSeeder(chunks.length)
   superSeeder.join().ask([...chunks.keys()], true)

@@ -220,6 +220,6 @@ test('downloaders request different chunks from the only peer that has them', ()
     return swarm.step(millis(1), ...known).flatMap(effect => (effect.type === 'request' ? effect.indexes : []))
   })
   expect(new Set(asked).size).toBe(24)
-  // A downloader with no assigned chunk still requests one, to avoid idling.
+  // Allow a few duplicates: a downloader whose share of the chunks is empty still requests one, to avoid idling.
   expect(asked.length).toBeLessThan(24 + ids.length)
 })

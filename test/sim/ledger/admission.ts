@@ -26,7 +26,7 @@ export function whyForbidden(world: World, from: Host, voter: Host, action: Ledg
   return forbidden('web', action, {
     node: from.node,
     isInGroup: true,
-    // Require signatures: assume that the compromised member joined after 0.1, or the policy sets `signedOrders`.
+    // Require signed orders, as if the compromised member had never run fleetd 0.1 or the policy set `signedOrders`.
     mayOmitSignature: false,
     openOrder: openOnce,
     isAbsent: node => broken === 'seats-unchecked' || !isListedAlive(world, voter, node),

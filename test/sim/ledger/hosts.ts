@@ -35,7 +35,8 @@ export function hear(world: World, host: Host, value: LedgerValue): void {
   if (world.broken === 'deaf' || !isOfEra(host, value)) return
   const hasChurn = world.schedule.churn !== undefined
   if (world.rogue !== undefined) adopt(world, host, value)
-  // Drop older values, as the daemon's cache does. Schedules without churn keep them, to show that this is safe too.
+  // Drop outdated values, as the daemon's cache does. Schedules without churn deliver them anyway, to show that the
+  // state machines tolerate them.
   if (hasChurn && host.heard !== undefined && value.version < host.heard.version) return
   host.heard = value
   const plans = (id: Digest) => asHeard(world, world.plan(id))

@@ -40,9 +40,9 @@ export interface Options {
   readonly voters?: number
   /** Whether hosts join and leave during the run. By default, this is on for three seeds in four. */
   readonly churn?: boolean
-  /** A short schedule with a compromised member and voters that lose their files, instead of churn. */
+  /** Runs a short schedule without churn, in which one member is compromised and voters lose their files. */
   readonly rogue?: boolean
-  /** Adds scheduled jobs and pre-deploy commands, in a ledger that has the per-app format from its first plan. */
+  /** Adds scheduled jobs and pre-deploy commands. The ledger then uses the per-app format from its first plan. */
   readonly jobs?: boolean
   readonly broken?: Broken
   /** `harshReleases` and `always` each force a race that is otherwise too rare for a quick test. See `Schedule`. */
@@ -54,8 +54,8 @@ export interface Options {
 
 const FAULTS_FOR = 12_000
 /**
- * The duration of a run with a compromised member. It ends before the faults stop and checks only safety, because that
- * member can stall a rollout anyway.
+ * The duration of a run with a compromised member. Such a run ends while faults are still being injected. It checks
+ * safety but not liveness, because a compromised member can always stall a rollout.
  */
 const ROGUE_FOR = 7_000
 /** The time limit for the group to settle after the last fault, in milliseconds. */

@@ -11,8 +11,8 @@ const KINDS: readonly Kind[] = [
 ]
 
 /**
- * Proposes an invalid plan straight to the voters with a false time, bypassing the daemon's checks. Only the voters and
- * the reducer can stop it.
+ * Proposes an invalid plan with a false timestamp directly to the voters. This bypasses the daemon's checks, so only
+ * the voters and the reducer can reject the plan.
  */
 export function intrude(world: World): void {
   const { random } = world

@@ -51,8 +51,8 @@ function checkDuringOutage(world: World, host: Host): void {
 }
 
 /**
- * Simulates an operator repairing an unhealthy layer. This applies to a layer that keeps its permit because it is
- * unhealthy after a revert and, with churn, to an idle layer.
+ * Simulates an operator repairing an unhealthy layer. A layer is repaired if it still holds its permit after a revert,
+ * or if it is idle in a schedule with churn.
  */
 export function repair(world: World, host: Host, layer: Layer): void {
   const { intent } = layer
@@ -219,7 +219,8 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       const { token, outcome, inconclusive } = effect
       if (outcome === 'rolledback') layer.hasFailedOnce = true
       if (inconclusive) tally.inconclusive += 1
-      // End the disruption, except after an ordinary skipped update, where the undrain must already have ended it.
+      // Mark the layer as back in service. An ordinary skipped update is excluded, because its undrain must already
+      // have done that.
       if (outcome !== 'skipped' || inconclusive || layer.wasEmpty) layer.disrupted = false
       world.onTurn?.(host, 'up')
       // Sometimes crash at the worst moment: the release has been sent, and any proposer may commit it later.
@@ -316,8 +317,8 @@ function permitOf({ node, heard, clock }: Host, { intent }: Layer, token: number
 }
 
 /**
- * Proposes a layer's report; with churn, only one at a time. Dropping a report is safe, because the machine repeats it
- * on every ledger value until it is recorded.
+ * Proposes a layer's report to the ledger. With churn, a report is dropped while another is in flight. That is safe,
+ * because the machine repeats the report on every ledger value until the ledger records it.
  */
 function report(world: World, host: Host, layer: Layer, effect: Report): void {
   if (layer.reporting && world.schedule.churn !== undefined) return

@@ -19,7 +19,10 @@ import type { World } from './types.ts'
 
 // Simulates operators, who submit plans, give orders, write off absent hosts, and end stuck rollouts after the faults.
 
-/** How long a host must be absent before it is written off. By then its last permit check has expired. */
+/**
+ * How long a host must be absent before it is written off. By then, the quorum read that last confirmed its permit is
+ * too old to act on.
+ */
 const AWAY = PERMIT_READ_VALID_MS + 1_000
 
 /** Proposes an action through a random host, if that host is up. Voter changes always go through a voter. */
@@ -146,7 +149,7 @@ function reconfigure(world: World): void {
   at(world, { type: 'reconfigure', voters: voters.length % 2 === 1 ? voters : voters.slice(1) })
 }
 
-/** Periodically writes off long-absent hosts that hold a permit, or that are lost and would block the plan. */
+/** Periodically writes off long-absent hosts if they hold a permit, or if they are lost and would block the plan. */
 export function writeOffs(world: World): void {
   if (world.schedule.reclaimAfterMs !== undefined && hasApps(world.watch.newest())) return
   const { fenced, permits } = world.watch.newest()

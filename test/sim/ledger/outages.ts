@@ -24,7 +24,7 @@ export function mayLoseNetwork(world: World, host: Host, deadlineMs: number, run
   agenda.add(world.now + CONTACT_CHECK_MS, check)
 }
 
-/** Whether the host detects an outage. This stays true briefly afterwards, until its peers answer again. */
+/** Whether the host detects that it is offline. Stays true briefly after the outage, until its peers answer again. */
 export const findsItselfCutOff = ({ broken, now }: World, { offlineUntil }: Host): boolean =>
   broken !== 'outage-unnoticed' && now <= offlineUntil + CONTACT_CHECK_MS
 

@@ -29,7 +29,7 @@ export function asHeard(world: World, plan: Statement<Plan> | undefined): Statem
 export const waitsForOtherApp = ({ broken }: World, { heard }: Host): boolean =>
   broken === 'pause-shared' && heard !== undefined && rolloutsOf(heard).some(({ phase }) => phase === 'paused')
 
-/** A permit that a faulty host grants itself, or undefined if it uses the ledger. */
+/** Returns the permit that a host grants itself under an injected bug, or undefined if it must ask the ledger. */
 export function ownPermit(world: World, host: Host, layer: Layer): Permit | undefined {
   const heard = world.broken && host.heard && rolloutOf(host.heard, layer.name)
   if (heard === undefined) return undefined

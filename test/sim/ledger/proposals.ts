@@ -282,7 +282,7 @@ function runProposer(
   const input = (next: ProposerInput): void => {
     // Drop input from before a restart.
     if (over || host.life !== life) return
-    // A recovery has replaced these voters.
+    // Give up if a ledger recovery has replaced the voters since this proposal began.
     if (eraOf(host.first.epoch) > era) return fail('recovered')
     for (const effect of proposer.step(host.clock(), next)) {
       switch (effect.type) {

@@ -12,7 +12,7 @@ const isAfter = (a: LedgerValue, b: LedgerValue): boolean =>
 /** Destroys enough voters and their disks to lose the quorum. */
 export function loseMajority(world: World): void {
   const { voters, successors } = world.watch.newest()
-  // Skip this during a voter change, when there are two voter sets.
+  // Do not destroy voters during a voter change, when there are two voter sets.
   if (successors !== null || !world.faulty) return
   const there = voters.filter(node => world.hosts.get(node)!.gone === false)
   const doomed = world.random.shuffle(there).slice(0, there.length - majority(voters.length) + 1)

@@ -18,7 +18,7 @@ export interface Churn {
   readonly listedMs: number
   /** The mean interval between membership changes. */
   readonly everyMs: number
-  /** How many plans in four omit `select`, as fleetd 0.1 plans do. */
+  /** The share of plans, in quarters, that omit `select` as fleetd 0.1 plans do. */
   readonly oldPlansInFour: number
 }
 
@@ -28,7 +28,7 @@ export type RarePause = 'pause-after-grant' | 'pause-in-reread' | 'pause-after-o
 export interface Schedule {
   readonly voters: number
   readonly hosts: number
-  /** The disruption budget shared by all layers in the legacy format. Per-app budgets and `cap` are never lower. */
+  /** The disruption budget shared by all layers in the legacy format. Per-app budgets and `cap` are at least this. */
   readonly k: number
   readonly apps: readonly AppSpec[]
   /** The policy's limit on the number of hosts that hold permits at once. */
@@ -67,7 +67,7 @@ export interface Schedule {
   readonly outages?: { readonly failChecks: boolean } | undefined
   /** Gives every app a scheduled job, and adds a pre-deploy command to most plans. */
   readonly jobs?: boolean
-  /** The policy's `reclaimAfter`. */
+  /** How long a host must be absent before voters reclaim its permits (the policy's `reclaimAfter`). */
   readonly reclaimAfterMs?: number | undefined
   /** Gives releases memory limits, and makes hosts too small to fit every release. */
   readonly limitsMemory?: boolean
@@ -92,7 +92,7 @@ const drawApps = (random: Random, k: number, names: readonly string[]): AppSpec[
 export function drawSchedule(random: Random, wanted: number | undefined, apart: Random): Schedule {
   const voters = wanted ?? [1, 3, 3, 3, 5, 5, 7][random.int(7)]!
   const hosts = Math.max(3, voters) + random.int(2)
-  // Mostly the new image is good; otherwise it is bad everywhere, or on one host.
+  // The host on which the new image is unhealthy: usually none (`hosts`), but sometimes all (-1) or a random one.
   const bad = [hosts, hosts, hosts, hosts, -1, random.int(hosts)][random.int(6)]!
   const k = 1 + random.int(2)
   return {
@@ -141,8 +141,8 @@ export function withRogue(schedule: Schedule, wanted: number | undefined, random
 }
 
 /**
- * Sometimes marks one layer as the system layer. System updates use every app's budget, so no app is then left
- * unrepaired.
+ * Sometimes marks one layer as the system layer. Operators then repair every app, because a system update needs room in
+ * every app's budget.
  */
 export function withSystem(schedule: Schedule, random: Random): Schedule {
   const { apps, churn } = schedule

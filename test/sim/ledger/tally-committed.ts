@@ -3,7 +3,7 @@ import { countBits, type LedgerValue } from '../../../rollout/index.ts'
 import { appOf, hasApps, isActive, type Rollout, rolloutsOf } from './checks/read.ts'
 import type { World } from './types.ts'
 
-/** Counts the events between the committed values `before` and `value`. */
+/** Adds the events that occurred between the committed values `before` and `value` to the run's tally. */
 export function tallyCommitted(world: World, before: LedgerValue, value: LedgerValue): void {
   const { tally, hosts } = world
   const lost = (node: string): boolean => hosts.get(node as NodeId)?.gone === true

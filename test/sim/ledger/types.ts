@@ -58,7 +58,7 @@ export interface Layer {
   position: { readonly seat?: NodeId }
   wakes: number
   lastInputAt: number
-  /** How far the host's clock was ahead at the last input. */
+  /** How far the host's clock was ahead of simulation time at the layer's last input. Used to detect clock jumps. */
   clockLeadMs: number
   /** Whether the layer is voluntarily out of service, which counts against the budget. Survives a restart. */
   disrupted: boolean
@@ -101,7 +101,7 @@ export interface Recall {
   lostUpTo: number
   /** The voter's state from before a snapshot restore, kept until it catches up. Hidden from the simulated daemon. */
   forgotten: VoterState | undefined
-  /** The epoch in which this process has caught up. */
+  /** The epoch in which the voter has caught up with the other voters since its daemon started. */
   caughtUp: number
   /** The requests that are waiting for the voter to catch up, by epoch. */
   readonly waiting: Map<number, (() => void)[]>
@@ -109,7 +109,7 @@ export interface Recall {
 
 export interface Host {
   readonly recall: Recall
-  /** An unverified value of a later epoch than `first`, as claimed by other members. */
+  /** A ledger value that other members have reported, from a later epoch than `first`. It has not been verified. */
   hearsay: LedgerValue | undefined
   readonly node: NodeId
   readonly layers: readonly Layer[]
@@ -137,7 +137,7 @@ export interface Host {
   /** Whether an operator has drained the host. Survives a restart. */
   drained: boolean
   lock: HostLock
-  /** When the queued writes of intents will have finished. */
+  /** The time at which the host's queued writes to its intent files will have finished. */
   intentFreeAt: number
   /** The voter's state in memory and on disk. */
   memory: VoterState | null
@@ -167,7 +167,7 @@ export type LedgerMessage =
   | { readonly type: 'request'; readonly body: VoterRequest }
   | { readonly type: 'reply'; readonly body: VoterReply }
 
-/** A proposal that waits for its host's next write. */
+/** A proposal that is queued for the host's next ledger write. */
 export interface Queued {
   readonly since: number
   readonly action: LedgerAction | null
@@ -193,7 +193,7 @@ export interface World {
   /** The orders that operators have signed. */
   readonly orders: Statement<Order>[]
   now: number
-  /** The first value after a recovery, if there was one. */
+  /** The initial value of the recovered ledger, or undefined if there has been no recovery. */
   recovery: LedgerValue | undefined
   /** True while faults are being injected. */
   faulty: boolean
@@ -271,7 +271,7 @@ export interface Checks {
   readonly leaves: LeaveCheck
   readonly denials: DenialCheck
   readonly jobs: JobCheck
-  /** Call with each committed value that is newer than all before it. */
+  /** Runs the checks on a committed value. Call it only with a value that is newer than all previous ones. */
   committed(before: LedgerValue, value: LedgerValue): void
   /** Returns a violation if an app other than `neglected` has not settled yet. Used in schedules with churn. */
   unsettled(): string | undefined
@@ -302,7 +302,7 @@ export interface TargetCheck {
   hadCompleted(plan: Plan): boolean
   /** Whether any committed value in the per-app format has shown the plan as done. */
   wasDonePerApp(plan: Plan): boolean
-  /** Records that a substitute host reported a result for the roster host `seat`, which needs no permit. */
+  /** Records that a substitute reported a result on behalf of the roster host `seat`. Such a report needs no permit. */
   reportsFor(seat: NodeId, generation: number): void
   /** Whether another host has substituted for `host` in the rollout. */
   wasStoodInFor(host: Host, rollout: Rollout): boolean
@@ -313,7 +313,7 @@ export interface TargetCheck {
  * known to be unavailable.
  */
 export interface BudgetCheck {
-  /** Records a permit request. `at` is its timestamp, which the permit copies. `layer` is omitted for a drain. */
+  /** Records a permit request. The granted permit will carry the same timestamp, `at`. Omit `layer` for a drain. */
   requested(host: Host, at: Millis, layer?: Layer): void
   committed(before: LedgerValue, value: LedgerValue): void
 }
@@ -335,7 +335,10 @@ export interface LeaveCheck {
   committed(before: LedgerValue, value: LedgerValue): void
   /** Returns a violation if an overdue rollout is waiting for a host that has left. */
   stall(rollout: Rollout, plan: Plan): string | undefined
-  /** Whether the plan's image is untried and no eligible host remains. Only an operator can end such a rollout. */
+  /**
+   * Whether no host has tried the plan's image, and no eligible host remains to try it. Only an operator can end such a
+   * rollout.
+   */
   hasNobodyToTry(rollout: Rollout, plan: Plan): boolean
 }
 

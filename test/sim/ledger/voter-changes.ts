@@ -151,8 +151,8 @@ export function handOnVote(world: World, host: Host, value: LedgerValue, done: (
 }
 
 /**
- * Refreshes the host's voter set from its own disk, then if needed from a known voter. If no majority of the known
- * voters is alive, any member may be asked.
+ * Refreshes the host's voter set from its own disk, then if needed from a known voter. If a majority of the known
+ * voters is down, the host may ask any member.
  */
 export function findVoters(world: World, host: Host): void {
   useVotersOf(host, host.disk?.first)

@@ -42,7 +42,7 @@ export function createWatch(begin: LedgerValue): Watch {
   let grants = 0
   const found = (text: string): void => void violations.push(text)
 
-  /** Checks the change from `before` to `value`, which may be several steps. */
+  /** Checks the change from `before` to `value`, which may be several writes apart. */
   const compare = (before: LedgerValue, value: LedgerValue): void => {
     if (value.generation < before.generation) found(`I4: generation ${value.generation} after ${before.generation}`)
     // A recovery may start from an old value, but generations and tokens must still grow.
@@ -85,7 +85,8 @@ export function createWatch(begin: LedgerValue): Watch {
       }
       const isNewer = isAfter(value, newest)
       if (!isNewer) {
-        // This value was seen out of order. Treat it as the newest until the time at which its successor was seen.
+        // A newer value was seen first. Insert this one just before it, with the same timestamp, to keep `recent`
+        // sorted.
         const after = recent.findIndex(entry => isAfter(entry.value, value))
         if (after > 0) recent.splice(after, 0, { at: recent[after]!.at, value })
         return
@@ -177,7 +178,8 @@ function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]
   const { watch, schedule } = world
   const { layer, generation, phase, ok, failed } = rollout
   const plan = world.plan(rollout.plan)!.body
-  // A plan without `select` does not revert images left by an aborted rollout. A recovery counts as an abort.
+  // Skip a rollback that follows an abort or a recovery, because a plan without `select` does not revert the images
+  // that an aborted rollout left on hosts.
   const aborted =
     world.recovery !== undefined || historyOf(watch.newest(), layer).some(past => past.phase === 'aborted')
   if (phase === 'aborted' || (phase === 'rolled-back' && aborted)) return
@@ -198,7 +200,7 @@ function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]
     watch.violations.push(
       `I5: generation ${generation} is ${phase} and ${astray.length} of its hosts run something else`,
     )
-  // A host that catches up after a drain may fail when the generation is done already.
+  // Skip this check in schedules with drains, where an undrained host may fail its update after the rollout is done.
   if (countBits(failed) >= plan.maxFailed && phase === 'done' && !schedule.drains)
     watch.violations.push('I7: a generation is done past its failure limit')
 }
@@ -206,7 +208,7 @@ function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]
 const isAfter = (a: LedgerValue, b: LedgerValue): boolean =>
   a.epoch > b.epoch || (a.epoch === b.epoch && a.version > b.version)
 
-/** Serializes the fields that affect decisions. */
+/** Serializes the fields of a ledger value that affect decisions, so that two values can be compared. */
 function textOf(value: LedgerValue): string {
   const permits = value.permits.map(({ token, node, kind, app }) => `${token}:${node.slice(-4)}:${kind}:${app}`)
   const rollouts = rolloutsOf(value).map(

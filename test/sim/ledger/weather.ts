@@ -32,7 +32,7 @@ export function fault(world: World): void {
       pauseFor(world, host, random.int(3_000), 'pause')
       break
     case 4:
-      // Pause long enough for the host's permit check to expire, and for an operator to write the host off.
+      // Pause long enough that the host must confirm its permit again, and that an operator may write the host off.
       if (random.int(3) === 0) pauseFor(world, host, 6_000 + random.int(14_000), 'long-pause')
       break
     case 5:

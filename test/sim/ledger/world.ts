@@ -85,7 +85,10 @@ export const isOffline = ({ now }: World, { offlineUntil }: Host): boolean => no
 
 export const isUpgraded = ({ now, schedule }: World): boolean => now >= schedule.upgradedAt
 
-/** Whether a host may use this value. A value from a recovered ledger requires the host to have that recovery. */
+/**
+ * Whether a host may use this ledger value. After a ledger recovery, the host must have received the signed recovery
+ * before it uses the new values.
+ */
 export const isOfEra = ({ recovered }: Host, { epoch }: LedgerValue): boolean =>
   eraOf(epoch) <= eraOf(recovered?.epoch ?? 0)
 
@@ -93,7 +96,7 @@ export const isOfEra = ({ recovered }: Host, { epoch }: LedgerValue): boolean =>
 export const believedBy = ({ first, hearsay }: Host): LedgerValue =>
   hearsay !== undefined && hearsay.epoch > first.epoch ? hearsay : first
 
-/** Takes the voters from a committed value, if its epoch is newer. */
+/** Updates the host's voter set from a committed value, if that value's epoch is newer than the host's. */
 export function useVotersOf(host: Host, first: LedgerValue | undefined): void {
   if (first === undefined || first.epoch <= host.first.epoch || first.successors !== null) return
   host.first = first
@@ -151,7 +154,7 @@ function newLayer({ name, isRelease, isSystem = false }: AppSpec, current: Diges
   }
 }
 
-/** Adds a host whose configured layers run this version, or nothing for 0. Its daemon is not started yet. */
+/** Adds a host without starting its daemon. Its configured layers run `version`, or are empty if `version` is 0. */
 export function addHost(world: World, node: NodeId, version: number): Host {
   const layers = world.schedule.apps.map(app =>
     newLayer(app, app.isRelease ? null : (imagesOf(app.name)[version - 1] ?? null)),

@@ -14,14 +14,17 @@ export class Hardware {
     intent: null,
     attempts: null,
   }
-  /** The image of every boot. */
+  /** The images that the machine has booted, in order. */
   readonly boots: Digest[] = []
   booted: SlotName = 'a'
   isManaged = false
   /** The number of steps taken so far. `faults` maps a step number to the reset or daemon kill that replaces it. */
   steps = 0
   readonly faults = new Map<number, 'reset' | 'kill'>()
-  /** Whether a reset hit a trial boot before fleetd's first write, which is indistinguishable from a kernel panic. */
+  /**
+   * Whether the machine was reset during a trial boot, before fleetd wrote anything to disk. fleetd cannot distinguish
+   * such a reset from a kernel panic.
+   */
   wasResetUnseen = false
   private life = 0
   private hasTimer = false

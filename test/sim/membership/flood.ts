@@ -74,7 +74,10 @@ export function createFloods(init: FloodsInit): Floods {
     for (let left = copies; left !== 0; left &= left - 1) if (weather.dropped(from, to)) kept ^= left & -left
     return kept
   }
-  /** Forwards the messages in one bitset word. `spared` is 1 if they came from a neighbour, which gets no copy. */
+  /**
+   * Forwards the messages in one bitset word. `spared` is the number of neighbours left out of the traffic count: 1 for
+   * the neighbour that sent the messages, or 0 if they originate here.
+   */
   const send = (from: Process, convoy: Convoy, word: number, bits: number, spared: 0 | 1): void => {
     const copies = Math.max(0, from.peers.length - spared)
     for (let left = bits; left !== 0; left &= left - 1) {

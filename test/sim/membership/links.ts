@@ -24,7 +24,8 @@ export interface Links {
   open(from: Process, to: Process): void
   dial(from: Process, effect: Extract<MembershipEffect, { type: 'connect' }>): void
   /**
-   * Simulates a TCP probe, which the kernel answers even for a paused process. One of four round trips must succeed.
+   * Simulates a TCP probe, which the kernel answers even for a paused process. The probe succeeds if any of four
+   * attempts completes a round trip.
    */
   tcpProbe(from: Process, effect: Extract<MembershipEffect, { type: 'tcpProbe' }>): void
   deliver(from: Process, to: NodeId, input: MembershipInput): void

@@ -19,7 +19,7 @@ interface Plan {
   readonly assembles: number
   /** One in this many schedules also gossips the health reports of non-intermittent members. */
   readonly vitals: number
-  /** One in this many schedules encodes and decodes frames, which takes a third of its run time. */
+  /** One in this many schedules encodes and decodes its frames. Doing so takes a third of a schedule's run time. */
   readonly coded: number
   readonly steps: number
   /** The maximum random wait after a step: usually `brief`, but `long` for one in `seldom` steps. */
@@ -36,7 +36,10 @@ const SMALL_PLAN: Plan = {
   waits: { brief: 3_000, seldom: 4, long: 60_000 },
   rest: 30_000,
 }
-/** Large fleets get fewer, shorter steps: a step's cost is quadratic in size, and most effects end within seconds. */
+/**
+ * Large fleets get fewer steps and shorter waits. The CPU time of a step is quadratic in the fleet size, and most of
+ * its effects end within seconds.
+ */
 const LARGE_PLAN: Plan = {
   losses: [0, 0, 0, 0, 0, 0, 0, 0, 0.01, 0.05, 0.1, 0.3],
   assembles: 12,
@@ -55,8 +58,9 @@ function generatorOf(seed: number): Random {
 }
 
 /**
- * Picks a fleet size. Doubling the size costs about eight times as much, so it is an eighth as likely. Between 50 and
- * 200, the median is 67, 20% exceed 100 and 5% exceed 150.
+ * Picks a random fleet size, favouring small fleets. A fleet twice as large takes about eight times as long to
+ * simulate, so it is picked an eighth as often. For sizes from 50 to 200, the median is 67, 20% exceed 100 and 5%
+ * exceed 150.
  */
 export function sizeBetween(least: number, most: number, seed: number): number {
   const share = generatorOf(seed).float()
@@ -92,7 +96,7 @@ export function runSchedule(options: Partial<WorldOptions> & { seed: number }): 
     for (const host of world.hosts) if (host.process === undefined && !host.left && random.int(3) > 0) world.start(host)
     world.until('agreed', world.agreed, SETTLES_IN)
     world.run(plan.rest)
-    // Ongoing loss causes occasional suspicions, which clear once it ends.
+    // Stop the packet loss before checking again, because loss keeps causing occasional suspicions.
     world.lose(0)
     world.until('agreed still', world.agreed, SETTLES_IN)
   } catch (error) {

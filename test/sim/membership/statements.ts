@@ -16,7 +16,7 @@ import type { Host, WorldOptions } from './types.ts'
 
 const KINDS = ['record', 'vitals', 'suspicion', 'dismissal'] as const
 
-/** Simulated signed statements. Only `signer` can create them, so they need no real signature. */
+/** Simulated signed statements. They need no real signature, because the simulation creates them only in `signer`. */
 export interface Statements {
   signer(host: Host, clock: () => number): <T>(kind: StatementKind<T>, content: T) => Statement<T>
   /** Returns the statement for these bytes. */

@@ -31,7 +31,7 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
   const disturbedUntil = new Float64Array(hosts.length)
   /** Hosts that some node may list as failed. */
   const accused = new HostSet(hosts.length)
-  /** For each responsive host, the nodes that list it as failed and since when, by the simulator's own clock. */
+  /** For each responsive host, the nodes that wrongly list it as failed, and since when in simulation time. */
   const wronged = new Map<Host, Map<Process, number>>()
   const told = (process: Process, other: Host, event: MemberEvent): void => {
     const { host, failed } = process

@@ -23,7 +23,7 @@ export interface Weather {
 
 export function createWeather(count: number, random: Random, share: number): Weather {
   let loss = share
-  /** One-way cuts, keyed by their endpoints. `splits` holds each host's side of each partition. */
+  /** `blocked` holds the one-way cuts, keyed by their endpoints. `splits` holds each host's side of each partition. */
   const blocked = new Set<number>()
   const splits: Int32Array[] = []
   const severed = new Set<Host>()

@@ -201,7 +201,10 @@ export function createWorld(options: WorldOptions): World {
     if (first !== undefined && first !== host && host.disk.peers.length === 0)
       step(process, { type: 'join', peer: undefined, addresses: [first.address] })
   }
-  /** Starts a converged fleet without discovery: one machine learns all members, and the rest copy it and connect. */
+  /**
+   * Starts a converged fleet without discovery: one node learns all members, and the others copy its member list and
+   * connect to their neighbours.
+   */
   const startTogether = (together: readonly Host[] = hosts): void => {
     for (const host of together) host.disk.epoch += 1
     const first = boot(together[0]!).machine

@@ -123,7 +123,8 @@ class ImageArchive {
   }
 
   /**
-   * Parses a manifest. Returns undefined for an index or an unreadable blob, which only fails later if it is needed.
+   * Parses a manifest. Returns undefined for an index or an unreadable blob. An unreadable blob causes an error only if
+   * a later step needs it.
    */
   private async manifestOf({ digest }: BlobDescriptor): Promise<z.infer<typeof manifestSchema> | undefined> {
     const blob = this.store.get(digest)
@@ -131,8 +132,8 @@ class ImageArchive {
   }
 
   /**
-   * Returns an entry's OCI manifest. Docker 25.0 wrote these with wrong layers, so such a manifest is rebuilt from
-   * manifest.json, which is correct and is what `docker load` reads.
+   * Returns an entry's OCI manifest. Docker 25.0 wrote OCI manifests that list the wrong layers. Such a manifest is
+   * rebuilt from the archive's manifest.json, which is correct and is what `docker load` reads.
    */
   private async repaired(entry: BlobDescriptor): Promise<ContentBlob> {
     const manifest = await this.manifestOf(entry)

@@ -28,7 +28,10 @@ export interface Response {
 
 export const isLoopback = ({ hostname }: URL): boolean => /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname)
 
-/** Throws for an unsafe URL. Plain HTTP must stay on loopback, and only a loopback registry may point to loopback. */
+/**
+ * Throws for an unsafe URL. Plain HTTP is allowed only on loopback, and a loopback URL is allowed only if the registry
+ * itself is on loopback.
+ */
 export function assertAllowed(url: URL, registry: URL): void {
   if (isLoopback(url) ? isLoopback(registry) && /^https?:$/.test(url.protocol) : url.protocol === 'https:') return
   const why = isLoopback(url) ? 'is on this machine' : 'is not HTTPS'

@@ -73,7 +73,10 @@ export interface ContainerOrigin {
   has(descriptor: BlobDescriptor): boolean
   /** Whether a manifest's configuration and layers are available. An archive may contain only the manifest. */
   isComplete?(descriptor: BlobDescriptor): Promise<boolean>
-  /** The digest of the first manifest with the requested name. fleetctl 0.2 ignored the archive's other platforms. */
+  /**
+   * The digest of the archive's first manifest with the requested name. It is needed to reproduce releases of fleetctl
+   * 0.2, which used only that manifest and ignored the other platforms.
+   */
   readonly firstNamed?: string | undefined
   /** Fetches a manifest or blob. Throws if its bytes do not match the digest. */
   fetch(descriptor: BlobDescriptor, kind: 'manifests' | 'blobs'): Promise<ContentBlob>

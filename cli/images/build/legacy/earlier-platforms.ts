@@ -1,5 +1,6 @@
-// Version 0.2 chose the first image whose platform started with the wanted name, ignoring variants. This module keeps
-// that choice while such a release is deployed, so that redeploying an unchanged file changes nothing.
+// fleetctl 0.2 chose the first image whose platform started with the wanted name, ignoring variants. If the app's
+// current release was built that way, this module makes the same choice, so that redeploying an unchanged deploy file
+// produces the same release.
 import { type Digest, type Platform, platformName } from '../../../../protocol/index.ts'
 
 interface Offer {

@@ -6,7 +6,10 @@ import type { Digest } from '../../../../protocol/index.ts'
 import type { BlobWriter } from '../blob-writer.ts'
 import { RETENTION_MS, type Staging } from '../staging.ts'
 
-/** Moves blobs that fleetd 0.1 staged as whole files into the store. After a failure, the rest stays for next time. */
+/**
+ * Moves the blobs that fleetd 0.1 staged as whole files into the store. If one fails, the remaining files are left for
+ * the next start.
+ */
 export async function importStagedFiles(
   directory: string,
   staging: Staging,

@@ -4,8 +4,8 @@ import { ACCESS_PATH, type AccessView } from '../access-view.ts'
 import { useAnswer } from './live.ts'
 
 /**
- * How often the page polls its access level: quickly until the first response, which rendering waits for, then slowly
- * in case the daemon restarts with another setting.
+ * How often the page polls its access level. It polls quickly until the first response, because nothing is rendered
+ * before then. It keeps polling slowly, in case the daemon restarts with another setting.
  */
 const POLL_MS = { first: 500, later: 10_000 }
 

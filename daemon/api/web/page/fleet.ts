@@ -1,7 +1,8 @@
 import type { LayerState, MembersChange, MemberView, RolloutStatusView } from '../../../../protocol/index.ts'
 
 /**
- * A member, with `isReplacing` set while it holds a rollout permit. In large fleets, health reports omit that state.
+ * A member, with `isReplacing` set while it holds a rollout permit. The flag is needed because, in large fleets, health
+ * reports do not show that a layer is being replaced.
  */
 type ListedMember = MemberView & { readonly isReplacing?: true }
 

@@ -4,11 +4,11 @@ import { createFleetReader, type Fleet, NOBODY } from './fleet.ts'
 
 /** Milliseconds before reopening a stream that the daemon refused. */
 const RETRY = 3_000
-/** The daemon's time limits in seconds: for a poll, the first load of a long list, and a document submission. */
+/** How many seconds the daemon may take to answer a poll, the first request for a long list, and a submission. */
 const WAIT_SECONDS = { poll: 5, first: 120, send: 10 }
 /** Milliseconds before retrying a failed one-off request. */
 const ONCE_MORE = 30_000
-/** Extra milliseconds before a poll is abandoned, because a dead SSH tunnel gives no error. */
+/** Milliseconds to wait beyond the daemon's time limit before aborting a poll, as a dead SSH tunnel gives no error. */
 const SILENCE = 10_000
 
 export type Connection = 'connecting' | 'live' | 'lost'

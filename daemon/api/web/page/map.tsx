@@ -87,7 +87,7 @@ function CellView({ cell, pitch }: { cell: Cell; pitch: number }) {
     .join(', ')
   const trouble = CONDITIONS.some(condition => isTrouble(condition) && counts[condition] > 0)
 
-  // One path per condition instead of one element per member keeps 5,000 marks cheap to render.
+  // Draw one SVG path per condition, not one element per member, so that 5,000 icons render quickly.
   const paths = new Map<Condition, string>()
   let at = 0
   for (const condition of CONDITIONS)

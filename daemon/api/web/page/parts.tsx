@@ -7,7 +7,7 @@ import type { RequestState } from './live.ts'
 import { membersLink } from './route.ts'
 import type { Counts } from './summary.ts'
 
-// Small shared components. Colour is never the only signal: a word or a shape always repeats it.
+// Small shared components. Anything that they show by colour is also shown by a word or a shape.
 
 /** The status icon for a member's condition. Icons differ in shape as well as in colour. */
 export function Mark({ condition }: { condition: Condition }) {

@@ -16,7 +16,8 @@ export interface Checks {
 
 /**
  * Creates the check runner. `onChange` is called when a result changes `health`, never from within `reset` or `stop`.
- * `foreignAnswer` fails a passing check that another process answered; it is skipped once a pass has been accepted.
+ * Until a check has passed once, each successful probe is confirmed with `foreignAnswer`, which returns an error
+ * message if a process other than the program answered.
  */
 export function createChecks(
   configs: readonly Check[],

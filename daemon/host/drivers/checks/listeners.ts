@@ -14,7 +14,7 @@ export interface Listener {
 
 const TCP_LISTEN = '0A'
 const UNIX_LISTENING = '00010000'
-/** The highest file descriptor searched for listeners. Servers open them early, before any number of connections. */
+/** The highest file descriptor searched. Servers listen before accepting connections, so listeners have low numbers. */
 const MAX_DESCRIPTOR = 4096
 
 const isLoopback = (address: string): boolean => address === '::1' || (isIP(address) === 4 && /^127\./.test(address))

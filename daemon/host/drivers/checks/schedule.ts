@@ -1,12 +1,13 @@
 import { advance, type Check, type CheckTally, UNKNOWN } from './health.ts'
 
 const MIN_EARLY_WAIT_MS = 100
-/** The delay between extra startup probes, as a share of the program's uptime. It allows fewer than 100 in an hour. */
+/** The delay between extra startup probes, as a fraction of the program's uptime. Fewer than 100 run in an hour. */
 const EARLY_WAIT_SHARE = 1 / 8
 
 /**
- * A check's probe schedule. Until its first success or verdict, extra "early" probes run between the regular ones to
- * detect readiness sooner, and their failures do not count. Times are milliseconds since the program started.
+ * A check's probe schedule. Until the check first succeeds or is marked failing, extra "early" probes run between the
+ * regular ones to detect readiness sooner. Their failures do not count. Times are milliseconds since the program
+ * started.
  */
 export interface CheckSchedule {
   readonly tally: CheckTally

@@ -63,7 +63,8 @@ function remappedAccess(map: IdMap, user: ContainerUser): Access {
 /** Manages the ownership and permissions of an app's data directory (FLEET_DATA). */
 export class AppData {
   /**
-   * `record` is a file that caches the uid that owns the whole tree. It is deleted when another user may write there.
+   * `record` is the path of a file that remembers which uid owns all of the app's data. The file is deleted whenever
+   * another user may write to the data directory.
    */
   constructor(
     readonly path: string,
@@ -117,7 +118,7 @@ export class AppData {
   }
 }
 
-/** Sets a mode, retrying without the setgid bit, which the systemd unit forbids. Containers can write without it. */
+/** Sets a mode. On failure, retries without setgid, which fleetd's systemd unit forbids and containers do not need. */
 export const setMode = (path: string, mode: number): Promise<void> =>
   chmod(path, mode).catch(() => chmod(path, mode & 0o777))
 
@@ -131,7 +132,10 @@ function remapped({ uids, gids }: IdMap, { uid, gid }: Owner): Owner | undefined
   return isMapped(uids, uid) && isMapped(gids, gid) ? undefined : { uid: into(uids, uid), gid: into(gids, gid) }
 }
 
-/** Changes owners recursively, without following symlinks. `top` is changed last, so an interrupted run is repeated. */
+/**
+ * Changes owners recursively, without following symlinks. `top` is changed last, so that after an interruption its old
+ * owner shows that the change must be repeated.
+ */
 async function changeOwners(top: string, ownerFor: (found: Owner) => Owner | undefined): Promise<void> {
   const change = ({ path, info }: PathHandle): void => {
     const owner = ownerFor(info)

@@ -15,8 +15,8 @@ import { type ContainerUser, findUser } from './user.ts'
 import { VolumePins } from './volume-pins.ts'
 
 /**
- * The supervisor captures the output and runs the checks, so the engine does neither. Containers may not create device
- * nodes, because those in FLEET_DATA would work on the host.
+ * The supervisor captures the output and runs the checks, so the engine does neither. MKNOD is dropped because a device
+ * node that a container created in FLEET_DATA would also be usable on the host.
  */
 const FIXED_FLAGS = ['--pull=never', '--log-driver=none', '--no-healthcheck', '--cap-drop=MKNOD']
 const KILLED_EXIT_CODE = '137'
@@ -99,7 +99,7 @@ export class Container {
     return { command: [engine.name, 'run', ...flags, ...program], env: environment.client }
   }
 
-  /** Whether the exited container was OOM-killed. Only containers with a memory limit remain to be inspected. */
+  /** Whether the exited container was OOM-killed. Works only with a memory limit, as other containers run with --rm. */
   async ranOutOfMemory(engine: Engine): Promise<boolean> {
     const format = '--format={{.State.OOMKilled}} {{.State.ExitCode}}'
     const state = await call(engine, ['container', 'inspect', format, this.name]).catch(() => '')

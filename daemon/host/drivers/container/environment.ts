@@ -5,8 +5,9 @@ import type { ProgramInstance } from '../runtime.ts'
 const MAX_LINE_BYTES = 65_000
 
 /**
- * The name suffixes allowed for multi-line or very long secrets. These do not fit an env file and pass through the
- * engine client's environment, where other names could affect the client, its helpers or the dynamic loader.
+ * The name suffixes allowed for multi-line or very long secrets. Such secrets do not fit an env file, so they are
+ * passed in the environment of the podman or docker client. Arbitrary names there could affect the client, its helpers
+ * or the dynamic loader.
  */
 const SECRET_ENDINGS = ['KEY', 'CERT', 'CERTIFICATE', 'CA', 'PEM', 'JSON', 'SECRET', 'TOKEN', 'PASSWORD', 'CREDENTIALS']
 const ENGINE_PREFIX = /^(_|(BUILDAH|BUILDKIT|CONTAINERS?|DOCKER|FLEET|LD|OTEL|PODMAN|REGISTRY|SSH|STORAGE|XDG)_)/

@@ -23,7 +23,8 @@ export function remappedRanges(file: string, root: number): IdRange[] {
   const owner = entries.find(({ range }) => range.start === root)
   if (owner === undefined) return [{ start: root, count: USUAL_COUNT }]
   const ranges = entries.filter(({ account }) => account === owner.account).map(({ range }) => range)
-  // Some versions of Docker sort the ranges, and others keep the order of the file.
+  // Some Docker versions sort the ranges, and others keep the file's order. Root's range always comes first, so sort
+  // only if it is not already first in the file.
   return ranges[0] === owner.range ? ranges : ranges.toSorted((a, b) => a.start - b.start)
 }
 

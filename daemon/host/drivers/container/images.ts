@@ -42,8 +42,8 @@ export class EngineImages {
   }
 
   /**
-   * Removes an image from the engine, along with the images of deleted slots, because the driver does not unload an
-   * image that was staged but never started.
+   * Removes an image from the engine. Also removes the images of deleted slots, because the driver never calls `unload`
+   * for an image that was staged but not started.
    */
   async unload(engine: Engine, image: Digest): Promise<void> {
     const recorded = [...(await this.recorded())]

@@ -45,7 +45,7 @@ const configSchema = z.object({
 export interface LayoutImage {
   readonly config: string
   readonly layers: readonly string[]
-  /** The image's USER. Empty: root. */
+  /** The image's USER. Empty means root. */
   readonly user: string
   /** The image's ENV, as NAME=VALUE. */
   readonly env: readonly string[]
@@ -91,7 +91,7 @@ export async function readLayout(slot: string): Promise<LayoutImage> {
     )
   const paths = new Set(['index.json'])
   for (const path of paths) {
-    // An index may list platforms that were not copied.
+    // The manifest may be missing, because an index can list platforms that were not copied into the layout.
     const document = await read(documentSchema, path)
     if (document === undefined) continue
     if ('manifests' in document) {

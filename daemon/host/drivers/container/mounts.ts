@@ -133,7 +133,10 @@ async function prepareVolume(
   }
 }
 
-/** True if only root can write to these directories. Pass parents first, so that each path checked is already safe. */
+/**
+ * True if only root can write to these directories. List parents first, so that no other user can swap a directory
+ * after it has been checked.
+ */
 async function onlyRootChanges(directories: readonly string[]): Promise<boolean> {
   for (const directory of directories) {
     const { uid, mode } = await lstat(directory)

@@ -33,8 +33,9 @@ function unknown(kind: 'user' | 'group', name: string): never {
 }
 
 /**
- * The ids of `[USER][:GROUP]`, by the engines' rules: a number is always an id, the first matching entry counts, and
- * the group defaults to that of the user's account, or to 0 without one. Throws `refused` for an unknown name.
+ * Resolves `[USER][:GROUP]` to a uid and gid as podman and Docker do. A number is always an id, and the first matching
+ * entry wins. The group defaults to the user's primary group, or to 0 if the user has no passwd entry. Throws `refused`
+ * for an unknown name.
  */
 export async function resolveUser(user: string, read: ImageFile): Promise<ContainerUser> {
   const [name = '', group = ''] = user.split(':')
@@ -49,7 +50,7 @@ export async function resolveUser(user: string, read: ImageFile): Promise<Contai
   return { uid, gid: gid ?? unknown('group', group) }
 }
 
-/** Resolves a user in an image, through a container called `scratch` that never starts. */
+/** Resolves a user by reading the image's files from a temporary, never-started container. `scratch` is its name. */
 export async function findUser(engine: Engine, image: string, user: string, scratch: string): Promise<ContainerUser> {
   const create = async (): Promise<void> => {
     await removeContainer(engine, scratch, 0)

@@ -18,8 +18,8 @@ const SCRIPT_TIMEOUT_MS = 60_000
 const CAP_SYS_ADMIN = 1n << 21n
 
 /**
- * The script that bind-mounts a volume. It also verifies a directory before mounting it, because a recursive mount of
- * the wrong one would copy the host's mounts.
+ * The script that bind-mounts a volume and verifies that the right file was mounted. A directory is also verified
+ * beforehand, because recursively mounting the wrong one would duplicate the host's mounts.
  */
 const PIN = `
   path=$1 checked=$2 pin=$3
@@ -37,7 +37,10 @@ const PIN = `
   fi
   assert_checked "$pin"`
 
-/** The script that removes the bind mounts. `--make-rslave` keeps disks mounted inside the original volume. */
+/**
+ * The script that removes the bind mounts. `--make-rslave` stops the unmount from propagating to disks that are mounted
+ * inside the original volume.
+ */
 const RELEASE = `
   for pin in "$1"/*; do
     if mount --make-rslave "$pin" 2>/dev/null; then umount -l "$pin"; fi
@@ -53,7 +56,10 @@ const THROUGH_SYSTEMD = [
 
 const hasSystemd = (): boolean => existsSync('/run/systemd/system')
 
-/** Whether this daemon can create mounts that the engine sees. It makes no test mount, which an app could sabotage. */
+/**
+ * Whether this daemon can create mounts that the engine sees. This is inferred instead of tested with a mount, because
+ * an app could make a test mount fail.
+ */
 export function canPinVolumes(): boolean {
   const own = (file: string): string => readFileSync(`/proc/self/${file}`, 'latin1')
   // A bind-mounted engine socket means that fleetd runs in a container, whose mounts the engine cannot see.

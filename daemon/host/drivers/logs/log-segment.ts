@@ -1,7 +1,7 @@
 // A log file and its index, PATH.index, which says when each part of the file was written.
 //
-// The index is a header and then one entry for each time that the file was seen to have grown: its length, and its
-// modification time. The header places the file in the log as a whole, so that a position stays valid across rotation.
+// The index is a header followed by entries. Whenever the file is seen to have grown, an entry records its length and
+// modification time. The header holds the file's offset in the whole log, so that positions stay valid across rotation.
 import { createHash } from 'node:crypto'
 import { constants } from 'node:fs'
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'

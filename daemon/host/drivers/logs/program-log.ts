@@ -13,8 +13,8 @@ import { WriterProcess } from './writer-process.ts'
 export const PIPE_FILE = 'app.pipe'
 
 /**
- * An open flag that marks the output descriptor that fleetd passes to a program. The flag shows in /proc and cannot be
- * cleared, and a shell's `>>` does not set it.
+ * An open(2) flag used only as a marker, to recognise the output descriptor that fleetd passes to a program. It is
+ * visible in /proc and cannot be cleared, and a shell that opens the same file with `>>` does not set it.
  */
 export const INHERITED_FLAG = constants.O_NOFOLLOW
 

@@ -23,9 +23,9 @@ export const without = (words: readonly string[], ...keys: readonly string[]): s
 export const bootedOptions = async (): Promise<string[]> => wordsOf(await readFile('/proc/cmdline', 'utf8'))
 
 /**
- * Builds a /bin/sh script that runs as PID 1 and starts the reset timer before the init system. The timer therefore
- * needs only a shell, and also resets a boot that hangs. The script avoids quotes, which boot loaders mangle, and
- * mounts /dev because a background job needs /dev/null.
+ * Builds a /bin/sh script that runs as PID 1 and starts the reset timer before the init system. The timer depends only
+ * on the shell, so it fires even if init hangs. The script avoids quotes, which boot loaders mangle, and mounts /dev
+ * because a background job needs /dev/null.
  */
 export const timerScript = (seconds: number, init = '/sbin/init'): string =>
   `test -c /dev/null || mount -t devtmpfs dev /dev; (sleep ${seconds}; test -e ${COMMITTED} && exit; ` +
@@ -33,7 +33,7 @@ export const timerScript = (seconds: number, init = '/sbin/init'): string =>
 
 /** Returns the kernel options for a trial boot, which resets the machine unless it is committed within `seconds`. */
 export function trialOptions(words: readonly string[], seconds: number): string[] {
-  // The kernel passes to init only what follows `init=`.
+  // Put the timer's arguments last, because the kernel passes to init only the arguments that follow `init=`.
   const end = words.includes('--') ? words.indexOf('--') : words.length
   const init = [optionOf(words, 'init') ?? '/sbin/init', ...words.slice(end + 1)].join(' ')
   const timer = ['init=/bin/sh', '--', '-c', `"${timerScript(seconds, init)}"`]

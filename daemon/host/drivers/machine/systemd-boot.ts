@@ -27,9 +27,10 @@ const variablePath = (name: string): string =>
   `/sys/firmware/efi/efivars/LoaderEntry${name}-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f`
 
 /**
- * Controls systemd-boot using only files. A trial entry has the highest version and a boot counter of 1 in its file
- * name. The boot loader decrements the counter and then sorts the entry last. A committed entry has no counter, so
- * resets cannot exhaust it. `fleetd/SLOT.entry` keeps a slot's boot settings even while the slot has no entry.
+ * Controls systemd-boot using only files. A trial entry has the highest version, so it boots first, and a boot counter
+ * of 1 in its file name. That boot uses up the counter, and the boot loader then sorts the entry last. A committed
+ * entry has no counter, so it survives any number of resets. `fleetd/SLOT.entry` keeps a slot's boot settings even
+ * while the slot has no entry.
  */
 export class SystemdBoot implements BootLoader {
   readonly needsEfi = true

@@ -2,8 +2,8 @@ import type { ProcessIdentity } from '../../../base/state/index.ts'
 import { hasVariable, listProcesses, processInfo, sendSignal, userOf } from './process-table.ts'
 
 /**
- * Signals the process group of `leader`, even if that has exited. POSIX does not reuse the id of a group that has
- * members, so if another process has the pid now, the group is empty and nothing is signalled.
+ * Signals the process group of `leader`, even if the leader has exited. Does nothing if the leader's pid has been
+ * reused: POSIX allows that only once the group is empty.
  */
 export async function signalGroup(leader: ProcessIdentity, signal: NodeJS.Signals): Promise<void> {
   const holder = processInfo(leader.pid)

@@ -44,7 +44,7 @@ export interface ProgramSpec {
   invocation(): Promise<Invocation>
   /** Returns the host variables that the current run uses, to be saved in the run's record. */
   variables?(): Variables | undefined
-  /** Replaces the stop signal, and may be called repeatedly. Processes that remain afterwards are killed. */
+  /** Called instead of sending the stop signal, possibly repeatedly. Processes that remain afterwards are killed. */
   readonly stop?: (() => Promise<void>) | undefined
   /** Returns the cause of an unexpected exit, if known. */
   exitCause?(): Promise<ExitCause | undefined>

@@ -36,7 +36,7 @@ export class RunProcesses {
   /** The processes found by the last scan. They still count as part of the run after their parent exits. */
   private known: readonly ProcessInfo[] = []
   private killAt = Number.POSITIVE_INFINITY
-  /** The leader's ancestors, once known. No other process older than the run can become the parent of its orphans. */
+  /** The leader's ancestors, once known. They are the only older processes that can adopt the run's orphans. */
   private ancestors: ReadonlySet<number> | undefined
 
   constructor(private readonly run: ProgramRun) {}
@@ -144,7 +144,8 @@ export class RunProcesses {
   private mayBelong(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>, helpers: ReadonlySet<number>): boolean {
     if (this.isOlder(info) || info.pid === process.pid || info.session === 0) return false
     if (info.group === this.run.leader?.pid) return true
-    // A process cannot join an existing session, so one in a session older than the run has merely copied a marker.
+    // Exclude a process whose session is older than the run. No process can join an existing session, so this one is
+    // not descended from the run and has only copied a marker.
     const sessionLeader = all.get(info.session)
     if (sessionLeader !== undefined && this.isOlder(sessionLeader)) return false
     let above: ProcessInfo | undefined = info
@@ -201,7 +202,10 @@ function ancestorsOf(
   return undefined
 }
 
-/** Whether a process is alive and can be signalled. Waiting for one that cannot, as under sudo, might never end. */
+/**
+ * Whether a process is alive and can be signalled. One that cannot be signalled, such as a command under sudo, counts
+ * as gone, because waiting for it might never end.
+ */
 function isRunning({ pid, startTime }: ProcessIdentity): boolean {
   const info = processInfo(pid)
   return info?.startTime === startTime && !info.hasEnded && sendSignal(pid, 0)

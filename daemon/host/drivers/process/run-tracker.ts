@@ -11,7 +11,10 @@ const ADOPTED_POLL_MS = 250
 /** How long to wait for the container engine's client to exit after a stop, and how often to repeat the stop. */
 const CLIENT_EXIT_MS = 20_000
 const STOP_RETRY_MS = 1_000
-/** The delays between process scans of a new run. The scans find children without markers before their parent exits. */
+/**
+ * The delays between process scans of a new run. A child that has lost its run markers can only be traced through its
+ * parent, so it must be found before the parent exits.
+ */
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 
 interface RunTrackerInit {
@@ -78,9 +81,9 @@ export class RunTracker {
   }
 
   /**
-   * Repeats `stop` until the engine's client exits, because a stop misses a container that is still starting. Podman
-   * must not be interrupted while it sets up or removes a network: stale NAT rules would hide the next container's
-   * ports.
+   * Repeats `stop` until the engine's client exits, because a stop misses a container that is still starting.
+   * Signalling the client instead could interrupt podman while it sets up or removes a network, leaving stale NAT rules
+   * that make the next container's ports unreachable.
    */
   private async stopThroughRuntime(processes: RunProcesses, stop: () => Promise<void>): Promise<void> {
     await stop()

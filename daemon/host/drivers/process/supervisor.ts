@@ -237,12 +237,13 @@ function reasonOf(state: State): string {
   }
 }
 
-/** Restart delays in milliseconds. They double from `first` to `last`, and reset after a run of `settledAfter`. */
+/** Restart delays in milliseconds. They double from `first` to `last`, and reset once a run lasts `settledAfter`. */
 export const RESTART_MS = { first: 200, last: 30_000, settledAfter: 10_000 } as const
 
 /**
- * The delay after `failures` consecutive failures (from 1): between half and all of the doubled delay, so that hosts
- * that fail together do not restart together ("equal jitter", M. Brooker, Exponential Backoff And Jitter, 2015).
+ * The delay after `failures` consecutive failures (at least 1). It is a random 50 to 100% of the exponential backoff,
+ * so that hosts that fail together do not restart together ("equal jitter", M. Brooker, Exponential Backoff And Jitter,
+ * 2015).
  */
 export function restartDelay(failures: number, random: Random): number {
   const full = Math.min(RESTART_MS.last, RESTART_MS.first * 2 ** Math.min(failures - 1, 16))

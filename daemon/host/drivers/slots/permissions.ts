@@ -76,7 +76,8 @@ export function makeDirectory(parent: PathHandle, name: string, mode: number, ow
 }
 
 /**
- * Makes a directory writable. If `owner` does not own it, the sticky bit protects the image's files from replacement.
+ * Makes a directory writable for the program's user, `owner`. If another user owns the directory, also sets the sticky
+ * bit, so that the program cannot replace the image's files.
  */
 function openDirectory({ path, info }: PathHandle, owner: Owner): void {
   if (owner === undefined || info.uid === owner.uid) return chmodSync(path, (info.mode & 0o777) | 0o200)

@@ -20,7 +20,10 @@ export type AddressVerdict = 'stay' | 'hold' | 'unreachable' | 'outdated'
 
 /** Decides when a program has to leave the address that it was started with. */
 export class AddressTracker {
-  /** The host's addresses when it last preferred the program's address. Undefined if the program was adopted later. */
+  /**
+   * The host's usable addresses at the last time that the program's address was the preferred one. Undefined if this
+   * daemon adopted the program after that time.
+   */
   private known: readonly string[] | undefined
   private change: { readonly key: string; readonly since: number } | undefined
 

@@ -29,14 +29,14 @@ test.each([
   ['MAIL=db@example.com', false],
   ['STORE=db', true],
   ['IMAGE=db:16', true],
-])('leaves %s unchanged and publishes no port (reported: %s)', async (variable, isListed) => {
+])('leaves the variable %s unchanged and publishes no port (adds a review note: %s)', async (variable, isListed) => {
   const { apps, notes } = await withDb([`environment: ["${variable}"]`])
   expect(Object.entries(apps.web!.run.env as object).map(entry => entry.join('='))).toEqual([variable])
   expect(apps.db!.run.ports).toBeUndefined()
   expect(notes.some(({ service }) => service === 'web')).toBe(isListed)
 })
 
-test('rewrites a URL to use the published port, and publishes the container port for a plain host name', async () => {
+test('uses the published port in a URL, but publishes the container port if only the host name is given', async () => {
   const db = 'image: postgres, ports: ["5433:5432"]'
   const byUrl = await withDb(['environment: [URL=postgres://db/shop]'], db)
   expect([byUrl.apps.web!.run.env, byUrl.apps.db!.run.ports]).toEqual([

@@ -64,7 +64,7 @@ test('does not turn settings such as TOKEN_TTL or PUBLIC_KEY into secrets', asyn
   expect((await convert(web(`environment: ${JSON.stringify(env)}`))).apps.web!.run).toEqual({ env })
 })
 
-test("replaces a URL's password with a secret, but not a user name that equals the password", async () => {
+test("replaces a URL's password with a secret reference, but keeps an identical user name", async () => {
   const db = '  db: { image: postgres, environment: [POSTGRES_USER=postgres, POSTGRES_PASSWORD=postgres] }\n'
   const { apps, secrets } = await convert(web('environment: ["URL=postgres://postgres:postgres@db/postgres"]') + db)
   expect(secrets).toMatchObject([{ name: 'POSTGRES_PASSWORD', origin: expect.stringContaining('compose.yaml:5') }])
@@ -82,7 +82,7 @@ test('creates two secrets when services give the same variable different values'
   expect(apps.other!.run).toEqual({ env: { TOKEN: '${OTHER_TOKEN}' }, secrets: ['OTHER_TOKEN'] })
 })
 
-test('replaces a password with a secret reference when another variable also contains the password', async () => {
+test('replaces a password with a secret reference where it appears inside another variable', async () => {
   const { apps } = await convert(web('environment: [PASSWORD=tr0ub4dor, LOGIN=admin/tr0ub4dor]'))
   expect(apps.web!.run.env).toEqual({ LOGIN: 'admin/${PASSWORD}' })
 })

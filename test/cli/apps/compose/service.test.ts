@@ -131,7 +131,7 @@ test('converts build settings and copies them to services that use the built ima
 test.each([
   [{ isFromRegistry: false }, 'shop:latest'],
   [{ isFromRegistry: true }, 'docker://shop'],
-])('converts a local image with %j to the source %s', async (shop, source) => {
+])('given a local image with the properties %j, sets the source to %s', async (shop, source) => {
   expect((await convert(web(), { images: { shop } })).apps.web!.source).toBe(source)
 })
 

@@ -54,7 +54,7 @@ test.each([
   ['head -c 100 fleetd.tar.gz > cut.tgz', 'cut.tgz', /download or build it again/],
   [`echo {} > ${PROGRAMS}/package.json`, PROGRAMS, /no package.json with a version/],
   [`chmod -x ${PROGRAMS}/fleetd.js`, PROGRAMS, /is not executable/],
-])('after "%s", rejects the package %s with a specific error', async (script, name, message) => {
+])('after the command "%s" is run, rejects the package %s with a specific error', async (script, name, message) => {
   const dir = packages()
   sh(dir, script)
   await expect(openPackage(join(dir, name), signal)).rejects.toMatchObject({

@@ -37,7 +37,7 @@ test.each<[string, Partial<Host>, Verdict, Verdict]>([
   expect([false, true].map(force => verdictOf(host(change), target, force))).toEqual([plain, forced])
 })
 
-test('groups hosts that cannot be upgraded for the same reason on one line', () => {
+test('prints one line for all hosts that cannot be upgraded for the same reason', () => {
   const hosts = [host({ name: 'b', features: [] }), host({ features: [] }), host({ name: 'c', features: ARM })]
   expect(describeObstacles(hosts, target, false)).toEqual([
     expect.stringMatching(/^a, b: the host has no agent layer, so it cannot self-upgrade; install the package there/),

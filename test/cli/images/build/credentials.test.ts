@@ -44,13 +44,16 @@ test.each([
   ['token.js', 'const header = "-----BEGIN PRIVATE KEY-----"; const file = { fleetKey: 1, seed }', false],
   ['node_modules/tls/test/key.pem', TLS_KEY, false],
   ['.env.example', 'A=', false],
-])('includes %s and warns only if it appears to hold credentials (%#)', async (path, content, isNamed) => {
-  const dir = workspace(`mkdir -p "$(dirname ${path})"`)
-  writeFileSync(join(dir, path), content)
-  const tree = await openAsTree(dir)
-  expect(listingOf(await slotOf(tree))).toContain(`644 ${path}`)
-  expect(tree.warnings).toEqual(isNamed ? [expect.stringContaining(`"${path}": may hold credentials`)] : [])
-})
+])(
+  'includes the file %s in the image, and warns only if it appears to hold credentials (%#)',
+  async (path, content, isNamed) => {
+    const dir = workspace(`mkdir -p "$(dirname ${path})"`)
+    writeFileSync(join(dir, path), content)
+    const tree = await openAsTree(dir)
+    expect(listingOf(await slotOf(tree))).toContain(`644 ${path}`)
+    expect(tree.warnings).toEqual(isNamed ? [expect.stringContaining(`"${path}": may hold credentials`)] : [])
+  },
+)
 
 test.each([
   { exclude: [], include: [], kept: [], notice: '".env", "api/.env", "api/.env.local"' },

@@ -9,8 +9,8 @@ import { openSource } from '../../../../cli/images/build/index.ts'
 import { encodeHeader } from '../../../../protocol/tree/tar-header.ts'
 import { hashOf, openAsTree, sh, signal, workspace } from './support.ts'
 
-// These tests check that oversized sources are rejected early. Each source is corrupt after the point that reveals its
-// size, so reading any further would produce a different error.
+// These tests check that an oversized source is rejected as soon as its size is known. The rest of each source is
+// deliberately invalid, so code that read any further would fail with a different error.
 
 const GIB = 2 ** 30
 const TOO_LARGE = { code: 'too-large', message: expect.stringContaining('170 GiB') }

@@ -64,7 +64,7 @@ describe('platform selection', () => {
     await expect(open(indexed(), '?platform=arm/v6')).rejects.toThrow('no image for linux/arm/v6')
   })
 
-  test("adds the hosts' platforms unless platforms are requested explicitly", async () => {
+  test('also keeps the platforms of the target hosts, unless platforms are requested explicitly', async () => {
     const { indexed } = await imagesFor('amd64 arm/v6 arm/v7 arm64 ppc64le s390x')
     const target = targetOf(['x64', 'arm', 'ppc64'])
     expect((await open(indexed(), '', target)).platforms).toEqual(['amd64', 'arm/v7', 'arm64', 'ppc64le'])

@@ -179,7 +179,7 @@ test('parses Retry-After as seconds or a date and ignores invalid values', () =>
 })
 
 describe('blob cache', () => {
-  test('requests only the manifest once concurrent pulls have filled the cache', async context => {
+  test('after concurrent pulls have filled the cache, the next pull requests only the manifest', async context => {
     const { pull, requests, cache } = await registryWith(context)
     const [first, second] = await Promise.all([pull(), pull()])
     requests.length = 0

@@ -108,7 +108,7 @@ test.skipIf(lacks('root', 'setcap'))(
       expect((await openAsTree(join(dir, source))).warnings).toEqual([
         expect.stringMatching(/^"(\.\/)?ping": an image does not keep file capabilities/),
       ])
-    // The build falls back to tar if getcap fails.
+    // If getcap fails, the build uses tar to detect file capabilities.
     sh(dir, 'ln -s /bin/false getcap')
     const { PATH } = process.env
     process.env.PATH = `${dir}:${PATH}`

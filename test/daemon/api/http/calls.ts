@@ -45,7 +45,7 @@ function callOf(name: string, { parameters = [], requestBody }: Operation, tame:
       ),
       { requiredKeys: parameters.filter(each => each.in === where && each.required).map(each => each.name) },
     )
-  // A binary route has no schema. It is sent JSON anyway, and must reject it.
+  // A route that takes a binary body has no JSON schema. Send it arbitrary JSON anyway, which it must reject.
   const schema = requestBody?.content['application/json']?.schema
   const body = schema === undefined ? fc.jsonValue() : perhapsOdd(valuesOf(schema))
   const more = fc.option(fc.tuple(fc.string(), fc.string()), { freq: 8 })

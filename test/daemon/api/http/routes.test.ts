@@ -60,7 +60,7 @@ const NONE = { ref: 'nothing:v9' }
 const WEB = { group: 'web' }
 const NOWHERE = { group: '../web' }
 const statement = (bytes: Uint8Array) => ({ statement: toDocument(bytes) })
-/** An endorsement of the shop:v1 image that is built before each test, using the fake daemon's digest for it. */
+/** An endorsement of shop:v1, the image built before each test. The digest is the fake daemon's made-up one. */
 const endorsement = { image: sha256(Buffer.from('/srvshopv1')) }
 const copiesOrder = { ...endorsement, name: 'shop', version: 'v1', copies: 3 }
 /** Signs a taint order. It uses the current time, because future-dated statements are rejected. */
@@ -380,7 +380,7 @@ describe('API routes', () => {
     await app.close()
   })
 
-  test.each(OTHERS)('%s returns 200, and 404 for other methods', async name => {
+  test.each(OTHERS)('%s returns 200, and other HTTP methods on that path return 404', async name => {
     const path = name.slice('GET '.length)
     expect((await ask(address, path)).status).toBe(200)
     for (const method of ['POST', 'PUT', 'DELETE', 'PATCH', 'HEAD', 'OPTIONS'])

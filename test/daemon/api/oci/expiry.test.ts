@@ -25,7 +25,7 @@ describe('manifest expiry', () => {
     expect([0, 1, 3].map(keep => expired(all, keep))).toEqual([['c', 'a', 'b'], ['a', 'b'], []])
   })
 
-  test("expires an index's platform manifests and signatures unless another index lists them", () => {
+  test('expires platform manifests and signatures along with their index, unless another index lists them', () => {
     const all = [
       ...[held('shared', 1, byDigest), held('arm', 1, byDigest), held('old', 2, { lists: ['shared', 'arm'] })],
       held('new', 3, { lists: ['shared'] }),
@@ -36,7 +36,7 @@ describe('manifest expiry', () => {
     expect(expired(all, 2)).toEqual([])
   })
 
-  test('keeps a platform manifest while its index may still be pushed, or while an index is unreadable', () => {
+  test('keeps a platform manifest during the grace period for pushing its index, or while an index is unreadable', () => {
     const waiting = held('amd64', 0, byDigest)
     expect(expired([waiting], 0, INDEX_GRACE_MS - 1)).toEqual([])
     expect(expired([waiting], 0, INDEX_GRACE_MS)).toEqual(['amd64'])
@@ -48,7 +48,7 @@ describe('manifest expiry', () => {
   })
 })
 
-test('treats an image as in use if a member, ledger, plan, order, pin or release refers to it', async () => {
+test('treats an image as in use if a member, ledger, plan, replication request, pin or release refers to it', async () => {
   const plan = { group: 'away', image: 'planned', previous: 'previous', lineage: [{ image: 'earlier' }] }
   const reasons: Record<string, string[]> = { pinned: ['copy', 'pinned'], replica: ['copy'] }
   const release = { release: {}, index: 'index of source' }
@@ -87,7 +87,7 @@ describe('a registry that keeps one untagged image', () => {
     expect(node.pushes.resolve('shop', image.digest)!.body.at).toBeGreaterThan(at)
   })
 
-  test('keeps the newest untagged image, and images that are tagged, in use or pushed elsewhere', async () => {
+  test('keeps the newest untagged image, and images that are tagged, in use or were pushed to another node', async () => {
     const used = new Set<Digest>()
     world = await registryWorld(2, { copies: false, expiry: { keep: 1, inUse: async () => image => used.has(image) } })
     const [here, there] = world.nodes

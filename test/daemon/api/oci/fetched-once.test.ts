@@ -10,7 +10,8 @@ import { ask, digestOf, imageOf, pushImage, type RegistryNode, type RegistryWorl
 const { signal } = new AbortController()
 const layer = randomBytes(2_000_000)
 /**
- * The extra traffic allowed for manifests and configs. It is smaller than a full chunk, so a resent chunk exceeds it.
+ * The bytes allowed on top of the layer, for manifests and configs. The allowance is smaller than a full chunk, so a
+ * chunk that is sent twice fails the test.
  */
 const DOCUMENT_BYTES = 4_000
 
@@ -76,7 +77,7 @@ test('a pull takes over the chunk requests of a cancelled fetch', async () => {
   await Promise.all([expect(fetching).rejects.toThrow('cancelled'), pull('shop')])
 })
 
-test('a fetch with no source does not block a second fetch of the same chunks, and completes with it', async () => {
+test('fetching an image that no peer has does not block a fetch of another image with the same chunks', async () => {
   const image = await published('shop', [layer])
   const [digest] = image.manifest.blobs![0]!
   const orphan = await addOciImage(node.store, 'orphan', 'v1', [{ digest, refs: image.index }])

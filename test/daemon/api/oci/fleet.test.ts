@@ -144,7 +144,7 @@ test("ignores a revoked node's pushes, and denies pushes under a publishers-only
   expect((await ask(b, 'GET', '/v2/shop/manifests/v1')).status).toBe(404)
   await world.close()
 
-  // A tag survives the revocation of its original host if it was first pushed again to another host.
+  // Revoking the host that a tag was pushed to does not remove the tag if it has also been pushed to another host.
   world = await registryWorld(2)
   const [old, next] = world.nodes as [RegistryNode, RegistryNode]
   await pushImage(old, 'shop', 'v1', image)

@@ -67,7 +67,7 @@ test('pagination returns every tag once, in lexical order', () => {
   )
 })
 
-test('splits a blob into stable fetch segments without gaps or overlaps', () => {
+test('splits a blob into fetch segments with fixed boundaries and no gaps or overlaps', () => {
   fc.assert(
     fc.property(count, fc.integer({ min: 1, max: 5_000 }), (from, length) => {
       const blob = { from, to: from + length }

@@ -74,7 +74,7 @@ test('accepts an empty blob, and rejects a wrong digest or an unknown algorithm'
   expect((await ask(here, 'POST', '/v2/any/blobs/uploads/?digest-algorithm=md5')).code()).toBe('DIGEST_INVALID')
 })
 
-test('another node serves a manifest and layer by sha512, and unpacking names the layer by sha512', async () => {
+test('another node serves a manifest and layer by sha512 digest, and the layer is unpacked under that digest', async () => {
   const { layer, manifest } = await pushBySha512('multi')
   const index = json({ manifests: [descriptor(manifest, OCI_MANIFEST)] })
   await putManifest(here, 'multi', 'v1', index, OCI_INDEX)

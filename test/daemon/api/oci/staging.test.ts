@@ -92,7 +92,7 @@ test('queues a second request for an upload while the first request waits for a 
   expect([(await first).status, (await second).status]).toEqual([202, 202])
 })
 
-test('protects chunks from garbage collection until the upload is dropped or the image stored', async () => {
+test('protects uploaded chunks from garbage collection until the upload is cancelled or its image is stored', async () => {
   const location = await begin()
   await ask(node, 'PATCH', location, { body: randomBytes(600_000) })
   const dropped = stored()

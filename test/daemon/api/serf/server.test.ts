@@ -74,7 +74,7 @@ describe('handshake and authentication', () => {
     ['auth', { AuthKey: 'wrong' }],
     ['reboot', undefined],
   ])(
-    'after rejecting "%s", ignores further commands and gives the client time to close first',
+    'after a rejected "%s" command, ignores further commands and waits briefly for the client to disconnect',
     async (command, body) => {
       await rpc.close()
       await serve('correct horse')
@@ -83,7 +83,8 @@ describe('handshake and authentication', () => {
       const one = await client()
       await one.ask(command, 1, body)
       const next = one.ask('auth', 2, { AuthKey: 'correct horse' })
-      // Check that the connection is still open: an EOF would arrive before a second client completes its handshake.
+      // Check that the connection is still open. If the server had closed it, `next` would resolve before a second
+      // client could complete its handshake.
       expect(await Promise.race([next, client().then(() => 'open')])).toBe('open')
       vi.advanceTimersByTime(SERF_LIMITS.drainTimeoutMs)
       expect(await next).toBeUndefined()

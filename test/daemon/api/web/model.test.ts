@@ -147,7 +147,7 @@ test('formats ages, sizes, numbers, addresses and payloads for display', () => {
   expect(payloadOf(Buffer.from('\u202eevil').toString('base64url'))).toMatch(/bytes/)
 })
 
-test('shows a member that holds a rollout permit as changing, regardless of its health report', () => {
+test('shows a member that holds a rollout permit as "changing", regardless of its health report', () => {
   const fleet = { members: new Map(['a', 'b'].map(name => [name, member(name)])), whole: true }
   const permits = [
     { node: 'a', kind: 'replace' },

@@ -77,7 +77,7 @@ describeInBrowser('web UI in a browser', () => {
     })
   })
 
-  test('explains why logs and events are restricted and shows the CLI command for them', async () => {
+  test('explains why access to logs and events is restricted, and shows the fleetctl command to use instead', async () => {
     await page.route('**/access.json', route => route.fulfill({ json: { restriction: 'only root may' } }))
     onTestFinished(() => page.unrouteAll())
     for (const [hash, command] of [
@@ -216,7 +216,7 @@ describeInBrowser('web UI in a browser', () => {
     })
   })
 
-  test('the divergence view shows how long and why a member has not been running the target image', () =>
+  test('the divergence view shows how long a member has been on the wrong image, and why', () =>
     visit('#/divergence', async page => {
       await page.getByText('1 member runs an image other than the target.').waitFor()
       await page.getByRole('row', { name: /shop:v1 .* 1 d ago/ }).waitFor()

@@ -13,7 +13,7 @@ const filter = publicView('not for you')
 function sampleOf(schema: Schema): unknown {
   const choice = (schema.anyOf ?? schema.oneOf ?? schema.allOf)?.[0]
   if (choice !== undefined) return sampleOf(choice)
-  // Use the last enum value. For a taint's cause this is `promise` (a broken host promise), the most sensitive case.
+  // Use the last enum value, which gives a taint its most sensitive cause: `promise`, a broken host promise.
   if (schema.enum !== undefined) return schema.enum.at(-1)
   if ([schema.type].flat().includes('string')) return schema.pattern === undefined ? TEXT : 'name'
   if (schema.type === 'array') return [sampleOf(schema.items ?? {})]

@@ -48,7 +48,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     })
   })
 
-  it('treats a file without a spare copy as absent, and still reports it after a restart', async () => {
+  it('treats a damaged file with no usable spare copy as absent, and still reports the damage after a restart', async () => {
     for (const file of ['state/time', 'state/pins', 'spare/state+pins']) damage(at(file))
     await visit(async dir => {
       for (const name of ['time', 'pins']) expect(await dir.readFile(name)).toBeUndefined()
@@ -67,7 +67,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     }
   })
 
-  it('keeps the node key, and whether the host runs apps by default, when marker files are damaged', async () => {
+  it('keeps the node key and the acceptsReleases default if the format and accepts-releases files are damaged', async () => {
     const key = readFileSync(at('node.key'))
     for (const file of ['format', 'accepts-releases']) damage(at(file))
     expect(await visit(dir => dir.acceptsReleases)).toBe(true)

@@ -93,7 +93,8 @@ describe('a data directory', () => {
 
   it("refuses to open another user's directory as root", async () => {
     await visit()
-    // Unset INVOCATION_ID so that this does not look like a systemd service. Terminals started by systemd inherit it.
+    // Unset INVOCATION_ID, which would make this process look like a systemd service. The test can inherit the variable
+    // from a terminal that systemd started.
     vi.stubEnv('INVOCATION_ID', undefined)
     const isRoot = process.geteuid!() === 0
     if (isRoot) chownSync(join(path, 'node.key'), 1234, 1234)
@@ -216,7 +217,7 @@ describe('directory lock', () => {
 })
 
 describe('crash safety', () => {
-  it('never tears a value or loses an acknowledged write on SIGKILL', async () => {
+  it('a SIGKILL never leaves a partly written value or loses an acknowledged write', async () => {
     let last = 0
     for (let round = 0; round < 4; round++) {
       const child = run('write-child.ts', path, String(last + 1))

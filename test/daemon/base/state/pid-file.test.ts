@@ -35,7 +35,7 @@ test('ignores a pid without a matching start time', async () => {
   expect(await readLivePid(dir)).toBeUndefined()
 })
 
-test('reads the fleetd 0.1 pid file format, ignoring files left from before a downgrade', async () => {
+test('reads a pid file written by fleetd 0.1, and ignores a fleetd.start file left by a newer version', async () => {
   await writePidFile(dir)
   write('fleetd.pid', `${process.ppid} ${(await identify(process.ppid))!.startTime}\n`)
   expect(await readLivePid(dir)).toBe(process.ppid)

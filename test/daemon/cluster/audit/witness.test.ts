@@ -57,7 +57,7 @@ test("gossips the audit log's latest hash separately if no health report follows
 test.each([
   ['a non-rollout entry', 'secret', true],
   ['any entry while a member runs 0.2', 'activated', false],
-])("gossips the audit log's latest hash within seconds of %s", async (_what, kind, takesDeltas) => {
+])("gossips the audit log's latest hash within seconds of appending %s", async (_what, kind, takesDeltas) => {
   const { seen, grow } = await start(manyLogs, takesDeltas)
   grow('staged')
   grow(kind)

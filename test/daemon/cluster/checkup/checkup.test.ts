@@ -39,7 +39,7 @@ test('rejects a malformed checkup reply', () => {
   expect(() => answerOf(new Uint8Array(4_096))).toThrow(FleetError)
 })
 
-test('probes a requester only at its advertised addresses, at most once a second', async () => {
+test('probes the peer that requests a checkup only at its advertised addresses, at most once a second', async () => {
   let time = 5_000
   const knocked: (readonly Address[])[] = []
   const answer = serveCheckup({
@@ -99,8 +99,8 @@ test('samples live and failed members of a large fleet and tolerates malformed r
   expect([count('alive'), count('failed'), peers.length]).toEqual([24, 8, 32])
   expect(new Set(peers.map(({ silence }) => silence))).toContain('gone')
   for (const { clock, back, silence } of peers) expect([clock, back, typeof silence]).toEqual([null, null, 'string'])
-  // A checkup repeated this soon reuses the peer results, because peers would rate-limit it and appear unresponsive.
-  // The local host's state is always read again.
+  // A checkup repeated this soon reuses the earlier peer results, because peers would reject new requests under their
+  // rate limit and so appear unresponsive. The local host's state is always read again.
   time += 1_249
   damagedChunks = 0
   expect(await checkup.run(AbortSignal.timeout(5_000))).toMatchObject({ peers, at: 1_256, damagedChunks: 0 })

@@ -15,7 +15,7 @@ test('propagates an invite revocation and the use of a one-use invite to a membe
   expect([leaked, once].map(each => c.answer(newcomer(each)))).toEqual(['invite-revoked', 'invite-used'])
 })
 
-test('sends uses of a reusable invite to peers in batches, but immediately when the invite is revoked', async () => {
+test('delays and batches news of joins with a reusable invite, but sends it at once if the invite is revoked', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const [a, b, shared] = [await host(), await host(), token()]
@@ -88,7 +88,7 @@ test('ignores wrongly signed statements from a peer', async () => {
   expect(() => push({ not: 'a list' })).toThrow(/malformed/)
 })
 
-test("syncs invites with other members when the node's direct neighbours run fleetd 0.1", () => {
+test("syncs invites with non-neighbours if the node's direct neighbours run fleetd 0.1", () => {
   const ids = (text: string) => [...text] as NodeId[]
   const members = (old: string) =>
     ids('abcdef').map(id => ({ id, status: 'alive' as const, features: old.includes(id) ? [] : ['invites'] }))

@@ -7,7 +7,8 @@ import { nodeNumber } from '../../../membership/support.ts'
 type Items = Extract<Frame, { type: 'items' }>
 
 /**
- * The queue counts as drained after this many idle event loop iterations, which is longer than any pause between steps.
+ * The queue counts as drained after this many consecutive event loop iterations without progress. A queue that still
+ * has work never pauses for that long.
  */
 const IDLE_ROUNDS = 5
 const PEER = nodeNumber(1)
@@ -66,7 +67,7 @@ test('splits a large frame at member boundaries and delivers one piece per event
   expect(pieces.findIndex(({ continues }) => !continues)).toBe(pieces.length - 1)
 })
 
-test('a probe overtakes queued frames, but the last frame of a sync reply stays in order', async () => {
+test('a probe overtakes queued frames, but the last frame of a sync reply does not', async () => {
   const { send, drain, delivered } = setUp()
   const [start, end] = [itemsOf(50, false), itemsOf(1, true)]
   for (const frame of [start, end, PROBE]) send(frame)

@@ -51,7 +51,7 @@ function pair(features = ['deltas']) {
   return { report, seen, receiver, relayed }
 }
 
-test('gossips a health report with 64 images as a delta under 300 bytes, which the receiver expands', () => {
+test('gossips a health report that lists 64 images as a delta under 300 bytes, from which the peer rebuilds it', () => {
   const { report, seen } = pair()
   report().deliver()
   const next = report()

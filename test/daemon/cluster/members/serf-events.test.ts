@@ -31,7 +31,7 @@ test('emits no event for a suspicion', () => {
   expect(told('join', 'suspect', 'failed', 'join')).toEqual(['join', undefined, 'failed', 'join'])
 })
 
-test('emits no event for an away member, and failed for an overdue member', () => {
+test('emits no event when a member becomes away, and a "failed" event when it becomes overdue', () => {
   expect(told('join', 'away', 'join')).toEqual(['join', undefined, undefined])
   expect(told('join', 'away', 'overdue', 'join')).toEqual(['join', undefined, 'failed', 'join'])
 })

@@ -208,7 +208,7 @@ test('relays responses over the overlay when the originator cannot be dialled', 
 
 describe('queries in a large fleet', () => {
   const SIZE = 300
-  // Attach the remaining nodes as a tree below c, so that they all reach a through c and b.
+  // Connect the remaining nodes in a tree below node `c`, so that they all reach `a` through `c` and `b`.
   beforeEach(async () => {
     while (peers.length < SIZE) {
       const { network } = peers[2 + Math.floor((peers.length - 3) / 4)]!
@@ -254,7 +254,8 @@ describe('queries in a large fleet', () => {
 test('drops messages that are forged, expired, duplicated, malformed or signed by a revoked node', async () => {
   const [a, b] = peers as [Peer, Peer]
   const stranger = generateKeyPair()
-  // The query is not signed by the node that it names, so b rejects it, which penalizes the sender.
+  // The query claims to come from node a but is signed with another key. Node b rejects it, which penalizes the peer
+  // that sent it.
   expect(b.hear(signedQuery(stranger, a.network.self))).toBe('reject')
   expect(b.hear(signedQuery(a.key, a.network.self, {}, millis(now() - LIMITS.clockSkew - 60_000)))).toBe('ignore')
   // A query dated in the future is ignored without a penalty, because b's own clock may be behind.
@@ -266,7 +267,7 @@ test('drops messages that are forged, expired, duplicated, malformed or signed b
   expect(b.hear(good)).toBe('ignore')
   await eventually('it to be told once', () => b.incoming.length === 1, { everyMs: 1 })
 
-  // A response to an unknown query is ignored, unless it is forged.
+  // A response to an unknown query is ignored, but a forged one is rejected.
   const answer = (key: KeyPair, node: NodeId): Uint8Array =>
     encodeEvents(
       'answer',

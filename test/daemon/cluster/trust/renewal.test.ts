@@ -12,7 +12,7 @@ const tokenUntil = (hours: number): string => {
   return formatToken({ chain: [home.first.bytes], invite, key: inviteKey, bootstrap: [] })
 }
 
-test('renews the certificate with a valid invite only after the current invite expires', async () => {
+test('does not use a new invite to renew the certificate until the current invite has expired', async () => {
   let now = at(0)
   const saved: StoredMembership[] = []
   const trust = createTrust({

@@ -59,7 +59,7 @@ test('refuses to start unless fleetd runs under fleetd-launcher', async () => {
   )
 })
 
-test('keeps a fleetd upgrade revertible until it is confirmed, with a margin on the timeout', async () => {
+test("keeps a fleetd upgrade revertible until it is confirmed, and adds a margin to the launcher's timeout", async () => {
   const first = await started()
   expect(first.health().health).toBe('unknown')
   const second = await replaced(first, 'v1')

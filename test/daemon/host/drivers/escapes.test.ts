@@ -90,7 +90,7 @@ describe.each(Object.entries(ESCAPES))('a process detached by %s', (name, line) 
     expect(isRunning(server)).toBe(false)
   })
 
-  it('kills the detached process on a stop after a daemon restart', async () => {
+  it('a restarted daemon kills the detached process when it stops the program', async () => {
     const first = await start(script)
     await pidIn('pids')
     await first.release()
@@ -98,7 +98,8 @@ describe.each(Object.entries(ESCAPES))('a process detached by %s', (name, line) 
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  // Skip the "no marker" case: only the session id identifies that process, and the id may have been reused.
+  // Skip the "no marker" case. Only its session id links that process to the program, and once the main process is
+  // dead, the id may belong to an unrelated session.
   if (!name.includes('no marker'))
     it('kills the detached process when a restarted daemon finds the main process dead', async () => {
       const first = await start(script)
@@ -119,7 +120,7 @@ describe('process cleanup', () => {
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  it.each(['stop', 'crash'])('sends one SIGTERM and then SIGKILL after a %s', async how => {
+  it.each(['stop', 'crash'])('after a %s, sends a detached process one SIGTERM and then SIGKILL', async how => {
     writeFileSync(file('server.sh'), 'trap "echo TERM >>signals" TERM; echo $$ >>pids; while :; do sleep 0.05; done')
     const program = await start(`test -e pids || setsid ${SERVER} &\nexec sleep 600`)
     const server = await pidIn('pids')

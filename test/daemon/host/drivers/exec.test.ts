@@ -99,7 +99,7 @@ test('runs the undrain hook on undrain', async () => {
   expect(await said()).toEqual(['undrained'])
 })
 
-test('runs undo when a failed switch is abandoned, even after a daemon restart', async () => {
+test('runs the undo command when a failed switch is abandoned, even after a daemon restart', async () => {
   const config = { switch: `. ${at('how')}`, undo: says('undo'), hooks: { drain: 'true' } }
   await started(config)
   writeFileSync(at('how'), 'exit 0')
@@ -126,7 +126,7 @@ test('runs undo when a failed switch is abandoned, even after a daemon restart',
   expect(driver.health().health).toBe('passing')
 })
 
-test('retries a failed undo, and runs switch to return to the newer image', async () => {
+test('retries a failed undo command, and runs the switch command to return to the newer image', async () => {
   await started({ switch: says('switch'), undo: says('undo', `. ${at('how')}`) })
   for (const version of ['v1', 'v2']) {
     await stage(version)
@@ -154,7 +154,7 @@ test('fails the undrain until the undrain hook succeeds', async () => {
 })
 
 test('a restarted daemon waits for a running switch command before starting another', async () => {
-  // stdout must be a file: a pipe would kill the command when the daemon exits.
+  // The command checks that its stdout is a file, because writing to a pipe would kill it after the daemon exits.
   const config = {
     switch: `test -f /proc/self/fd/1 && echo begin >> ${at('said')}; sleep 0.5; echo end >> ${at('said')}`,
   }

@@ -111,7 +111,7 @@ test('reports the new host healthy once it has joined, runs the image and passes
   expect(driver.surge!.successor()).toMatchObject({ health: 'failing' })
 })
 
-test('undrains the old host before terminating the new host, and terminates the old host on retire', async () => {
+test('a rollback undrains the old host before terminating the new one, and retire terminates the old host', async () => {
   await started({ hooks: { drain: says('drain'), undrain: says('undrain') } })
   await stage('v2')
   await driver.flip(image('v2'), never)

@@ -113,7 +113,7 @@ describe('log pagination', () => {
   })
 
   it.each(['new\n', 'new, and longer than the old\n'])(
-    'resumes with %j after the program truncates the file',
+    'reads the new content %j after the program truncates the log file',
     async text => {
       await write('the old line\n', 10)
       const { next: cursor } = await page()

@@ -43,32 +43,35 @@ test('the resolver never forwards to itself or to an invalid entry', () => {
   expect(nameServersIn(text)).toEqual(['127.0.0.1'])
 })
 
-test.each(['a file', 'a link'])('re-adds the resolver to %s that is rewritten or replaced', async kind => {
-  const dir = mkdtempSync(join(tmpdir(), 'fleetd-resolv-'))
-  const path = join(dir, 'resolv.conf')
-  const target = kind === 'a link' ? join(dir, 'run/generated') : path
-  mkdirSync(join(dir, 'run'))
-  writeFileSync(target, 'nameserver 192.0.2.1\n')
-  if (target !== path) symlinkSync(target, path)
-  const errors: unknown[] = []
-  const file = new ResolvFile(path, error => errors.push(error))
-  onTestFinished(() => {
+test.each(['a file', 'a link'])(
+  're-adds the resolver when resolv.conf is %s and gets rewritten or replaced',
+  async kind => {
+    const dir = mkdtempSync(join(tmpdir(), 'fleetd-resolv-'))
+    const path = join(dir, 'resolv.conf')
+    const target = kind === 'a link' ? join(dir, 'run/generated') : path
+    mkdirSync(join(dir, 'run'))
+    writeFileSync(target, 'nameserver 192.0.2.1\n')
+    if (target !== path) symlinkSync(target, path)
+    const errors: unknown[] = []
+    const file = new ResolvFile(path, error => errors.push(error))
+    onTestFinished(() => {
+      file.stop()
+      rmSync(dir, { recursive: true })
+    })
+    const untilBefore = async (server: string): Promise<void> => {
+      const wanted = ['nameserver 169.254.53.53', `nameserver ${server}`]
+      await expect.poll(() => settings(readFileSync(path, 'utf8')), SOON).toEqual(wanted)
+      expect(file.nameServers()).toEqual([server])
+    }
+    file.start()
+    await untilBefore('192.0.2.1')
+    writeFileSync(target, 'nameserver 192.0.2.2\n')
+    await untilBefore('192.0.2.2')
+    writeFileSync(`${target}.new`, 'nameserver 192.0.2.3\n')
+    renameSync(`${target}.new`, target)
+    await untilBefore('192.0.2.3')
     file.stop()
-    rmSync(dir, { recursive: true })
-  })
-  const untilBefore = async (server: string): Promise<void> => {
-    const wanted = ['nameserver 169.254.53.53', `nameserver ${server}`]
-    await expect.poll(() => settings(readFileSync(path, 'utf8')), SOON).toEqual(wanted)
-    expect(file.nameServers()).toEqual([server])
-  }
-  file.start()
-  await untilBefore('192.0.2.1')
-  writeFileSync(target, 'nameserver 192.0.2.2\n')
-  await untilBefore('192.0.2.2')
-  writeFileSync(`${target}.new`, 'nameserver 192.0.2.3\n')
-  renameSync(`${target}.new`, target)
-  await untilBefore('192.0.2.3')
-  file.stop()
-  expect(readFileSync(path, 'utf8')).toBe('nameserver 192.0.2.3\n')
-  expect([lstatSync(path).isSymbolicLink(), errors]).toEqual([kind === 'a link', []])
-})
+    expect(readFileSync(path, 'utf8')).toBe('nameserver 192.0.2.3\n')
+    expect([lstatSync(path).isSymbolicLink(), errors]).toEqual([kind === 'a link', []])
+  },
+)

@@ -39,7 +39,7 @@ const fetchAs = (from: Host, { statement }: SecretEntry, certificate = from.cert
   request(from, a, 'secret-fetch', { certificate, versions: [statement.id] })
 
 describe('secret access control', () => {
-  test("only hosts that were invited to a secret's group or are on its allowlist store it; others relay it", async () => {
+  test('a host stores a secret only if it was invited to the group or allowlisted; other hosts only relay it', async () => {
     const [named, claimer, outsider] = [
       await site.add('named', undefined),
       await site.add('claimer', undefined),
@@ -104,7 +104,7 @@ describe('secret access control', () => {
     expect(a.notes).toEqual([])
   })
 
-  test('distributes secrets that a removed operator signed earlier, but rejects newly signed secrets', async () => {
+  test('distributes secrets that an operator signed before being removed, but rejects those signed afterwards', async () => {
     const entry = await published('first-value')
     const { operator, first, id } = site.fleet
     const successor = generateKeyPair()
@@ -151,16 +151,16 @@ describe('secret sync between hosts', () => {
     expect(a.secrets.redact('was first-value')).toBe('was [redacted]')
   })
 
-  test('a host syncs secrets from a new neighbour whose member record arrives after the connection', async () => {
+  test('syncs secrets from a new neighbour even if its member record arrives only after it has connected', async () => {
     const b = await site.add('b', 'web')
     await site.stop(b)
     await published('first-value')
     const record = site.members.get(a.id)
     site.members.delete(a.id)
     await site.start(b)
-    // Keep b marked as failed, or host a would start the sync instead of b.
+    // Keep `b` marked as failed, so that `a` does not start a sync with it. The test needs `b` to start the sync.
     site.members.set(b.id, { ...site.members.get(b.id), status: 'failed' })
-    // Detect the start of a sync round by spying on the host's group, which every round reads first.
+    // Detect the start of a sync round by spying on `b.group`, which every round reads first.
     const get = vi.fn(() => 'web')
     Object.defineProperty(b, 'group', { get })
     b.secrets.linkUp(a.id)

@@ -61,8 +61,8 @@ test('draining a host waits for the longest drain delay of its services', async 
   })
   const stop = new AbortController()
   const host = quiesce(null, stop.signal)
-  // Wait out the layer's short drain delay. Timers of equal length fire in order, so if the host drain had wrongly used
-  // the same delay, it would finish before the abort.
+  // Wait for the `app` layer's short drain delay, then abort the host drain, which must still be waiting. Had the host
+  // drain wrongly used that short delay, it would have finished first, because equal timers fire in order.
   await quiesce('app', stop.signal)
   stop.abort()
   await expect(host).rejects.toMatchObject({ name: 'AbortError' })

@@ -86,7 +86,7 @@ test('the next version arrives as a small patch, and its chunks are offered to p
   expect(site.offered).toEqual([...seed.images[1]!.index.keys()])
 })
 
-test('sends a patch to another zone once, even if its hosts request it concurrently', async () => {
+test('sends a patch to another zone only once, even if several hosts there request it concurrently', async () => {
   const seed = await host([V1, V2])
   const far = [await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
   // Delay requests to far[0] until it has received the seed's reply. On a real network, dialling causes this delay.
@@ -108,7 +108,7 @@ test('computes a patch once and serves later requests from the cache', async () 
   expect(await fetches(second, seed)).toBe(true)
 })
 
-test('falls back to the seed when a relay has lost the patch', async () => {
+test('fetches a patch from the seed host if the peer that should relay it no longer has it', async () => {
   const [seed, relay, site] = [await host([V1, V2]), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
   await fetches(relay, seed)
   handlers.delete(peerService(relay.self, SERVICE.read))

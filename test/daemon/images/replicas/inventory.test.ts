@@ -61,7 +61,7 @@ test('does not count an image as replicated if the host chosen to store it has n
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test('counts no replicas on a host that lacks more images than its health report can list', async () => {
+test("counts none of a host's replicas if its list of missing images does not fit in its health report", async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })

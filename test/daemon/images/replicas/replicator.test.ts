@@ -127,7 +127,7 @@ test('replaces a failed replica holder, but not a holder that is only restarting
   expect(lineUp()).not.toContain(gone.id)
 })
 
-test('skips a holder whose store is full and uses it again once it has space', async () => {
+test('places no replica on a host whose store is full, and uses the host again once it has space', async () => {
   for (const name of ['a', 'b', 'c', 'd']) add(name)
   want(2)
   const [first] = lineUp()

@@ -59,7 +59,7 @@ describe('chunk compression', () => {
     expect(await decompress(brotli(Buffer.alloc(CHUNK.max), 24), CHUNK.max)).toBeUndefined()
   })
 
-  test('decompresses corrupt input to the expected length or to undefined', async () => {
+  test('decompressing corrupt input returns either data of the expected length or undefined', async () => {
     const length = 5000
     const good = brotli(Buffer.from('chunk '.repeat(1000).slice(0, length)), 18)
     await fc.assert(
@@ -107,7 +107,7 @@ describe('adaptive compression', () => {
     expect(transfer(perMs(110), perMs(50), 0.35).packedOfLast).toBe(0)
   })
 
-  test('takes at most 10% longer than the faster of compressed and raw sending, plus a few MiB of probing', () => {
+  test('is at most 10% slower than the better of always and never compressing, plus a few MiB spent measuring', () => {
     const rate = fc.double({ min: 0.5, max: 1500, noNaN: true }).map(perMs)
     fc.assert(
       fc.property(rate, rate, fc.double({ min: 0.1, max: 0.95, noNaN: true }), (link, packer, share) => {
@@ -115,7 +115,8 @@ describe('adaptive compression', () => {
         const plain = bytes / link
         const packed = Math.max(bytes / packer, (bytes * share) / link)
         const findingOut = (4 * 2 ** 20) / Math.min(link, packer)
-        // Compression is retried only if the compressor is a third faster than the link.
+        // The policy turns compression back on only if the compressor is at least a third faster than the link. With a
+        // slower compressor, compare against uncompressed sending alone.
         const best = packer * 0.75 > link ? Math.min(plain, packed) : plain
         expect(transfer(link, packer, share).time).toBeLessThanOrEqual(1.1 * best + findingOut)
       }),

@@ -11,7 +11,7 @@ const downloadOf = (lacking: [Digest, number[]][], asked: number[] = []) => ({
   partCame: vi.fn(),
 })
 
-test('a chunk counts as requested while any running download has requested it at any position', () => {
+test('a chunk counts as requested while any running download has requested any occurrence of it in an image', () => {
   const downloads = new ConcurrentDownloads()
   downloads.add(downloadOf([[B, [0]]]))
   const leave = downloads.add(downloadOf([[A, [1, 7]]], [7]))
@@ -20,7 +20,7 @@ test('a chunk counts as requested while any running download has requested it at
   expect(downloads.isRequested(A)).toBe(false)
 })
 
-test('a partial chunk counts as progress only for downloads that need that chunk', () => {
+test('receiving part of a chunk counts as progress only for the downloads that need that chunk', () => {
   const downloads = new ConcurrentDownloads()
   const all = [downloadOf([[A, [0]]], [0]), downloadOf([[A, [3]]]), downloadOf([[B, [0]]])]
   for (const each of all) downloads.add(each)

@@ -162,13 +162,14 @@ test('stops sending hints to a peer after three invalid patches and logs a warni
   const before = Array.from({ length: 120 }, () => randomBytes(60_000))
   const { types, warnings, banned } = await fetchNext(before, spoilt, nextOf(before, 2))
   expect(types.filter(type => type === 'like').length).toBeGreaterThanOrEqual(3)
-  // 60 chunks changed, but hints go out only for those requested before the third invalid patch: a little over 1 MiB.
+  // 60 chunks changed, but only the chunks requested before the third invalid patch get a hint. Those add up to a
+  // little over 1 MiB.
   expect(types.filter(type => type === 'like').length).toBeLessThanOrEqual(30)
   expect(warnings).toEqual([expect.stringMatching(/sent 3 patches that failed verification/)])
   expect(banned).toBeUndefined()
 })
 
-test('does not refetch a chunk after an invalid patch if it was stored meanwhile', async () => {
+test('does not refetch a chunk after an invalid patch if the chunk has been stored in the meantime', async () => {
   const local = storeOf([imageOf('1', old), imageOf('2', next)], old)
   const { types } = await fetchNext(
     old,

@@ -88,9 +88,12 @@ test.each([
   ['none', {}, 0],
   ['a peer', { downloaders: () => [PEER] }, 1],
   ['a local reader', { wanted: () => true }, 1],
-])('keeps a chunk in the page cache only if it has a waiting reader: %s', async (_, more, inCache) => {
-  const whole: SwarmMessage = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
-  const { done, cached } = fetched(['a'], [whole, { type: 'chunk', index: 0, bytes: Buffer.from('a') }], more)
-  await done
-  expect(cached.size).toBe(inCache)
-})
+])(
+  'keeps a downloaded chunk in the page cache only if a reader is waiting for it (reader: %s)',
+  async (_, more, inCache) => {
+    const whole: SwarmMessage = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
+    const { done, cached } = fetched(['a'], [whole, { type: 'chunk', index: 0, bytes: Buffer.from('a') }], more)
+    await done
+    expect(cached.size).toBe(inCache)
+  },
+)

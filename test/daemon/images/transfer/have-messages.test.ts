@@ -11,7 +11,7 @@ function listener() {
   return { heard, news }
 }
 
-test('flushes all announcements within 100 ms if the peer lacks one of the chunks', async () => {
+test('sends all pending chunk announcements within 100 ms if the peer lacks one of those chunks', async () => {
   const { heard, news } = listener()
   news.announce(1, true)
   news.announce(2, false)
@@ -20,7 +20,7 @@ test('flushes all announcements within 100 ms if the peer lacks one of the chunk
   expect(heard).toEqual([{ type: 'has', indexes: [1, 2, 3] }])
 })
 
-test('announces chunks that the peer already has in one batch per second', async () => {
+test('sends only one batch of announcements per second for chunks that the peer already has', async () => {
   const { heard, news } = listener()
   for (let at = 0; at < 30; at++) {
     news.announce(at, true)

@@ -30,7 +30,7 @@ test('does not delay a download when a neighbour has the image', async () => {
   expect(vi.getTimerCount()).toBe(0)
 })
 
-test('staggers downloads from distant providers until a neighbour has the image', async () => {
+test('while no neighbour has the image, staggers the hosts that start downloading from non-neighbours', async () => {
   let has = far.slice(0, 1)
   let over = 0
   const hosts = { ...around(1), groupSize: () => 100, providers: () => has }
@@ -39,7 +39,7 @@ test('staggers downloads from distant providers until a neighbour has the image'
       over += 1
     }),
   )
-  // About two hosts per second and provider should stop waiting, plus any hosts whose wait has timed out.
+  // With N providers, about 2 * N hosts should stop waiting each second. A few more stop because their wait times out.
   await vi.advanceTimersByTimeAsync(3_000)
   const [early] = [over]
   expect(early).toBeGreaterThan(3)

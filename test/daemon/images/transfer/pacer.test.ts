@@ -81,7 +81,7 @@ test('gives the bandwidth that a compressed chunk left unused to other senders i
   closing.abort()
 })
 
-test('grants flow-control credit for a request that crosses the previous grant in flight', async () => {
+test('grants flow-control credit for a chunk request made while the previous grant is still being sent', async () => {
   for (let moment = 0; moment < 40; moment++) {
     const asked = { bytes: 0, chunks: 0 }
     const credits: (number | null)[] = []

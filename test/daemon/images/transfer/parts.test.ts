@@ -117,7 +117,7 @@ test.each([
   ["the receiver's budget", {}, { budget: BUDGET }],
   ["the sender's rate limit", { total: 1e9 }, {}],
   ["the receiver's rate limit for a zone", {}, { zones: { far: 1e9 } }],
-] as const)('compresses every chunk that counts against %s, even on a fast link', async (_, up, down) => {
+] as const)('compresses every chunk, even on a fast link, if the transfer is subject to %s', async (_, up, down) => {
   const { said, held } = await transfer(limitOf(up), limitOf(down), unpaced, text)
   expect(held.size).toBe(text.length)
   const sent = said.reduce((sum, message) => sum + encodeMessage(message).byteLength, 0)

@@ -4,7 +4,7 @@ import { millis, type NodeId } from '../../../../protocol/index.ts'
 
 const [a, b, c, d] = ['a', 'b', 'c', 'd'] as [NodeId, NodeId, NodeId, NodeId]
 
-test('backs off untried peers and extends their timeout after three peers time out in a row', () => {
+test('after three peers time out in a row, also backs off from untried peers and raises their connect timeout', () => {
   const backoff = createPeerBackoff()
   backoff.late(a, millis(0))
   expect(backoff.connectTimeout(d)).toBe(5_000)

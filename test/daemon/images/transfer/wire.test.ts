@@ -27,7 +27,7 @@ test('encoding a chunk batch in place is equivalent to the regular encoding', ()
   }
 })
 
-test('a mutated chunk batch is either rejected or decoded exactly as msgpack decodes it', () => {
+test('a randomly corrupted chunk batch is either rejected or decoded exactly as msgpack decodes it', () => {
   const made = encodeRunInPlace(
     9,
     Buffer.alloc(RUN_HEAD_BYTES + 3 + runTail(2), 7).subarray(RUN_HEAD_BYTES, RUN_HEAD_BYTES + 3),

@@ -10,7 +10,7 @@ const value = ledgerWith({}, 'legacy')
 const members = NODES.map((id, at) => ({ id, name: `n${at}`, group: 'web', status: 'alive', features: ['app-ledger'] }))
 const withOld = (at: number, change: object) => members.with(at, { ...members[at]!, features: [], ...change })
 
-test('once all members are upgraded, any plan except a fleetd upgrade may convert a legacy ledger', () => {
+test('once all members are upgraded, any plan except a fleetd upgrade may convert a ledger to per-app format', () => {
   expect(['app', AGENT_LAYER].map(layer => mayConvert(value, layer, members))).toEqual([true, false])
 })
 
@@ -27,7 +27,7 @@ test('a voter missing from the member list blocks the format conversion', () => 
   expect(mayConvert(value, 'app', members.slice(1))).toBe(false)
 })
 
-test('an outdated member that has left or is fenced does not block the ledger format conversion', () => {
+test('an outdated member that has left or was written off does not block the ledger format conversion', () => {
   expect(mayConvert(value, 'app', withOld(4, { status: 'left' }))).toBe(true)
   expect(mayConvert({ ...value, fenced: [NODES[4]!] }, 'app', withOld(4, {}))).toBe(true)
 })

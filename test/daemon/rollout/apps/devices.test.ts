@@ -25,7 +25,8 @@ test('releasesBehind counts each newer release once and skips rolled-back releas
 
 describe('offline devices that block a rollout', () => {
   /**
-   * Returns the offline devices that the rollout is waiting for. `states` has the three hosts' space-separated states.
+   * Returns the offline devices that the rollout is waiting for. `states` lists the state of each of the three hosts,
+   * separated by spaces.
    */
   function awaitedIn(ledger: Group, states: string) {
     const stateOf = node => states.split(' ')[NODES.indexOf(node)]
@@ -51,7 +52,7 @@ describe('offline devices that block a rollout', () => {
     expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
   })
 
-  test('lists the device that holds the only permit when it is marked away, but not when just unresponsive', () => {
+  test('lists the device that holds the only permit if the device is away, but not if it is just unresponsive', () => {
     expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
     expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
   })
@@ -72,17 +73,20 @@ describe('a device that updates under a local plan', () => {
   test.each([
     ['verifying', ['fetching', 'checking']],
     ['running', []],
-  ])('shows no wait for a permit, and no stages once it has finished (%s)', async (state, stages) => {
-    const ledger = group().roll('v1').start('v2')
-    const plan = { ...ledger.plan(), body: { ...ledger.plan().body, coordination: 'local' as const } }
-    const steps = ['fetching', 'waiting', 'checking'].map(stage => ({ stage }))
-    const report = async () => ({ plan: plan.id, status: { ...status, state }, progress: { steps, failure: null } })
-    const lookup = { peers: { report }, find: () => device, now: () => 0 }
-    const [host] = await rolloutHosts(ledger.app(), plan, lookup as never, signal)
-    expect(host.steps.map(({ stage }) => stage)).toEqual(stages)
-  })
+  ])(
+    'its progress omits the wait for a permit, and lists no stages after the update (layer state: %s)',
+    async (state, stages) => {
+      const ledger = group().roll('v1').start('v2')
+      const plan = { ...ledger.plan(), body: { ...ledger.plan().body, coordination: 'local' as const } }
+      const steps = ['fetching', 'waiting', 'checking'].map(stage => ({ stage }))
+      const report = async () => ({ plan: plan.id, status: { ...status, state }, progress: { steps, failure: null } })
+      const lookup = { peers: { report }, find: () => device, now: () => 0 }
+      const [host] = await rolloutHosts(ledger.app(), plan, lookup as never, signal)
+      expect(host.steps.map(({ stage }) => stage)).toEqual(stages)
+    },
+  )
 
-  test('an offline device is compared with the target of its own plan', async () => {
+  test('while the device is offline, its release is compared with the target of its local plan', async () => {
     const rollouts = {
       groups: { read: async () => null, known: () => group().roll('v1').value },
       localLedgers: () => new Map([['app', { value: group().roll('v1').roll('v2').value, plans: knownPlans }]]),

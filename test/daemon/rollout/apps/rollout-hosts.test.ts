@@ -6,7 +6,7 @@ test.each([
   ['fetching', 0.4],
   ['running', undefined],
 ])(
-  "shows a host's download progress only while its health report says that it is fetching (%s)",
+  "shows a host's download progress only while the host reports that it is fetching (layer state: %s)",
   async (state, fetched) => {
     const ledger = group().start('v1')
     const member = {

@@ -16,7 +16,7 @@ const LAUNCHER = '/nonexistent/fleetd/layers/agent'
 const agent = layerSchema.parse({ driver: 'agent', patience: '5s' })
 const app = layerSchema.parse({ driver: 'process', command: ['true'] })
 
-test('a daemon started by the launcher offers self-upgrades, and reports its layer once that has an image', () => {
+test('a daemon started by the launcher offers self-upgrades, and reports the agent layer once it has an image', () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'fleetd-agent-'))
   onTestFinished(() => rmSync(dataDir, { recursive: true }))
   const find = () => builtInAgent({ ...HOST, dataDir }, `${dataDir}/layers/agent/`, [])
@@ -27,7 +27,7 @@ test('a daemon started by the launcher offers self-upgrades, and reports its lay
   expect(find()).toMatchObject({ isInUse: true })
 })
 
-test('omits the built-in agent layer if there is no launcher, it is disabled, or the config defines one', () => {
+test('omits the built-in agent layer if it is disabled, the config defines its own, or there is no launcher', () => {
   expect(builtInAgent(HOST, undefined, [])).toEqual({})
   expect(builtInAgent({ ...HOST, agentLayer: false }, LAUNCHER, [])).toEqual({})
   expect(builtInAgent({ ...HOST, layers: { self: agent } }, LAUNCHER, [])).toEqual({})
@@ -36,7 +36,7 @@ test('omits the built-in agent layer if there is no launcher, it is disabled, or
   expect(agentFeatures({ ...HOST, layers: { agent: app } }, {})).toEqual([])
 })
 
-test('warns if an app is named agent or the launcher uses a different directory', () => {
+test('warns if an app is named "agent", or if the launcher does not use the agent layer\'s directory', () => {
   const taken = { warning: expect.stringMatching(/another layer is named agent/) }
   expect(builtInAgent({ ...HOST, layers: { agent: app } }, LAUNCHER, [])).toEqual(taken)
   expect(builtInAgent(HOST, LAUNCHER, ['agent'])).toEqual(taken)

@@ -11,7 +11,7 @@ import { image, knownPlans, NODES, NOW, plan } from '../../../rollout/ledger/fix
 import { applied, attempt, type Format, ledgerWith } from '../../../rollout/ledger/formats.ts'
 import { eventually } from '../../../support/wait.ts'
 
-// Tests two layers of one host against a ledger. In the ledger format of fleetd 0.1 and 0.2, they share one permit.
+// Tests two layers of one host against a ledger. In the ledger format of fleetd 0.1 and 0.2, the layers share a permit.
 
 const [node] = NODES as [(typeof NODES)[number]]
 const update = plan({ previous: image('v1') })

@@ -4,7 +4,7 @@ import { describeMissing, explanationText } from '../../../../protocol/index.ts'
 
 const layers = [{ layer: 'shop' }, { layer: 'db' }]
 
-test("splits an old daemon's explanation by layer", () => {
+test('splits the plain-text rollout explanation of an older daemon into one part per layer', () => {
   const text = 'shop: healthy; waiting for peers to confirm it; db: generation 2 is done'
   const parts = partsOfText(text, layers)
   expect(parts.map(({ layer }) => layer)).toEqual(['shop', 'db'])
@@ -23,7 +23,7 @@ test.each([
       { name: 'n2', status: 'failed' },
     ],
   ],
-])('parses and formats the missing-image message of 0.2: %s', (text, holders) => {
+])('parses and formats the missing-image message of fleetd 0.2: %s', (text, holders) => {
   const missingImage = { image: 'shop:v2', holders }
   expect(partsOfText(`shop: ${text}`, layers)).toEqual([{ layer: 'shop', text, missingImage }])
   expect(describeMissing(missingImage).text).toBe(text)

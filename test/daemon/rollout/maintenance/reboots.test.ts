@@ -88,7 +88,7 @@ test('blocks layer updates until a rebooted host is healthy, even after ledger r
   }
   host.ail('passing')
   await after.reboots.unlock('zincati', signal)
-  // Unlocking keeps the recovery permit. The layer releases it, as on any host in service.
+  // Unlocking does not release the permit from the ledger recovery. The layer does that, as on any host in service.
   expect(host.holds()).toEqual(['recover'])
   expect(after.turns.take('app')).toBeUndefined()
 })

@@ -50,7 +50,7 @@ test.each([
   ['replicas', replicas(3)],
   ['a placement without replicas', { ...replicas(1), replicas: null }],
   ['no placement', null],
-])('rejects an oversized deploy with %s, naming the host and its free memory', async (_, placement) => {
+])('rejects a deploy with %s that needs too much memory, naming the host and its free memory', async (_, placement) => {
   await expect(deploy(withDatabase(placedOn(A)), 600, placement)).rejects.toThrow(
     'too little memory for app, which needs 600 MiB on each host: a has 1000 MiB, and 400 MiB left beside db;',
   )
@@ -80,7 +80,7 @@ test('skips the memory check for a host that is down or does not report its memo
   await expect(deploy(ledger, 600, null, { a: { status: 'failed' } })).resolves.toBeDefined()
 })
 
-test('moves a replica whose new release needs more memory than its host has free, unless it has data', async () => {
+test('moves a replica whose new release needs more memory than its host has free, unless the replica has data', async () => {
   const ledger = withDatabase(placedOn(A)).roll('app-300', placedOn(A))
   expect((await deploy(ledger, 400, replicas(1))).change).toEqual({})
   expect((await deploy(ledger, 600, replicas(1))).change.assignment).toEqual([B])

@@ -108,7 +108,7 @@ test('retries a busy drain hook; a failed hook undrains the host unless the drai
   expect(before.later(20_000)).toEqual(['leave'])
 })
 
-test('does not schedule an overdue timer while a disk write is pending', () => {
+test('does not set a timer in the past while a disk write is pending', () => {
   const machine = createDrain({ node, intent: null, random: seededRandom(1) })
   const step = (now: number, input: DrainInput): DrainEffect[] => machine.step(now as Millis, input)
   step(NOW, ORDER)
@@ -143,7 +143,7 @@ test('releases an unneeded drain permit, but a drained host keeps the permit tha
   expect(out.disk()!.token).toBe(900)
 })
 
-test('drains only after recording that on disk, and runs one step at a time, for any input order', () => {
+test('for any input order, saves its intent to disk before draining and runs one step at a time', () => {
   const inputs = fc.constantFrom<DrainInput>(
     ORDER,
     { type: 'undrain' },

@@ -146,7 +146,7 @@ test('reinstalls the slot once per outage after all repairs have failed', () => 
   expect(bare.done).toMatchObject([{ type: 'broken' }, { type: 'exhausted', attempts: 0 }, { type: 'changed' }])
 })
 
-test('cancels repairs and suspends uptime accounting during a replacement', () => {
+test('cancels repairs and stops counting uptime while a layer is being replaced', () => {
   const it = host({ repair: { takes: HOUR, helps: false } })
   it.seen('passing')
   it.pass(MINUTE)

@@ -93,7 +93,8 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
             if (isPut) for (const at of run) model.set(at, 'here')
           }),
         )
-        // Check only after all batches settle, because another batch may have stored a chunk of a rejected batch.
+        // Update the model only after all batches settle, because a chunk of a failed batch may have been stored by
+        // another batch.
         for (const at of step.runs.flat())
           if (model.get(at) === 'unknown' && opened.places.get(digestOf(at)) === undefined) model.set(at, 'gone')
         return

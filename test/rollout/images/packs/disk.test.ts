@@ -95,7 +95,7 @@ test('aligns buffers and offsets for O_DIRECT', async ({ skip }) => {
   await end.close()
 })
 
-test('falls back to buffered writes without O_DIRECT, and probes for it only once', async () => {
+test('falls back to buffered writes if O_DIRECT is unsupported, and tries O_DIRECT only once', async () => {
   const file = await disk.create('cached')
   vi.mocked(open).mockRejectedValue(Object.assign(new Error('invalid argument'), { code: 'EINVAL' }))
   await file.writeCold([NOISE.subarray(0, 5_000)], 0)

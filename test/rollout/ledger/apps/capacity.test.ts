@@ -15,7 +15,7 @@ function deploy(ledger: Group, layer: string, tag: string): void {
 }
 const versions = (ledger: Group, layer: string): string[] => ledger.app(layer).history.map(({ version }) => version)
 
-test('neither other apps nor restarts push a release out of the history', () => {
+test("an app's release stays in its history despite many restarts and deploys of other apps", () => {
   const ledger = group().roll('v1').roll('v2')
   for (let at = 0; at < 30; at++) deploy(ledger, 'db', `${at}`)
   expect(versions(ledger, 'app')).toEqual(['v1', 'v2'])

@@ -92,21 +92,21 @@ describe('scheduled jobs', () => {
     expect(ledger.app().jobs).toHaveLength(33)
   })
 
-  test('after a recovery, rejects runs that the lost voters may have granted', () => {
+  test('after a ledger recovery, rejects runs that the lost voters may already have granted', () => {
     const found = { voters: [a], lost: [], members: [], planned: 1, now: later(MINUTE), chance: 0 }
     const ledger = group().roll('v1')
     ledger.value = recovered(draftRecovery(ledger.value, found))
     expect([NOW, NOW + 7 * MINUTE].map(due => runAt(ledger, due))).toEqual(['stale', 'ran'])
   })
 
-  test("marks a failed host's run as lost only after its timeout or a write-off", () => {
+  test('marks a run on a failed host as lost only after the run times out or the host is written off', () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
     expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'failed' }, ms))).toEqual([0, 1])
     ledger.act({ type: 'write-off', node: b, reason: '' })
     expect(lostAfter(ledger, { status: 'failed' }, 0)).toBe(1)
   })
 
-  test('marks a run as lost after its timeout if its live host never reports', () => {
+  test('marks a run as lost after its timeout if its host is alive but never reports a result', () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
     expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'alive' }, ms))).toEqual([0, 1])
   })
@@ -169,7 +169,7 @@ describe('pre-deploy commands', () => {
     expect(refused(ledger.value, claim(b, 3, PRE_DEPLOY))).toBe('allowed')
   })
 
-  test('marks the run as lost early if its host has failed or changed groups', () => {
+  test('marks the run as lost before its timeout if its host has failed or changed groups', () => {
     const ledger = deploying().act(claim(b, 2, PRE_DEPLOY))
     const members = [{ status: 'failed' }, { status: 'alive', group: 'other' }, { status: 'alive' }]
     expect(members.map(member => lostAfter(ledger, member, MINUTE))).toEqual([1, 1, 0])

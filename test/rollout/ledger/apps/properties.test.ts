@@ -120,8 +120,9 @@ function outcomeOf(ledger: Group): object {
 }
 
 /**
- * Reports whether the legacy and per-app reducers intentionally disagree on this action. The per-app reducer stops
- * waiting sooner for a drained host, and for the roster entry of a written-off host that was standing in for another.
+ * Reports whether the legacy and per-app reducers intentionally disagree on this action. The per-app reducer advances
+ * the rollout sooner in two cases: when a host is drained, and when a host that substitutes for a roster host is
+ * written off.
  */
 function differsByDesign(ledger: Group, action: LedgerAction): boolean {
   if (action.type === 'write-off')

@@ -63,7 +63,7 @@ test('a voter that is missing an earlier plan starts the rollout without convert
   expect(isPerApp(ledger.act(action).value)).toBe(false)
 })
 
-test("ignores a member's own values for the format conversion and the permit limit", () => {
+test("a voter overrides the format conversion data and the permit limit in a member's proposal", () => {
   const ledger = group('legacy').roll('v1')
   const start = { ...startDb(ledger), convert: [] }
   const none: GroupRules = { cap: () => undefined, mayConvert: () => false }

@@ -118,7 +118,7 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
       device.heard = undefined
       reconcile(false)
     },
-    /** Imports one plan, perhaps an old one, while no voter can be reached. */
+    /** Imports the plan at `index`, which may be outdated, while the device cannot reach any voter. */
     importPlan(index: number): void {
       const one = plans[index % Math.max(1, plans.length)]
       if (one === undefined || refusalOf(one, input(false)) !== undefined) return

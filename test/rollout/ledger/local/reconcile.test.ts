@@ -92,7 +92,7 @@ test('a device that has missed several plans starts only the newest', () => {
   expect(world.app()).toMatchObject({ phase: 'rolling' })
 })
 
-test("a device with a quorum starts no plan that the group's ledger has not accepted", () => {
+test("a device that can reach a quorum starts only plans that the group's ledger has accepted", () => {
   const world = deviceAndGroup()
   world.device.seen = [plan({ coordination: 'local', strategy: 'at-once', maxUnavailable: 1, roster: [DEVICE] })]
   world.connect()
@@ -131,7 +131,7 @@ test('a device starts a resumed plan even after it has started a newer plan for 
   expect(world.began()).toEqual([2, 1])
 })
 
-test('a plan that needs permits ends local coordination for its own app only, even after an offline restart', () => {
+test("a non-local plan moves only its own app back to the group's ledger, even after an offline restart", () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, 'v1', name)
   connected(world)
@@ -172,7 +172,7 @@ test('a device keeps following a plan imported offline when other apps get new p
   expect(world.followed()).toEqual(['app'])
 })
 
-test('an app without a local plan uses a local ledger only while the host is offline and shares no budget', () => {
+test("a layer without any plan borrows another app's local ledger, but only while the device is offline", () => {
   const world = deviceAndGroup()
   world.start(true, 'v1', 'base')
   world.start(false, 'v1')
@@ -183,7 +183,7 @@ test('an app without a local plan uses a local ledger only while the host is off
   expect(layers.map(world.keyOf)).toEqual(['base', undefined, 'base'])
 })
 
-test("the local ledger saved for fleetd 0.1 and 0.2 includes all apps' denied images and the next token", () => {
+test("the local ledger saved for fleetd 0.1 and 0.2 has all apps' denied images and the next permit token", () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, name, name)
   connected(world)
@@ -200,13 +200,16 @@ test.each([
   ['selects other hosts', true, [['hull', 'steel']], []],
   ['has no selector', true, undefined, []],
   ['selects it, but it is not intermittent', false, [], []],
-])('decides whether a host outside the roster starts a local plan that %s', (_, isIntermittent, select, began) => {
-  const world = perApp()
-  world.device.isIntermittent = isIntermittent
-  world.start(true, 'v1', 'app', { ...OTHERS_ONLY, ...(select && { select }) })
-  connected(world)
-  expect(world.began()).toEqual(began)
-})
+])(
+  'a host outside the roster starts a local plan only if selected and intermittent (the plan %s)',
+  (_, isIntermittent, select, began) => {
+    const world = perApp()
+    world.device.isIntermittent = isIntermittent
+    world.start(true, 'v1', 'app', { ...OTHERS_ONLY, ...(select && { select }) })
+    connected(world)
+    expect(world.began()).toEqual(began)
+  },
+)
 
 test("a device finishes its plan, then follows the group's ledger if the next plan excludes it", () => {
   const world = perApp()
@@ -239,19 +242,22 @@ test("a device outside the roster rolls back locally on undo, then returns to th
 test.each([
   ['rolled-back', ['v1', 'v2']],
   ['paused', ['v2']],
-])('a plan that fails offline stays %s, and is retried when the device reconnects', (phase, versions) => {
-  const world = perApp()
-  for (const version of versions) world.start(true, version, 'app', { maxFailed: 1 })
-  connected(world)
-  world.replace('cut-off')
-  world.restartOffline()
-  expect(world.own()).toMatchObject({ phase, denied: [] })
-  world.connect()
-  expect([world.own().phase, world.app().phase, world.app().denied]).toEqual(['rolling', 'rolling', []])
-  world.replace(false)
-  world.connect()
-  expect(world.app().denied).toEqual([image('v2')])
-})
+])(
+  'a rollout that fails while the device is offline stays %s, and is retried when the device reconnects',
+  (phase, versions) => {
+    const world = perApp()
+    for (const version of versions) world.start(true, version, 'app', { maxFailed: 1 })
+    connected(world)
+    world.replace('cut-off')
+    world.restartOffline()
+    expect(world.own()).toMatchObject({ phase, denied: [] })
+    world.connect()
+    expect([world.own().phase, world.app().phase, world.app().denied]).toEqual(['rolling', 'rolling', []])
+    world.replace(false)
+    world.connect()
+    expect(world.app().denied).toEqual([image('v2')])
+  },
+)
 
 test('an offline device that fails during analysis rolls back, and retries after reconnecting', () => {
   const world = perApp()
@@ -265,7 +271,7 @@ test('an offline device that fails during analysis rolls back, and retries after
   expect(world.own().phase).toBe('rolling')
 })
 
-test.each(['undo', 'expiry'])('a device does not try a plan again after its %s', end => {
+test.each(['undo', 'expiry'])('a device does not retry a plan that failed offline after the %s of that plan', end => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version)
   connected(world)
@@ -282,23 +288,26 @@ test.each([
   [2, 10, 'rolling'],
   [3, 39, 'rolled-back'],
   [20, 24 * 60, 'rolling'],
-])('after %i inconclusive retries, a restart and %i minutes, the plan is %s', (count, minutes, phase) => {
-  const world = perApp()
-  for (const version of ['v1', 'v2']) world.start(true, version, 'app', { notAfter: later(30 * 86_400_000) })
-  connected(world)
-  world.replace('cut-off')
-  for (let retry = 0; retry < count; retry++) {
-    world.pass(86_400_000)
-    world.connect()
+])(
+  'after %i retries that failed offline, a restart and a wait of %i minutes, the rollout is %s',
+  (count, minutes, phase) => {
+    const world = perApp()
+    for (const version of ['v1', 'v2']) world.start(true, version, 'app', { notAfter: later(30 * 86_400_000) })
+    connected(world)
     world.replace('cut-off')
-  }
-  world.restartOffline()
-  world.pass(minutes * 60_000)
-  world.connect()
-  expect(world.own().phase).toBe(phase)
-})
+    for (let retry = 0; retry < count; retry++) {
+      world.pass(86_400_000)
+      world.connect()
+      world.replace('cut-off')
+    }
+    world.restartOffline()
+    world.pass(minutes * 60_000)
+    world.connect()
+    expect(world.own().phase).toBe(phase)
+  },
+)
 
-test("a device returns to the group's ledger after an aborted rollback if the next plan is undone too", () => {
+test("a device follows the group's ledger again after an undo is aborted and the next plan is undone", () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { select: [] })
   connected(world)

@@ -62,7 +62,7 @@ test('spreads replicas evenly across zones', () => {
   )
 })
 
-test('distributes image names evenly across members', () => {
+test('distributes the replicas of many images evenly across members', () => {
   const nodes = Array.from({ length: 20 }, (_, at) => ({ id: `node-${at}` as NodeId, zone: 'z' }))
   const load = new Map<NodeId, number>()
   for (let at = 0; at < 2_000; at++)
@@ -89,7 +89,7 @@ test('skips a member with a full store unless it already holds the image', () =>
   )
 })
 
-test('the newest replica count for an image wins, in any arrival order', () => {
+test('the most recently set replica count for an image wins, in any arrival order', () => {
   const order = fc.record({
     image: fc.constantFrom('x', 'y').map(name => sha256(Buffer.from(name))),
     copies: fc.nat(5),

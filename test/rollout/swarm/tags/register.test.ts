@@ -107,7 +107,7 @@ test('enforces the per-node and total limits on stored pushes', () => {
   )
 })
 
-test('deleted digests are evicted before an older tag', () => {
+test('evicts the records of deleted digests before a tag, even if the tag is older', () => {
   const record = (serial: number, reference: string, deleted = false) =>
     push(serial, { repository: 'shop', reference, node: 'a' as NodeId, at: millis(serial) }, deleted)
   const base = record(1, 'v1')

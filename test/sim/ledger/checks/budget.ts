@@ -3,7 +3,10 @@ import { DETECTION_MS } from '../schedule.ts'
 import type { BudgetCheck, Host, Layer, World } from '../types.ts'
 import { appOf, hasApps, includes } from './read.ts'
 
-/** The hosts that a permit requester knew to be unavailable. No list is kept if the requester was not serving. */
+/**
+ * The hosts that a permit requester knew to be unavailable. A list is omitted if the requester itself was not serving,
+ * because the check applies only to serving hosts.
+ */
 interface Known {
   /** The unavailable hosts of the whole group, for the legacy format, in which all layers share one budget. */
   readonly inGroup: readonly Host[] | undefined
@@ -26,8 +29,8 @@ function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
     others.filter(
       other => layerOf(other, name).current !== null && isKnownNotToServe(world, other, [layerOf(other, name)]),
     )
-  // A drain affects all layers, and so does a system update, with two exceptions: a host whose system is failing does
-  // not count as serving, and the legacy format cannot identify the system layer.
+  // A drain counts against every layer of the host. So does a system update, unless the system is already failing (the
+  // host then does not count as serving) or the ledger has the legacy format (which cannot identify the system layer).
   const isWholeHost = asker === undefined || (asker.isSystem && !isFailing(asker) && hasApps(world.watch.newest()))
   const serving = (isWholeHost ? host.layers : [asker]).filter(each => each.current !== null && !isFailing(each))
   const inGroup = others.filter(other =>

@@ -9,7 +9,10 @@ import { appOf, fits, hasApps, includes, isActive } from './read.ts'
 
 const appsIn = (value: LedgerValue): readonly App[] => (hasApps(value) ? value.apps : [])
 
-/** Whether an app's rollout has ended without an abort. Otherwise it may use more memory than its target needs. */
+/**
+ * Whether an app's rollout has ended without an abort. During a rollout or after an abort, the app may use more memory
+ * than its target image needs.
+ */
 const isSettled = (app: App): boolean => !isActive(app) && app.target?.hold == null && app.phase !== 'aborted'
 
 /** Returns the host's free memory after subtracting the memory limits of the `apps` that are placed on it. */
@@ -18,7 +21,7 @@ const left = (world: World, apps: readonly App[], host: Host): number =>
     .filter(app => includes(app, host))
     .reduce((bytes, app) => bytes - limitOf(world, app.target?.image), memoryOf(world, host) ?? Infinity)
 
-/** Whether a host certainly has the memory for another replica. */
+/** Whether a host has the memory for a replica of `name`, with a margin for other apps' unsettled rollouts. */
 export function hasRoom(world: World, value: LedgerValue, name: string, host: Host): boolean {
   const others = appsIn(value).filter(({ layer }) => layer !== name)
   const reserve = others.some(app => !isSettled(app) && limitOf(world, app.terms?.image) > 0) ? 3 : 0

@@ -52,7 +52,7 @@ export const fits = (placement: Placement | null | undefined, { member }: Host):
 export const includes = (placed: App | Plan | undefined, host: Host): boolean =>
   placed?.assignment?.includes(host.node) ?? fits(placed?.placement, host)
 
-/** Whether a host is part of an app's capacity, or will be when its rollout is done. */
+/** Whether an app is placed on the host, or will be when the app's rollout is done. */
 export function isCapacity(world: World, value: LedgerValue, name: string, host: Host): boolean {
   const app = appOf(value, name)
   if (app === undefined || includes(app, host)) return true

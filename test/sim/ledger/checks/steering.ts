@@ -5,7 +5,10 @@ import { hasApps, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
 // Checks each ledger change against the simulator's ground truth. It uses product code only to split batches.
 
-/** The phases that each operator order can lead to. The same write may also advance or finish the rollout. */
+/**
+ * The phases that may follow each operator order. There can be several, because the write that applies the order may
+ * also advance or finish the rollout.
+ */
 const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
   pause: ['paused'],
   abort: ['aborted'],
@@ -30,7 +33,10 @@ const permitsBut = ({ permits }: LedgerValue, node: NodeId | undefined) => permi
 
 export function createSteeringCheck(world: () => World): SteeringCheck {
   const forged = new WeakSet<LedgerValue>()
-  /** Maps each stored value to the previous value and action that produced it, until it is known to be committed. */
+  /**
+   * Maps each value that a voter stored to the previous value and the action that produced it. An entry is removed once
+   * its value is known to be committed.
+   */
   const steps = new Map<LedgerValue, { readonly from: LedgerValue; readonly action: LedgerAction }>()
   const stored = new WeakSet<LedgerValue>()
   const usedOrders = new Set<Statement<Order>>()
@@ -121,7 +127,8 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
     believed(value, as) {
       if (!forged.has(value)) return
       if (as === 'committed') return found('a host cached a value that the rogue made up')
-      // A forged value is harmless if it names the real voters, including a new set that is not yet known as committed.
+      // A forged value is harmless if it lists the real voters, or a new voter set that is not yet known to be
+      // committed.
       const isTrue = ({ memory }: World['all'][number]): boolean =>
         (memory?.first.epoch === value.epoch && !differ(memory.first.voters, value.voters)) ||
         (memory?.first.epoch === value.epoch - 1 && !differ(memory.value.successors, value.voters))

@@ -14,7 +14,10 @@ const nameOf = (image: Digest | null | undefined): string => (image ? `v${versio
 const selects = ({ select }: Plan, { member }: Host): boolean =>
   select?.every(([, rack]) => rack === member.rack) === true
 
-/** Whether a completed plan applies to a host. Without a selector, it applies to hosts with no system image yet. */
+/**
+ * Whether a completed plan applies to a host. A plan without a selector applies only to a system layer that has no
+ * image yet.
+ */
 const binds = (plan: Plan, host: Host, { isSystem, current }: Layer): boolean =>
   selects(plan, host) || (isSystem && current === null && plan.select === undefined)
 
@@ -29,7 +32,8 @@ function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   let image = storedTarget(world.begin, layer.name) ?? undefined
   let plans: Plan[] = []
   for (const { plan, phase } of rollouts) {
-    // An aborted undo leaves the target unchanged. Only the per-app format still records which hosts it applies to.
+    // If a completed plan's undo is aborted, its image remains the target. Only the per-app format then still records
+    // which hosts the plan applies to.
     const isBinding = phase === 'done' || (phase === 'aborted' && world.checks.targets.wasDonePerApp(plan))
     if (!isBinding && phase === 'aborted' && world.checks.targets.hadCompleted(plan)) [image, plans] = [plan.image, []]
     if (!isBinding) continue
@@ -39,13 +43,13 @@ function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   return { image, plans }
 }
 
-/** Whether the layer runs the image of a plan that has a selector and was rolled back since the last completed plan. */
+/** Whether the layer's image was rolled back since the last completed plan. Only plans with a selector count. */
 function runsUndoneImage(rollouts: readonly Rollout[], { current }: Layer): boolean {
   const since = rollouts.slice(rollouts.findLastIndex(({ phase }) => phase === 'done') + 1)
   return since.some(({ plan, phase }) => phase === 'rolled-back' && plan.image === current && plan.select !== undefined)
 }
 
-/** Whether an aborted rollout blocks the host from converging, which lasts until a later plan selects the host. */
+/** Whether an aborted rollout blocks the host from converging. The block lasts until a later plan selects the host. */
 function isHeldByAbort(rollouts: readonly Rollout[], host: Host, layer: Layer): boolean {
   const last = rollouts.findLast(
     ({ plan, phase }) => phase === 'aborted' || (phase === 'done' ? binds(plan, host, layer) : selects(plan, host)),
@@ -54,7 +58,8 @@ function isHeldByAbort(rollouts: readonly Rollout[], host: Host, layer: Layer): 
 }
 
 /**
- * Whether the newest plan still applies to this roster host, which must not have failed or been skipped or replaced.
+ * Whether the host is in the newest plan's roster and must follow that plan's update or rollback. This excludes a host
+ * that failed, was skipped or had a substitute.
  */
 function isOwedStep(world: World, value: LedgerValue, host: Host, layer: Layer): boolean {
   const rollout = rolloutOf(value, layer.name)
@@ -99,12 +104,13 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
   return reasons.filter(([isTrue]) => isTrue).map(([, pattern]) => pattern)
 }
 
-/** Whether this value lets a host converge to `to`. */
+/** Whether this ledger value lets the host's layer converge to the image `to`. */
 function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: Digest): boolean {
   const rollouts = rolloutsOf(world, value, layer)
   const last = rollouts.at(-1)
   if (last === undefined || (hasApps(value) ? last : value).phase === 'paused') return false
-  // A rollback after the abort also reverts hosts that run the rolled-back image but were not selected by its plan.
+  // A rollback overrides an earlier abort for every host that runs the rolled-back image, even if the rolled-back plan
+  // did not select the host.
   const isUndone = rollouts
     .slice(rollouts.findLastIndex(past => past.phase === 'aborted') + 1)
     .some(past => ['reversing', 'rolled-back'].includes(past.phase) && past.plan.image === layer.current)

@@ -51,8 +51,8 @@ const stopsItself = (value: LedgerValue, rollout: Rollout, plan: Plan): boolean 
       (isPastFailureLimit(rollout, plan) || (appOf(value, plan.layer)?.lost?.length ?? 0) > plan.maxUnavailable)))
 
 /**
- * Whether the plan's pre-deploy command failed or had no host. The run's result is ignored, because a host that was
- * declared lost may return and report success.
+ * Whether the rollout ended because its pre-deploy command failed or had no host to run on. The command's recorded
+ * result is ignored, because a host that was declared lost may return and report success.
  */
 function failedItsPreDeploy(value: LedgerValue, { layer, generation, preDeploy }: Plan): boolean {
   const app = appOf(value, layer)

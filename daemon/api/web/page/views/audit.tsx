@@ -88,7 +88,7 @@ function Entries({ entries }: { entries: readonly Entry[] }) {
   )
 }
 
-/** Verifies the audit log once, against its hash chain and the hashes of it that other members have stored. */
+/** Verifies the audit log once, by checking its hash chain and comparing it with hashes stored by other members. */
 function Verified({ query }: { query: string }) {
   const answer = useAnswer<AuditVerified>(`v1/audit/verify?${query}`)
   if (answer.state === 'asking') return <p class="quiet">Comparing the log with the hashes that other members hold …</p>

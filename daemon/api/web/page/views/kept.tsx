@@ -6,8 +6,8 @@ import { Answered, Section } from '../parts.tsx'
 import { auditLink } from '../route.ts'
 
 /**
- * Shows a member's image age, drift, taints and their causes. The causes are fetched only on mount, because that reads
- * the whole audit log, so remount the component when the member's image changes.
+ * Shows a member's image age, drift and taints. The causes of the taints are fetched only on mount, because finding
+ * them reads the whole audit log. Remount the component when the member's image changes.
  */
 export function Kept({ node, name }: { node: string; name: string }) {
   const of = encodeURIComponent(node)

@@ -19,7 +19,7 @@ import { Why } from './member.tsx'
 import { MemberList } from './members.tsx'
 import { RolloutHosts } from './rollout-hosts.tsx'
 
-/** The maximum number of members that the page asks why they are waiting. */
+/** The maximum number of waiting members for which the page fetches an explanation. */
 const ASKED = 3
 
 export function Rollouts({ fleet }: { fleet: Fleet }) {
@@ -213,8 +213,8 @@ function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) 
 }
 
 /**
- * Shows a progress bar for each wave. `passed` lists all hosts in rollout order, with the current health of those that
- * were updated successfully. Each wave is a consecutive slice of that list.
+ * Shows a progress bar for each wave. `passed` has one entry per host, in rollout order: the host's current health if
+ * it was updated successfully, otherwise undefined. Each wave is a consecutive slice of that list.
  */
 function Waves({ status, passed }: { status: RolloutStatusView; passed: readonly (LayerHealth | undefined)[] }) {
   const now = useNow()

@@ -57,7 +57,7 @@ async function rotate(segment: LogSegment, log: Logger): Promise<void> {
       await appendFile(copy, buffer.subarray(0, bytesRead), { mode: LOG_MODE })
       offset += bytesRead
     }
-    // What the program writes between the last read and the truncation is lost, so nothing is awaited between them.
+    // Copy the rest and truncate synchronously, because any output between the last read and the truncation is lost.
     for (let left = MAX_LOG_BYTES, length = 1; length > 0 && left > 0; left -= length, offset += length) {
       length = readSync(file.fd, buffer, 0, COPY_BYTES, offset)
       if (length > 0) appendFileSync(copy, buffer.subarray(0, length))

@@ -46,7 +46,7 @@ describe('port ownership on real sockets', () => {
     expect(await ask(program(checkOf(port)), await start('new', port))).toContain('of app old')
   })
 
-  test('allows a check through a proxy to a program on another port or address', async () => {
+  test('accepts a check answered by a proxy if the checked program listens on another port or address', async () => {
     const port = await freePort()
     await start('proxy', port)
     expect(await ask(program(checkOf(port)), await start('new', await freePort()))).toBeUndefined()

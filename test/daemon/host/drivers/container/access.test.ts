@@ -85,7 +85,7 @@ describe.skipIf(lacks('root'))('app data ownership', () => {
     expect(await ownersOf('data', 'data/root', 'data/service')).toEqual([100_000, 100_000, 100_999])
   })
 
-  it('a non-root daemon with userns-remap makes data world-writable only under a 0700 parent', async () => {
+  it('a non-root daemon with userns-remap makes app data world-writable only if its parent has mode 0700', async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(1000)
     await chmod(dir, 0o755)
     await expect(data.takeOver(as(7, REMAPPED))).rejects.toThrow(`chmod 700 ${dir}`)

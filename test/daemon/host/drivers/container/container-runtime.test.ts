@@ -82,17 +82,20 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     ['the directory above a volume', 'app', 'db:/db', 'volumes'],
     ['a file that is mounted', 'app', './volumes/db/file:/db/file', 'volumes/db/file'],
     ['a volume that a root container has opened to all', '0', 'db:/db', 'volumes/db'],
-  ])('mounts the validated directory even if a symlink then replaces %s', async (_what, user, volume, replaced) => {
-    await writeFiles(data, { 'volumes/db/file': "the app's" })
-    await writeFiles(join(dir, 'outside'), { 'volumes/db/file': "the host's" })
-    if (user === '0') await chmod(join(data, 'volumes'), 0o777)
-    const { command } = await runtimeOf().invocation(instanceOf({ command: 'cat /db/file', user, volumes: [volume] }))
-    await rename(join(data, replaced), join(data, 'moved'))
-    await symlink(join(dir, 'outside', replaced), join(data, replaced))
-    expect(await run(command[0]!, ...command.slice(1))).toBe("the app's")
-  })
+  ])(
+    'mounts the source that it validated, even if a symlink later replaces %s',
+    async (_what, user, volume, replaced) => {
+      await writeFiles(data, { 'volumes/db/file': "the app's" })
+      await writeFiles(join(dir, 'outside'), { 'volumes/db/file': "the host's" })
+      if (user === '0') await chmod(join(data, 'volumes'), 0o777)
+      const { command } = await runtimeOf().invocation(instanceOf({ command: 'cat /db/file', user, volumes: [volume] }))
+      await rename(join(data, replaced), join(data, 'moved'))
+      await symlink(join(dir, 'outside', replaced), join(data, replaced))
+      expect(await run(command[0]!, ...command.slice(1))).toBe("the app's")
+    },
+  )
 
-  it('preserves a mount nested in a volume, and removes its own mounts on stop', async () => {
+  it("preserves a file system mounted inside a volume, and removes only fleetd's own mounts on stop", async () => {
     const disk = join(data, 'volumes/db/wal')
     await mkdir(disk, { recursive: true })
     // Use shared propagation, as systemd does, so that an unmount affects every copy of a mount.
@@ -128,7 +131,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     )
   })
 
-  it('runs hooks inside the container, and removes a container whose client was killed', async () => {
+  it('runs hooks inside the container, and removes the container if its `podman run` process was killed', async () => {
     const runtime = runtimeOf()
     const instance = instanceOf({ command: 'echo up; sleep 100', env: { A: 'b' }, stopTimeout: '100ms' })
     const crash = async (): Promise<string> => {
@@ -150,7 +153,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     expect(existsSync(join(dir, 'container/env'))).toBe(false)
   })
 
-  it('reloads a pruned image, and removes only its own tag on unload', async () => {
+  it("reloads an image that was pruned from podman, and unloading it keeps another node's tag", async () => {
     const [mine, other] = [runtimeOf(), runtimeOf({ node: 'n2' })]
     const names = (): Promise<string> => run('podman', 'images', '--format={{.Repository}}:{{.Tag}}')
     await mine.load(image, slot, signal)
@@ -286,7 +289,7 @@ describe('container runtime with a fake docker', () => {
     await expect(runtimeOf().verify(instanceOf({ env: { 'A*': 'b' } }))).rejects.toThrow(/variable "A\*"/)
   })
 
-  it('allows host path mounts only for locally configured layers or if releaseUsers has root', async () => {
+  it('allows host path mounts only for locally configured layers, or if releaseUsers includes root', async () => {
     await mkdir(`${data}-other`)
     const instance = instanceOf({ volumes: [`${data}-other:/host:ro`] })
     await expect(runtimeOf().verify(instance)).rejects.toThrow(/add root to releaseUsers/)
@@ -316,7 +319,7 @@ describe('container runtime with a fake docker', () => {
     expect((await stat(data)).mode & 0o7777).toBe(0o2770)
   })
 
-  it('a non-root daemon makes a volume group-writable when the container stops running as root', async () => {
+  it("a non-root daemon makes a volume group-writable when the container's user changes from root to non-root", async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(process.geteuid!() || 1000)
     await commandOf(instanceOf({ volumes: ['db:/db'] }))
     await chown(join(data, 'volumes/db'), process.geteuid!(), process.getegid!())

@@ -9,8 +9,8 @@ import { seededRandom } from '../../../../../protocol/index.ts'
 import { eventually } from '../../../../support/wait.ts'
 
 /**
- * Returns a fake podman script. Its first `stop` only runs `firstStop`, as if the container had not started yet. After
- * the second `stop`, its `run` command takes 1.5 s to clean up.
+ * Returns a fake podman script. The first `podman stop` stops nothing, as if the container had not started yet, and
+ * just runs the shell command `firstStop`. After the second one, `podman run` takes 1.5 s to clean up.
  */
 const engineWith = (firstStop: string): string => `#!/bin/sh
 cd "$(dirname "$0")"
@@ -51,10 +51,10 @@ test.each([
   ['does not exist yet', 'echo "Error: no container with name or ID shop found: no such container" >&2; exit 125'],
   ['cannot be stopped yet', 'echo "Error: shop is in state configured: container state improper" >&2; exit 125'],
   ['has not started yet', 'exit 0'],
-])("lets the engine's CLI finish its cleanup on stop if the container %s", async (_, firstStop) => {
+])('a stop lets `podman run` finish its cleanup if the container %s', async (_, firstStop) => {
   expect(await stopWhileStarting(firstStop)).toBe('clean')
 })
 
-test("signals the engine's CLI on stop if the engine is broken", async () => {
+test('a stop sends a signal to `podman run` if the container engine is broken', async () => {
   expect(await stopWhileStarting('echo "Error: database is corrupt" >&2; exit 125')).toBe('signalled')
 })

@@ -82,7 +82,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     ['web', 'a linked /etc/passwd', LINKED, '33:44'],
     ['web:www', 'a linked /etc/group', LINKED, '33:55'],
   ])(
-    'chowns FLEET_DATA to the uid and gid of USER %s in an image with %s',
+    "with USER %s in an image with %s, chowns FLEET_DATA to the container's uid and gid",
     { timeout: 90_000 },
     async (User, _with, files, ids) => {
       const { data, runtime, instanceOf } = await appOf(files, { User })

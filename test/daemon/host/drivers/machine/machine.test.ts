@@ -121,7 +121,7 @@ afterEach(async () => {
   await place.close()
 })
 
-test('boots with a trial timer, panic=1 and systemd-bless-boot masked until the system is committed', async () => {
+test('until the system is committed, boots it with a trial timer and panic=1, and masks systemd-bless-boot', async () => {
   await tryOut('v1')
   expect(kernel.cmdline).toMatch(
     /ro quiet panic=1 systemd.mask=systemd-bless-boot.service init=\/bin\/sh -- -c ".*sleep 240;.*exec \/sbin\/init"$/,
@@ -133,7 +133,7 @@ test('boots with a trial timer, panic=1 and systemd-bless-boot masked until the 
   expect(kernel.cmdline).toMatch(/ ro quiet$/)
 })
 
-test('reports a failed trial and the booted image after a fallback', async () => {
+test('after the boot loader falls back, reports the trial as failed and the old image as current', async () => {
   await install('v1')
   await panicWith('v2')
   expect(driver.current().digest).toBe(image('v1'))
@@ -211,7 +211,7 @@ test('preserves the machine id across system updates', async () => {
   }
 })
 
-test('can restore the original OS until it is overwritten, then disables its boot entry', async () => {
+test('can roll back to the original OS until its slot is overwritten, which also disables its boot entry', async () => {
   await install('v1')
   await install('installed')
   expect(driver.current()).toMatchObject({ digest: undefined, previous: image('v1') })
@@ -221,7 +221,7 @@ test('can restore the original OS until it is overwritten, then disables its boo
   await expect(stage('installed')).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('rewrites a slot that was modified after it was written', async () => {
+test('writes an image to its slot again before reuse if the slot has been modified', async () => {
   await install('v1')
   await install('v2')
   writeFileSync(disk.path('b'), rootOf({ name: 'edited' }))

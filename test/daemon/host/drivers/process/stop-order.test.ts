@@ -94,7 +94,7 @@ test('stops an adopted program with its configured stopSignal', async () => {
   expect(noted()).toEqual(['main QUIT', 'done'])
 })
 
-test('sends the stop signal even if the process scan outlasts the stop timeout', async () => {
+test("sends the stop signal even if finding the program's processes takes longer than the stop timeout", async () => {
   const graceMs = 1_500
   const program = await start('exec perl server.pl')
   const { scan } = RunProcesses.prototype

@@ -123,7 +123,7 @@ function world(machine: Supervisor, events: readonly Event[]): string[] {
 }
 
 describe('supervisor state machine', () => {
-  it('in any event order, never runs two copies, never starts after a stop, and restarts after an exit', () => {
+  it('for any event order, runs at most one copy, stays stopped after a stop, and restarts a program that exits', () => {
     fc.assert(
       fc.property(fc.integer(), fc.array(event, { maxLength: 60 }), (seed, events) => {
         expect(world(createSupervisor(seededRandom(seed)), events)).toEqual([])

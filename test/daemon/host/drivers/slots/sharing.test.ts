@@ -65,7 +65,7 @@ test('unpacks again without hard links if a hotfix starts during linking', async
   expect(statSync(fileOf('b')).nlink).toBe(1)
 })
 
-test('repairs a slot that was modified through a hard link, and keeps it if the repair fails', async () => {
+test('repairs a slot that was modified through a hard link, and does not delete the slot if the repair fails', async () => {
   for (const name of ['v1', 'v2']) await install(name, SHARING)
   const repair = (unpack: (directory: string) => Promise<void>) => slots.repair(image('v1'), unpack, never)
   const failing = () => Promise.reject(new Error('no chunks'))
@@ -86,7 +86,7 @@ test("unshare replaces the current slot's hard links with copies", async () => {
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
 
-test('treats a slot as holding private files, unless unpacking it just showed that it has none', async () => {
+test('assumes that a slot may hold private files, unless it was just unpacked and had none', async () => {
   const fill = (name: string, mode: number): Promise<void> =>
     slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
   await fill('v1', 0o644)

@@ -74,7 +74,7 @@ describe('slots', () => {
     expect(again.current().since).toBeGreaterThan(0)
   })
 
-  it('rolls back to a tainted slot if no other has the image, and keeps the taint', async () => {
+  it('rolls back to a tainted slot if no other slot has the image, and keeps the taint', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await slots.mark(() => [{ why: 'manual', reason: 'x', by: '', at: 1 as Millis, due: 0 as Millis }])
@@ -135,7 +135,7 @@ describe('slots', () => {
     expect(slots.find(image('v3'))).toBe('a')
   })
 
-  it('persists a slot as empty before overwriting it', async () => {
+  it('records on disk that a slot is empty before overwriting it', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -151,7 +151,7 @@ describe('slots', () => {
     expect(Object.keys(JSON.parse(seen).slots)).toEqual(['b'])
   })
 
-  it('keeps both changes when one slot is activated while another is being filled', async () => {
+  it('loses neither state update when one slot is activated while another is being filled', async () => {
     const slots = await open(2)
     await install(slots, 'v1')
     await install(slots, 'v2')

@@ -31,7 +31,7 @@ async function started(addresses: string[], command = 'serve $FLEET_ADDRESS', re
 }
 
 test.each([[[]], [[OLD]]])(
-  "restarts a program after the host's addresses change from %j and the new address is stable",
+  'restarts a program once a new host address is stable (earlier addresses: %j)',
   async addresses => {
     const program = await started(addresses)
     expect(await program.during(4, [NEW])).toBe('nothing')
@@ -47,11 +47,11 @@ test('ignores changes to variables that the run settings do not reference', asyn
   expect(await program.during(100, [NEW])).toBe('nothing')
 })
 
-test('never restarts a program to move it to loopback', async () => {
+test('does not restart a program on the loopback address when the host loses all its addresses', async () => {
   expect(await (await started([OLD])).during(1000, [])).toBe('nothing')
 })
 
-test('keeps the lost address for restarts during a short outage, then falls back to loopback', async () => {
+test('a program that restarts gets its old address during a short outage, and loopback during a longer one', async () => {
   const program = await started([OLD])
   await program.during(20, [])
   expect(await program.restart()).toBe(OLD)
@@ -59,7 +59,7 @@ test('keeps the lost address for restarts during a short outage, then falls back
   expect(await program.restart()).toBe('127.0.0.1')
 })
 
-test('moves to a second interface when the link stays down, but not while it flaps', async () => {
+test("moves a program to a second interface's address if the first link stays down, but not while it flaps", async () => {
   const program = await started([OLD, VPN])
   for (let flap = 0; flap < 5; flap++) {
     expect(await program.during(25, [VPN])).toBe('nothing')
@@ -80,7 +80,7 @@ test('restarts an adopted program whose original address is gone', async () => {
   expect(await program.during(35, [NEW])).toBe('restart')
 })
 
-test('requests a restart permit when a referenced tag changes, but not when it is removed', async () => {
+test('requests a permit to restart when a tag that the program uses changes, but not when the tag is removed', async () => {
   const program = await started([OLD], 'serve $FLEET_TAG_PORT')
   delete program.tags.FLEET_TAG_PORT
   expect(await program.during(100, [OLD])).toBe('nothing')

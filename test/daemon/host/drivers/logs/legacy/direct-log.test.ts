@@ -16,7 +16,7 @@ describe('the log of a program started by an older fleetd version', () => {
   })
   afterEach(() => place.close())
 
-  it('truncates the log even if it cannot be copied', async () => {
+  it('rotation truncates the log even if it cannot be copied to app.log.1', async () => {
     appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, 'x'))
     mkdirSync(`${path}.1`)
     await indexAndRotate(path, quiet)
