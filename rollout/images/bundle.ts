@@ -30,7 +30,7 @@ export type BundleFormat = 1 | 2
 const magicOf = (format: BundleFormat): Buffer => Buffer.from(`fleetd bundle ${format}\n`)
 export const BUNDLE_MAGIC = magicOf(1)
 
-/** Frame letters in the order in which they come. */
+/** The one-letter frame types, in the order in which frames appear in a bundle. */
 const FRAMES = ['h', 'p', 'o', 'l', 'm', 'e', 'i', 'c', 'w'] as const
 type Letter = (typeof FRAMES)[number]
 const STATEMENTS = { p: 'policy', o: 'push', l: 'plan' } as const

@@ -22,8 +22,9 @@ export interface ClaimContext {
 
 /**
  * Returns the newest reported value whose voters can be trusted, if any. A single member must not be able to declare
- * itself the voter, even to a partitioned host. So a claim must come from a known voter or, if the known voters have no
- * live majority, from two members. A new host whose known voters are gone accepts a single uncontradicted claim.
+ * itself the voter, even to a partitioned host. So a claim must come from a known voter or, on a new host or if the known
+ * voters have no live majority, from two members.
+ * A new host whose known voters are gone accepts a single uncontradicted claim.
  */
 export function credibleClaim(claims: readonly Claim[], context: ClaimContext): LedgerValue | undefined {
   const { voters, epoch, isNew, isAlive, isComplete } = context

@@ -62,8 +62,7 @@ test('a receiver on a 40 times slower link at most doubles the download time of 
       ...{ seed, receivers: 4, chunks: someChunks(4, size), rate: RATE, lastRate: RATE / 40 },
       ...{ latency: 1, tellEvery: 100 },
     })
-    // The fast receivers need not wait for the slow one, because other peers supply the chunks that it has or
-    // requested.
+    // The fast receivers need not wait for the slow one, because they can get the same chunks from other peers.
     expect((finished[2]! / size) * RATE).toBeLessThanOrEqual(2)
   }
 })

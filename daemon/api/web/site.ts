@@ -41,7 +41,7 @@ const HEADERS = {
   'x-content-type-options': 'nosniff',
 } as const
 
-/** Handles one request. A bad request gets an error response and does not reject. */
+/** Handles one request. For a bad request, it sends an error response instead of throwing. */
 export async function serve(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
   for (const [name, value] of Object.entries(HEADERS)) response.setHeader(name, value)
   try {

@@ -54,7 +54,7 @@ import { repeatOf } from './status.ts'
 /** A plan that arrives expired is audited only if it was signed this recently. */
 const RECENT_MS = 60 * 60_000
 
-/** The operator's interface to rollouts: submitting plans and orders, and reading status. */
+/** The operator's interface to rollouts: submitting plans and orders (such as pause or undo), and reading status. */
 export interface Rollouts extends RolloutReports {
   draft(group: string, scope: DraftScope, signal: AbortSignal): Promise<Draft>
   submit(plan: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>

@@ -82,7 +82,7 @@ export function createFloods(init: FloodsInit): Floods {
     const copies = Math.max(0, from.peers.length - spared)
     for (let left = bits; left !== 0; left &= left - 1) {
       sent.gossip += copies
-      sent.gossipBytes += copies * convoy.messages[placementOf(word, left)]!.bytes
+      sent.gossipBytes += copies * convoy.messages[lowestBitOf(word, left)]!.bytes
     }
     for (const index of from.peers) {
       // Skip messages that the receiver has already seen, since it would discard them.
@@ -109,7 +109,7 @@ export function createFloods(init: FloodsInit): Floods {
     const { host, machine } = process
     let news = 0
     for (let left = bits; left !== 0; left &= left - 1) {
-      const { input } = convoy.messages[placementOf(word, left)]!
+      const { input } = convoy.messages[lowestBitOf(word, left)]!
       if (!statements.believes(host, input.heard)) continue
       convoy.seen[WORDS * host.index + word]! |= left & -left
       if (machine.news(input.heard)) news |= left & -left
@@ -149,4 +149,4 @@ export function createFloods(init: FloodsInit): Floods {
 }
 
 /** Converts the lowest set bit of a bitset word to an index into `Convoy.messages`. */
-const placementOf = (word: number, bits: number): number => 32 * word + 31 - Math.clz32(bits & -bits)
+const lowestBitOf = (word: number, bits: number): number => 32 * word + 31 - Math.clz32(bits & -bits)

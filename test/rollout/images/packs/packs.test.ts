@@ -89,6 +89,18 @@ test('deletes chunks from disk only after the promise passed to remove() has res
   await Promise.race([removing, Promise.resolve()])
 })
 
+test('a removal that had to wait still deletes its chunks from disk', async () => {
+  const { disk, packs } = await openOn(lossyDisk())
+  await all(packs)
+  const full = bytesOn(disk)
+  await packs.remove(
+    CHUNKS.map(({ digest }) => digest),
+    new Promise(resolve => setImmediate(resolve)),
+  )
+  await packs.reclaim()
+  expect(bytesOn(disk)).toBeLessThan(full / 8)
+})
+
 test('skips only the record with a corrupt header, and ignores a record embedded in a chunk', async () => {
   const forged = noise(300, 77)
   const { disk, packs } = await openOn(lossyDisk())

@@ -51,7 +51,7 @@ test('produces a small patch for moved and edited content across several windows
   expect((await patch.apply()).equals(after)).toBe(true)
 })
 
-test('new content that recurs in a later window is sent once', async () => {
+test('a patch includes repeated new content only once, even if the copies are far apart', async () => {
   const added = noise(256 * KIB, 3)
   const after = Buffer.concat([
     added,
