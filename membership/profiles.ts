@@ -65,7 +65,7 @@ export interface Profile {
   /**
    * Minimum interval between this node's health reports; the last of a burst is always sent. A shorter interval shows
    * progress and health sooner, but each report is gossiped to every member. An intermittent node reports a new image
-   * without waiting, and every node does so for a withdrawn service.
+   * without waiting, and every node does so when it withdraws or restores a service.
    */
   readonly vitalsInterval: number
   /**

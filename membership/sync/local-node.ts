@@ -15,6 +15,7 @@ import {
 import { createCoordinatePublisher } from '../coordinates/publisher.ts'
 import type { Profile } from '../profiles.ts'
 import type { SelfRecord, SelfVitals } from '../state/types.ts'
+import { watchServices } from './service-changes.ts'
 
 /**
  * Minimum interval between this node's records, so that repeated suspicions cannot make it flood the fleet. Well below
@@ -56,9 +57,6 @@ export interface LocalNode {
 const runsNewImage = (last: SelfVitals, next: SelfVitals): boolean =>
   next.layers.some(({ digest }) => digest !== null && !last.layers.some(layer => layer.digest === digest))
 
-const withdrawsService = ({ services: last = [] }: SelfVitals, { services: next = [] }: SelfVitals): boolean =>
-  last.some(({ name, weight }) => weight > 0 && !next.some(service => service.name === name && service.weight > 0))
-
 export function createLocalNode(
   init: {
     readonly self: NodeId
@@ -74,6 +72,7 @@ export function createLocalNode(
   const never = Number.POSITIVE_INFINITY
   let vitals: SelfVitals = { health: 'unknown', reason: '', layers: [], images: [], taint: [] }
   let vitalsSeq = 0
+  const isUrgent = watchServices()
   const publisher = createCoordinatePublisher(members)
   let recordAt: number = init.now
   let recordDue: number = init.now
@@ -98,9 +97,7 @@ export function createLocalNode(
       if (vitalsSeq > 0 && isDeepStrictEqual(next, vitals)) return
       // Report a new image at once: the device may go offline, and members would show its old image until it returns.
       if (localNode.record.class === 'intermittent' && runsNewImage(vitals, next)) vitalsDue = now
-      // Report a withdrawn service at once: its drain delay is already running, so any wait leaves clients less time to
-      // move away.
-      if (withdrawsService(vitals, next)) vitalsDue = now
+      if (isUrgent(next.services)) vitalsDue = now
       vitals = next
       vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))
     },

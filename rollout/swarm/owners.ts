@@ -15,7 +15,7 @@ export interface Owners {
 }
 
 export function createOwners(self: NodeId, chunks: readonly ChunkRef[]): Owners {
-  /** The owner of each chunk, cached until the group changes. */
+  /** The owner of each chunk, cached until the set of downloaders changes. */
   const owners = new Map<number, NodeId>()
   // Chunk keys and node keys both come from SHA-256, so mixing four bytes of each is enough for a score.
   const keys = new Uint32Array(chunks.length)

@@ -102,7 +102,7 @@ test.each([false, true])(
     const device = host()
     device.set(TODAY + 2 * HOUR)
     let latest = await device.start()
-    // Record a timestamp signed with the fast clock, as happens when the fleet was created on this host.
+    // Record an operator's statement dated by the fast clock, as happens when the fleet was created on this host.
     latest.signed(millis(TODAY + 2 * HOUR))
     if (restart) await latest.stop()
     device.set(TODAY)

@@ -44,3 +44,20 @@ test.each([
   node.setVitals(500 as never, { ...well, services: [{ name: 'web', ...service }] } as never)
   expect(node.nextAt()).toBe(dueAt)
 })
+
+test('reports a withdrawn service at once when it is available again, but not when its health flaps later', () => {
+  const profile = { vitalsInterval: 2_000 }
+  const node = createLocalNode({ record: { class: 'cloud' }, now: 0, profile, sign: () => undefined } as never)
+  const dueAfter = (now: number, weight: number, health: string): number => {
+    node.setVitals(now as never, { ...well, services: [{ name: 'web', weight, health }] } as never)
+    const due = node.nextAt()
+    node.signDue(now as never)
+    return due
+  }
+  dueAfter(0, 1, 'passing')
+  dueAfter(100, 0, 'passing')
+  expect(dueAfter(200, 1, 'unknown')).toBe(2_100)
+  expect(dueAfter(300, 1, 'passing')).toBe(300)
+  dueAfter(400, 1, 'failing')
+  expect(dueAfter(500, 1, 'passing')).toBe(2_300)
+})

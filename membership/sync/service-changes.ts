@@ -1,0 +1,20 @@
+import type { ServiceVitals } from '../../protocol/index.ts'
+
+/**
+ * Returns a function that takes each new state of this node's services, and says whether to report it without delay.
+ * A withdrawal is urgent because the drain delay is already running. The service's return is urgent because the next
+ * host of a rollout may withdraw soon after. Other changes are not, so that a flapping check cannot flood the fleet.
+ */
+export function watchServices(): (services?: readonly ServiceVitals[]) => boolean {
+  let last: readonly ServiceVitals[] = []
+  let withdrawn = new Set<string>()
+  return (services = []) => {
+    const offered = services.filter(({ weight }) => weight > 0)
+    const gone = last.filter(({ name }) => !offered.some(service => service.name === name))
+    const back = offered.filter(({ name, health }) => health === 'passing' && withdrawn.has(name))
+    const stillOut = services.filter(each => each.weight === 0 || (withdrawn.has(each.name) && !back.includes(each)))
+    withdrawn = new Set(stillOut.map(({ name }) => name))
+    last = offered
+    return gone.length + back.length > 0
+  }
+}
