@@ -11,7 +11,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
     'while this file is damaged, this node cannot become a new voter; delete it only if the file "format" in the data directory contains 1',
   ],
   [/^state\/bootstrap/, 'if this node has not reached any member yet, run "fleetctl join" again'],
-  [/^state\/peers/, 'the node waits for a member to dial it, unless --join or mDNS finds one'],
+  [/^state\/peers/, 'the node waits for a member to dial it, unless it finds one by --join, mDNS or its invite'],
   [/^state\/time/, "the time used for expiry checks is recomputed from the host's clock and the signed policies"],
   [/^state\/tags/, 'the configured tags apply; repeat any changes made with "fleetctl tags"'],
   [/^state\/pins/, 'all image pins were lost; restore them with "fleetctl image pin"'],
