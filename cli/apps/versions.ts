@@ -48,8 +48,10 @@ const readableManifest = (context: Context, digest: Digest): Promise<Manifest | 
 
 /** Throws `conflict` if reusing the version would make `rollback --to` ambiguous. Changed secret values are allowed. */
 export function assertVersionFree({ manifest, group }: Candidate, namesakes: readonly Namesake[]): void {
-  if (namesakes.some(({ digest }) => digest === digestOf(manifest))) return
-  for (const other of namesakes) {
+  const same = namesakes.find(({ digest }) => digest === digestOf(manifest))
+  if (same?.isOwn === true) return
+  // An image that already exists adds no conflict between groups, but may still conflict with this group's releases.
+  for (const other of namesakes.filter(({ isOwn }) => same === undefined || isOwn)) {
     const difference = differenceTo(manifest, other, group)
     if (difference !== undefined)
       throw new FleetError(
