@@ -68,5 +68,6 @@ export function paceOf(
     flags.minHealthy === undefined && flags.deadline === undefined
       ? { minHealthy: pace.minHealthy, deadline: pace.deadline }
       : {}
-  return { maxUnavailable, ...times, ...flags }
+  const zones = pace.maxPerZone === undefined ? {} : { maxPerZone: pace.maxPerZone }
+  return { maxUnavailable, ...zones, ...times, ...flags }
 }

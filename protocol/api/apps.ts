@@ -99,7 +99,9 @@ const appSchema = z.object({
   /** Other images whose rollout completed, newest first. */
   earlier: list(image),
   /** The rollout settings of the app's last deploy. Null if this node does not have that plan. */
-  pace: z.object({ maxUnavailable: counter, minHealthy: counter, deadline: counter }).nullable(),
+  pace: z
+    .object({ maxUnavailable: counter, maxPerZone: counter.optional(), minHealthy: counter, deadline: counter })
+    .nullable(),
   /** How many of `hosts` run the target, and how many of those are healthy. */
   onTarget: counter,
   healthy: counter,

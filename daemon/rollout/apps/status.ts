@@ -144,8 +144,13 @@ function paceOf(value: AppState, { plan }: GroupState): AppView['pace'] {
   const plans = value.history.filter(past => !isUndeployment(past.version)).flatMap(past => plan(past.plan)?.body ?? [])
   const last = plans.findLast(({ purpose }) => purpose === undefined) ?? plans.at(-1)
   if (last === undefined) return null
-  const { strategy, minHealthy, deadline, maxUnavailable } = last
-  return { maxUnavailable: strategy === 'at-once' ? 1 : maxUnavailable, minHealthy, deadline }
+  const { strategy, minHealthy, deadline, maxUnavailable, zones } = last
+  return {
+    maxUnavailable: strategy === 'at-once' ? 1 : maxUnavailable,
+    ...(zones && { maxPerZone: zones.cap }),
+    minHealthy,
+    deadline,
+  }
 }
 
 const versionOf = (image: Digest, { history }: AppState): string | null =>

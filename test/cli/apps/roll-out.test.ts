@@ -1,0 +1,12 @@
+import { expect, test } from 'vitest'
+import { paceOf } from '../../../cli/apps/roll-out.ts'
+import { appStatuses } from '../../../daemon/rollout/apps/index.ts'
+import { knownPlans, NODES } from '../../rollout/ledger/fixtures.ts'
+import { group } from '../../rollout/ledger/group.ts'
+
+test("commands without a deploy file keep the last deploy's zone limit", async () => {
+  const { value } = group().roll('v1', { roster: NODES.slice(0, 3), zones: { cap: 1, names: ['a'], of: [0, 0, 0] } })
+  const state = { value, members: [], plan: knownPlans, statusOf: () => ({}) }
+  const [app] = await appStatuses(state, { undeployed: true }, { manifest: async () => undefined })
+  expect(paceOf(app, {}).maxPerZone).toBe(1)
+})
