@@ -75,6 +75,7 @@ export async function restart(
     action: 'restart',
     purpose: 'restart',
     rosterOnly: true,
+    appSize: app.hosts.length,
     forceIfDenied: true,
     hosts,
     options: paceOf(app, flags),

@@ -9,6 +9,7 @@ import { type Signer, signsAlone } from '../trust/signer.ts'
 import { flagsFor, hasEnded, type RolloutRef } from './find.ts'
 import { follow, type Report, reportOr } from './follow.ts'
 import { giveOrder, saveOrder } from './order.ts'
+import { assertReversible } from './plan/compose.ts'
 import { draftPlan, hintAtRisks, type PlanScope, type RolloutStartOptions, warnOfDelays } from './start.ts'
 import { signAndSubmit } from './submit.ts'
 
@@ -72,11 +73,11 @@ async function assertAllowed(
 ): Promise<number> {
   const { policy } = signer.authority
   const query = { layer: app, image: to.digest, select: [] }
-  const { lineage, roster } = await client.call('GET /v1/rollouts/:group/draft', { params: { group }, query })
+  const draft = await client.call('GET /v1/rollouts/:group/draft', { params: { group }, query })
   if (from.digest !== to.digest && force !== true) {
     // Check whether the image is reversible, using the rollout history or else its manifest. Both may be unavailable.
     const known =
-      lineage.find(({ image }) => image === from.digest) ??
+      draft.lineage.find(({ image }) => image === from.digest) ??
       (await client.call('GET /v1/manifests/:digest', { params: { digest: from.digest } }).catch(error => {
         if (toFleetError(error).code !== 'not-found') throw error
       }))
@@ -86,10 +87,11 @@ async function assertAllowed(
         `${imageName(from)} is marked irreversible; use --force to go back to ${imageName(to)} anyway`,
       )
   }
+  if (force !== true) assertReversible(draft)
   if (repeat !== undefined && sign === undefined && !signsAlone(signer))
     throw new FleetError(
       'refused',
       `generation ${repeat.generation} only redeployed ${imageName(from)}, so going back to ${imageName(to)} needs a new plan, and policy ${policy.version} requires ${policy.threshold} operators' signatures on it; run "fleetctl rollout undo ${flagsFor(repeat)} --sign FILE", and have others run: fleetctl rollout approve FILE`,
     )
-  return roster.length
+  return draft.roster.length
 }

@@ -17,7 +17,7 @@ import { loadKey } from '../trust/keys/store.ts'
 import { refusePreDeployOnOldDaemon } from './legacy/pre-deploy.ts'
 import { adjustments } from './plan/adjustments.ts'
 import { blastRadius, inOrder } from './plan/blast-radius.ts'
-import { composePlan, type PlanRequest } from './plan/compose.ts'
+import { composePlan, type PlanContext, type PlanRequest } from './plan/compose.ts'
 import { estimate } from './plan/estimate.ts'
 import { readPlanFile } from './plan/file.ts'
 import { alreadyDown, warnings } from './plan/lint.ts'
@@ -92,7 +92,7 @@ export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafte
 }
 
 /** The plan settings that the calling command sets itself, as opposed to the user's flags. */
-export interface PlanScope extends Pick<Plan, 'purpose' | 'onFailure' | 'placement'> {
+export interface PlanScope extends Pick<Plan, 'purpose' | 'onFailure' | 'placement'>, Pick<PlanContext, 'appSize'> {
   /** Restricts the plan to these hosts. */
   readonly hosts?: readonly NodeId[] | undefined
   /** Applies the plan only to the listed hosts. Earlier plans still determine which other hosts must run the image. */
@@ -144,7 +144,7 @@ export async function draftPlan(
     rosterOnly === true ? { ...draft, select: undefined } : draft,
     { ...request, ...window, ...forced },
     {
-      ...{ policy: authority.policy, groupSize, now },
+      ...{ policy: authority.policy, groupSize, appSize: scope.appSize, now },
       tagOf: tag => node => known.get(node)?.tags[tag],
       classOf: node => known.get(node)?.class,
     },

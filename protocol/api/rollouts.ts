@@ -220,6 +220,8 @@ export const draftSchema = z.object({
   lineage: list(
     z.object({ image: digest, version: z.string(), barrier: z.boolean(), reversible: z.boolean().nullable() }),
   ),
+  /** Irreversible images of aborted rollouts, which some hosts may still run. */
+  abortedIrreversible: list(digest).optional(),
   /** Roster nodes that must wait because their other layers do not yet meet the image's requirements. */
   lacking: list(z.object({ node: nodeId, name: label, layer: label, requires: digest, runs: digest.nullable() })),
   roster: list(

@@ -4,6 +4,7 @@ import {
   type Coordination,
   FleetError,
   isProtected,
+  isUndeployment,
   type MaintenanceWindow,
   type Millis,
   NO_GATES,
@@ -59,6 +60,8 @@ export interface PlanContext {
   readonly policy: Policy
   /** The group's member count, to which a percentage budget in the policy applies. */
   readonly groupSize: number
+  /** How many hosts run the app. Set for a restart, whose roster may list only some of them. */
+  readonly appSize?: number | undefined
   readonly now: Millis
   /** A member's value of a tag. */
   readonly tagOf: (tag: string) => (node: NodeId) => string | undefined
@@ -192,7 +195,9 @@ function assertSurges({ layer, roster }: RolloutDraft): void {
  */
 function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy, context: PlanContext): number {
   const size = draft.roster.length
-  const allowed = budgetOf(context.policy, draft.group, context.groupSize) ?? size
+  // The plan's budget becomes the app's, so restarting a few hosts must not shrink it to their number.
+  const most = Math.max(size, (context.appSize ?? 0) - 1)
+  const allowed = budgetOf(context.policy, draft.group, context.groupSize) ?? most
   if (strategy === 'at-once') {
     if (allowed >= size) return size
     throw new FleetError(
@@ -207,7 +212,7 @@ function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy
       `--max-unavailable ${request.maxUnavailable} would take all ${size} hosts of the group down at once; if you intend that, use --strategy at-once`,
     )
   }
-  return Math.min(wanted, allowed, size)
+  return Math.min(wanted, allowed, most)
 }
 
 /** The cumulative host count of each wave. Percentages round up. */
@@ -224,6 +229,21 @@ function wavesOf(wanted: readonly (number | string)[], size: number): number[] {
 function zonesOf(roster: RolloutDraft['roster'], cap: number): Plan['zones'] {
   const names = [...new Set(roster.map(({ zone }) => zone))].sort()
   return { cap, names, of: roster.map(({ zone }) => names.indexOf(zone)) }
+}
+
+/** Throws `refused` if the plan would take hosts back past an irreversible image. */
+export function assertReversible({ group, image, previous, lineage, roster, abortedIrreversible }: RolloutDraft): void {
+  const at = lineage.findIndex(past => past.image === image.digest)
+  if (at < 0 || isUndeployment(image.version)) return
+  const refusal = (what: string): FleetError =>
+    new FleetError('refused', `${what}, is irreversible, and ${image.version} is older; use --force to go back anyway`)
+  const oneWay = lineage.slice(at + 1).findLast(({ reversible }) => reversible === false)
+  if (oneWay !== undefined && image.digest !== previous)
+    throw refusal(`${oneWay.version}, which group ${group} ${oneWay.image === previous ? 'runs' : 'ran'}`)
+  const host = roster.find(
+    ({ digest }) => digest !== null && digest !== image.digest && abortedIrreversible?.includes(digest),
+  )
+  if (host !== undefined) throw refusal(`${host.version ?? host.digest}, which ${host.name} runs`)
 }
 
 function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
@@ -250,15 +270,7 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
       `the plan matches no host in group ${group}${why.length === 0 ? '' : ` (${why.join('; ')})`}; see: fleetctl members --group ${group}`,
     )
   }
-  const oneWay = draft.lineage.find(({ image, reversible }) => image === draft.previous && reversible === false)
-  const earlier =
-    draft.lineage.some(({ image }) => image === draft.image.digest) && draft.image.digest !== draft.previous
-  if (oneWay !== undefined && earlier && request.force !== true) {
-    throw new FleetError(
-      'refused',
-      `${oneWay.version}, which group ${group} runs, is irreversible, and ${draft.image.version} is older; use --force to go back anyway`,
-    )
-  }
+  if (request.force !== true) assertReversible(draft)
   if (draft.lacking.length > 0 && draft.roster.every(({ node }) => draft.lacking.some(lack => lack.node === node))) {
     const { layer, requires } = draft.lacking[0]!
     throw new FleetError(

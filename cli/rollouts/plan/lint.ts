@@ -11,7 +11,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
     found.push(`${plan.maxUnavailable} of ${size} hosts may be down at once, which is half of them or more`)
   if (draft.unselected > 0 && draft.wholeHost !== true)
     found.push(
-      `${draft.unselected} ${draft.unselected === 1 ? 'host' : 'hosts'} of group ${plan.group} not selected: the image still becomes the whole group's target, so a host that joins later starts with it`,
+      `${draft.unselected} ${draft.unselected === 1 ? 'host' : 'hosts'} of group ${plan.group} not selected: the image still becomes the whole group's target, so a host that joins later with layer ${plan.layer} in its configuration starts with it`,
     )
   if (draft.down.length > 0) found.push(alreadyDown(plan, draft.down))
   for (const [zone, count] of plan.strategy === 'surge' ? [] : zonesAtRisk(plan, draft))

@@ -37,6 +37,7 @@ export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
   readonly waitsFor?: { app: string; generation: number; cause: string }
   readonly stopping?: readonly { node: NodeId; name: string }[]
   readonly denied: readonly Digest[]
+  readonly abortedIrreversible?: readonly Digest[]
   /** The images that the layer has run in this group, oldest first. */
   readonly past: readonly { image: Digest; version: string }[]
   readonly roster: readonly {
@@ -167,6 +168,7 @@ export async function draftOf(
     ...placed.change,
     ...(stopping.length === 0 ? {} : { stopping }),
     denied: image !== undefined && isDenied(value, image) ? [...new Set([image, ...value.denied])] : value.denied,
+    ...(value.target?.hold && { abortedIrreversible: value.target.hold.irreversible }),
     past: pastOf(value),
     roster,
     excluded,

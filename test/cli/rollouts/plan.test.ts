@@ -76,7 +76,9 @@ test('marks the earlier images that hosts must not skip, and warns if it cannot 
 
 test('a plan for part of a group warns about unselected hosts and about hosts that join later', () => {
   expect(warnings(compose(9, {}), draft(9, { unselected: 3 }))).toEqual([
-    expect.stringMatching(/^3 hosts of group web not selected: .* a host that joins later starts with it$/),
+    expect.stringMatching(
+      /^3 hosts of group web not selected: .* a host that joins later with layer app in its configuration starts with it$/,
+    ),
   ])
 })
 
@@ -86,6 +88,30 @@ test('requires --force to downgrade past an irreversible image', () => {
     composePlan(drafted, request, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(() => asked({})).toThrow(/shop:b, which group web runs, is irreversible, and shop:v2 is older.*--force/)
   expect(asked({ force: true }).image).toBe(image('a'))
+})
+
+const CONTEXT = { policy: policy(), groupSize: 9, now: 0 as Millis, tagOf, classOf }
+
+test('requires --force to go back past an irreversible image that is no longer the target', () => {
+  const oneWay = past('c', { reversible: false })
+  const after = (...lineage: RolloutDraft['lineage']) => composePlan(draft(3, { lineage }), {}, CONTEXT)
+  expect(() => after(past('a'), oneWay, past('b'))).toThrow(/shop:c, which group web ran, is irreversible/)
+  expect(after(oneWay, past('a'), past('b')).image).toBe(image('a'))
+})
+
+test('requires --force to take hosts back from the irreversible image of an aborted rollout', () => {
+  const drafted = draft(3, { previous: image('a'), lineage: [past('a')], abortedIrreversible: [image('c')] })
+  const roster = drafted.roster.with(1, { ...drafted.roster[1]!, digest: image('c'), version: 'shop:c' })
+  expect(() => composePlan({ ...drafted, roster }, {}, CONTEXT)).toThrow(/shop:c, which n1 runs, is irreversible/)
+  expect(() => composePlan({ ...drafted, roster }, { force: true }, CONTEXT)).not.toThrow()
+  expect(() => composePlan({ ...drafted, roster, lineage: [] }, {}, CONTEXT)).not.toThrow()
+  expect(() => composePlan(drafted, {}, CONTEXT)).not.toThrow()
+})
+
+test("a restart of one host keeps the app's budget, within the policy and below the app's host count", () => {
+  const budget = (maxUnavailable: number, allowed?: number): number =>
+    composePlan(draft(1), { maxUnavailable }, { ...CONTEXT, policy: policy(allowed), appSize: 6 }).maxUnavailable
+  expect([budget(3), budget(3, 2), budget(9)]).toEqual([3, 2, 5])
 })
 
 test('marks the plan for an irreversible image as irreversible and warns the signer', () => {
