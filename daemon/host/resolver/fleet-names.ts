@@ -2,7 +2,7 @@ import { Agent, get } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { DnsResponse } from '../../../protocol/api/index.ts'
-import { addressedTo, failure, hasAnswers, type Query, RCODE } from './messages.ts'
+import { addressedTo, cacheKeyOf, failure, hasAnswers, hasQuestion, type Query, RCODE } from './messages.ts'
 
 /** How long a response is cached. A constantly repeated query thus reaches the daemon only ten times a second. */
 const FRESH_MS = 100
@@ -25,11 +25,13 @@ export class FleetNames {
   /** Answers a query from the cache or by asking the daemon. Never rejects. */
   async answer(query: Query): Promise<Buffer> {
     if (query.packet.byteLength > MAX_QUERY_BYTES) return failure(query, RCODE.refused)
-    const key = query.transport + query.packet.toString('latin1', 2)
+    const key = cacheKeyOf(query)
     const last = this.responses.get(key)
     if (last !== undefined && performance.now() - last.at < FRESH_MS) return addressedTo(query, last.response)
     const response = await (last === undefined ? this.first(query) : this.refresh(query, last.response))
     if (response === undefined) return failure(query, RCODE.failed)
+    // Do not cache the rejection of a malformed query, which may share its key with valid ones.
+    if (!hasQuestion(response)) return addressedTo(query, response)
     // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
     this.responses.delete(key)
     this.responses.set(key, { at: performance.now(), response })

@@ -3,6 +3,8 @@
 const HEADER_BYTES = 12
 const MAX_LABEL_BYTES = 63
 const TYPE_AND_CLASS_BYTES = 4
+/** An EDNS record starts with the root name and type 41. Its payload size and flags follow (RFC 6891, 6.1.2). */
+const OPT = { start: '000029', fixedBytes: 9 }
 const RESPONSE_BIT = 0x8000
 const RECURSION_DESIRED_BIT = 0x0100
 const RECURSION_AVAILABLE_BIT = 0x0080
@@ -37,6 +39,17 @@ const isResponse = (packet: Buffer): boolean => (packet.readUInt16BE(2) & RESPON
 export const isResponseTo = ({ packet }: Query, response: Buffer): boolean =>
   response.byteLength >= HEADER_BYTES && isResponse(response) && response.readUInt16BE(0) === packet.readUInt16BE(0)
 
+/** Identifies the queries that get the same answer. Ignores the id, letter case and EDNS options such as cookies. */
+export function cacheKeyOf({ packet, transport, end }: Query): string {
+  const nameEnd = end - TYPE_AND_CLASS_BYTES
+  const name = packet.toString('latin1', HEADER_BYTES, nameEnd).replace(/[A-Z]/g, letter => letter.toLowerCase())
+  const hasEdns = packet.toString('hex', end).startsWith(OPT.start)
+  const rest = packet.toString('latin1', nameEnd, hasEdns ? end + OPT.fixedBytes : undefined)
+  return transport + packet.toString('latin1', 2, HEADER_BYTES) + name + rest
+}
+
+export const hasQuestion = (response: Buffer): boolean => response.readUInt16BE(4) > 0
+
 export const hasAnswers = (response: Buffer): boolean => response.readUInt16BE(6) > 0
 
 /** Whether the response is SERVFAIL or REFUSED, so that another name server should be tried. */
@@ -48,9 +61,13 @@ export function failure({ packet, end }: Query, rcode: number): Buffer {
   return response
 }
 
-/** Copies a response and gives it the query's id. Sets the RA bit, or dig and nslookup would try the next server. */
-export function addressedTo({ packet }: Query, response: Buffer): Buffer {
+/**
+ * Copies a response and gives it the query's id and letter case. Sets the RA bit, or dig and nslookup would try the
+ * next server.
+ */
+export function addressedTo({ packet, end }: Query, response: Buffer): Buffer {
   const copy = Buffer.concat([packet.subarray(0, 2), response.subarray(2)])
+  if (hasQuestion(copy)) packet.copy(copy, HEADER_BYTES, HEADER_BYTES, end)
   copy.writeUInt16BE(copy.readUInt16BE(2) | RECURSION_AVAILABLE_BIT, 2)
   return copy
 }

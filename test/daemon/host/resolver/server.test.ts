@@ -112,3 +112,21 @@ test('serves cached answers while the daemon is down or starting, and waits for 
   expect(await whenDaemonIs({ addresses: [], starting: true })).toEqual(['192.0.2.1'])
   expect(await whenDaemonIs({ addresses: [], starting: false })).toEqual([])
 })
+
+test('serves a cached answer for any letter case and EDNS cookie, and never caches a format error', async () => {
+  const withCookie = (name: string, cookie: string): Query => {
+    const option = Buffer.from([0, 12, 0, 10, 0, 8, ...Buffer.from(cookie)])
+    return parseQuery(Buffer.concat([queryFor(name, 'A', 1232).subarray(0, -2), option]), 'udp')!
+  }
+  const first = withCookie('db.service.fleet', '11111111')
+  const responses = [encode({ type: 'response', flags: 1 }), responseTo(first, '192.0.2.1')]
+  const names = new FleetNames(async () => {
+    if (responses.length === 0) throw new Error('connection refused')
+    return { response: responses.shift()!.toString('base64url'), starting: false }
+  })
+  expect(read(await names.answer(withCookie('db.service.fleet', 'short'))).rcode).toBe(1)
+  await names.answer(first)
+  const response = await names.answer(withCookie('dB.Service.FLEET', '22222222'))
+  expect(read(response).data).toEqual(['192.0.2.1'])
+  expect(decode(response).questions).toMatchObject([{ name: 'dB.Service.FLEET' }])
+})
