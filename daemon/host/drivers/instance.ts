@@ -49,8 +49,11 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
     listener()
   }
 
-  const hook = (name: 'ready' | 'drain' | 'undrain', image: Digest, signal: AbortSignal): Promise<HookAnswer> =>
-    runLayerHook(name, config.hooks, { cwd: directory, env: environment(image), signal }, log)
+  const hook = (
+    name: 'ready' | 'drain' | 'undrain',
+    image: Digest | undefined,
+    signal: AbortSignal,
+  ): Promise<HookAnswer> => runLayerHook(name, config.hooks, { cwd: directory, env: environment(image), signal }, log)
 
   const handover = createHandover(config, init, {
     image: hostImage,
@@ -94,19 +97,18 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
         const image = hostImage ?? launch?.image
         // Undrain this host before terminating the successor, which may already be serving. Also undrain if there is no
         // successor, which means that an operator drained this host.
-        if (image !== undefined && (launch === null || launch.drained)) {
+        if (launch === null || launch.drained) {
           const { answer, reason } = await hook('undrain', image, signal)
           if (answer !== 'ok') throw new FleetError('unavailable', reason)
         }
         if (launch !== null) await handover.abandon(launch.host)
       }),
 
-    drainHost: async signal =>
-      hostImage === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : hook('drain', hostImage, signal),
+    drainHost: signal => hook('drain', hostImage, signal),
     halt: async () => undefined,
     async undrainHost(_options, signal) {
       // A host that has handed over to its successor stays drained.
-      if (hostImage === undefined || file.get().launch?.drained === true) return
+      if (file.get().launch?.drained === true) return
       const { answer, reason } = await hook('undrain', hostImage, signal)
       if (answer !== 'ok') throw new FleetError('unavailable', reason)
     },

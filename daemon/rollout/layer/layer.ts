@@ -229,6 +229,8 @@ export function createLayer(init: LayerInit): Layer {
     },
     async drain(signal) {
       const { digest } = driver.current()
+      // A host that is replaced as a whole serves even if its image is unknown.
+      if (digest === undefined && driver.surge !== undefined) return driver.drainHost(signal)
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : driver.drain(digest, signal)
     },
     undrain: signal => driver.undrain(signal),

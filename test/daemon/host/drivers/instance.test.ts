@@ -132,3 +132,12 @@ test('a launched host takes its current image from the launch token and becomes 
   expect(driver.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
   await eventually('it to be well', () => driver.health().health === 'passing')
 })
+
+test('a first host without an image runs its drain and undrain hooks', async () => {
+  await started({ image: undefined, hooks: { drain: says('drain'), undrain: says('undrain') } })
+  await driver.drainHost(never)
+  await driver.undrainHost({ isRestarted: true }, never)
+  await driver.drainHost(never)
+  await driver.undrain(never)
+  expect(await said()).toEqual(['drain ', 'undrain ', 'drain ', 'undrain '])
+})
