@@ -14,13 +14,16 @@ const MIN_INTERVAL_MS = 5_000
 const SAMPLES = 16
 const MAX_CACHED = 256
 
+/** By default, the library adjusts only a single time of day for daylight saving, and no list or range of times. */
+export const CRON_OPTIONS = { paused: true, fixedTimeRule: 'no-wildcard' } as const
+
 const parsed = new Map<string, Cron>()
 
 function cronOf({ schedule, timezone }: Schedule): Cron {
   const key = `${timezone} ${schedule}`
   // Use a fixed offset for UTC: with a named time zone, computing the next run is about a hundred times slower.
   const zone = timezone === 'UTC' ? { utcOffset: 0 } : { timezone }
-  const cron = parsed.get(key) ?? new Cron(schedule, { ...zone, paused: true })
+  const cron = parsed.get(key) ?? new Cron(schedule, { ...zone, ...CRON_OPTIONS })
   if (parsed.size >= MAX_CACHED) parsed.clear()
   parsed.set(key, cron)
   return cron
@@ -28,7 +31,8 @@ function cronOf({ schedule, timezone }: Schedule): Cron {
 
 /**
  * Returns the first scheduled time after `after`. A time that daylight saving skips fires when the gap ends, and a
- * repeated time fires once. Returns undefined if there is no such time, or if this host does not know the zone.
+ * repeated time fires once. A time of day with a wildcard or a step is an interval, which just follows the clock.
+ * Returns undefined if there is no such time, or if this host does not know the zone.
  */
 export function nextTime(schedule: Schedule, after: number): Millis | undefined {
   try {

@@ -9,6 +9,16 @@ test('fires once for a time that daylight saving skips or repeats', () => {
   expect(times('30 2 * * *', 'Europe/Berlin', '2027-10-30T12:00Z', '2027-10-31T12:00Z')).toHaveLength(1)
 })
 
+test('fires a list of times once in the repeated DST hour, and when the DST gap ends', () => {
+  const night = (from: string, to: string) => times('0,30 2 * * *', 'Europe/Berlin', from, to)
+  expect(night('2027-10-30T12:00Z', '2027-10-31T12:00Z')).toEqual([
+    '2027-10-31T00:00:00.000Z',
+    '2027-10-31T00:30:00.000Z',
+  ])
+  expect(night('2027-10-31T01:10Z', '2027-11-01T01:00Z')).toEqual(['2027-11-01T01:00:00.000Z'])
+  expect(night('2027-03-27T12:00Z', '2027-03-28T12:00Z')).toEqual(['2027-03-28T01:00:00.000Z'])
+})
+
 test('does not fire a second time when evaluated during the repeated DST hour', () => {
   const [once] = times('30 2 * * *', 'Europe/Berlin', '2027-10-30T12:00Z', '2027-10-31T12:00Z')
   for (const from of ['00:10', '00:40', '01:10', '01:40']) {
