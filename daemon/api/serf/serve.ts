@@ -1,7 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { defaultTimeout } from '../../../membership/index.ts'
-import { completeAddress, isToken, LIMITS, PEER_PORT, tokenIn, withoutSuperseded } from '../../../protocol/index.ts'
+import {
+  completeAddress,
+  FleetError,
+  isToken,
+  LIMITS,
+  PEER_PORT,
+  tokenIn,
+  withoutSuperseded,
+} from '../../../protocol/index.ts'
 import { readTokenFile } from '../../base/token-file.ts'
 import { createEventBus } from '../../cluster/event-bus.ts'
 import type { Events } from '../../cluster/events/index.ts'
@@ -76,7 +84,13 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
       await joined.leave()
     },
     stop: () => self.requestStop({ leave: true }),
-    forceLeave: async (node, prune) => forceLeave(init, node, prune),
+    async forceLeave(node, prune) {
+      // Unlike fleetctl, Serf takes no prefixes: a script that names web1 must not dismiss web10.
+      const all = members().members()
+      if (!all.some(({ id, name }) => name === node || id === node))
+        throw new FleetError('not-found', `no member ${JSON.stringify(node)}; see "fleetctl members"`)
+      forceLeave(init, node, prune)
+    },
     async changeTags(set, remove) {
       await changeTags(init, { set, delete: remove.filter(key => !Object.hasOwn(set, key)) })
     },
