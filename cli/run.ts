@@ -151,5 +151,5 @@ const takesValue = (word: string | undefined): boolean =>
 /** Whether --format json was given. Reads `argv` directly, so that it also works when parsing failed. */
 function wantsJson(argv: readonly string[]): boolean {
   const own = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv
-  return own.some((word, at) => word === '--format=json' || (word === '--format' && argv[at + 1] === 'json'))
+  return own.some((word, at) => /^--format=json$/i.test(word === '--format' ? `${word}=${own[at + 1]}` : word))
 }

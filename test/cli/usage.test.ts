@@ -67,6 +67,11 @@ test('a command group without a subcommand lists its commands', async () => {
   }
 })
 
+test.each(['--format JSON', '--format=Json'])('%s prints errors as JSON', async flag => {
+  const { stderr } = await ctl.run([...flag.split(' '), 'membrs'])
+  expect(JSON.parse(stderr)).toMatchObject({ error: { code: 'bad-input' } })
+})
+
 test('--format json prints daemon errors and usage errors as JSON', async () => {
   fake.failNext = new FleetError('conflict', 'generation 8 is active', { detail: { generation: 8 } })
   const failed = await ctl.run(['members', '--format', 'json'])
