@@ -41,8 +41,12 @@ function coerceScalar(expected: unknown, given: unknown): unknown {
   if (expected instanceof z.ZodBoolean) return parseBoolean(text) ?? value
   if (expected instanceof z.ZodNumber)
     return /^\d{1,15}(\.\d{1,6})?$/.test(text) && value === text ? Number(text) : value
-  if (expected instanceof z.ZodEnum) return expected.options.find(each => each === text.trim().toLowerCase()) ?? value
-  return value
+  return choicesOf(expected).find(each => each === text.trim().toLowerCase()) ?? value
+}
+
+function choicesOf(schema: unknown): readonly unknown[] {
+  if (schema instanceof z.ZodEnum) return schema.options
+  return schema instanceof z.ZodLiteral ? [...schema.values] : []
 }
 
 function coerceObject(shape: Readonly<Record<string, unknown>>, given: Record<string, unknown>): unknown {
@@ -75,7 +79,8 @@ export function variantOf(schema: unknown, value: unknown): unknown {
   if (at instanceof z.ZodDiscriminatedUnion) {
     const { discriminator } = at.def
     const named = isRecord(value) ? value[discriminator] : undefined
-    return at.options.find(each => each instanceof z.ZodObject && each.shape[discriminator].safeParse(named).success)
+    const accepts = (field: z.ZodType): boolean => field.safeParse(coerceScalar(field, named)).success
+    return at.options.find(each => each instanceof z.ZodObject && accepts(each.shape[discriminator]))
   }
   if (!(at instanceof z.ZodUnion)) return at
   const isNumber = value instanceof Literal && typeof value.value === 'number'

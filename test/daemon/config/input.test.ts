@@ -192,3 +192,8 @@ describe('--check-config', () => {
     expect(await check('--join', invite)).toEqual([])
   })
 })
+
+test('accepts a driver name in any case', async () => {
+  const { layers } = await read('layers: {web: {driver: Process, command: [sleep, 10]}}')
+  expect(layers.web).toMatchObject({ driver: 'process', command: ['sleep', '10'] })
+})
