@@ -1,6 +1,6 @@
 import type { MemberView } from '../../protocol/api/index.ts'
 import { describeRejection } from '../../protocol/authority/refusals.ts'
-import { diagnoseHost, type HostDiagnosis, type PermitView, reclaimAfterOf } from '../../protocol/index.ts'
+import { diagnoseHost, type HostDiagnosis, isReachable, type PermitView, reclaimAfterOf } from '../../protocol/index.ts'
 import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
@@ -88,11 +88,14 @@ export function diagnoseMember(
 
 function oldIdentities({ info, members }: Facts): Finding[] {
   const current = new Set(withoutSuperseded(members))
+  // The budget ignores a failed member while a reachable member of its group has its name.
+  const isReplaced = (name: string, group: string): boolean =>
+    members.some(other => other.name === name && other.group === group && isReachable(other))
   return members
     .filter(member => !current.has(member) && member.status !== 'left')
-    .map(({ id, name, status }) => ({
+    .map(({ id, name, group, status }) => ({
       severity: 'problem',
-      what: `${name} runs under a new key, and its old identity ${id} is still listed as ${status}${status === 'failed' ? ' and counts against the max-unavailable limits of its apps' : ''}`,
+      what: `${name} runs under a new key, and its old identity ${id} is still listed as ${status}${status === 'failed' && !isReplaced(name, group) ? ' and counts against the max-unavailable limits of its apps' : ''}`,
       mend: 'If the host was rebuilt, mark the old identity as left. The running host is not affected.',
       on: info.name,
       run: `fleetctl force-leave ${id}`,
