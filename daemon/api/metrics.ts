@@ -125,7 +125,12 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     'topic',
     () => traffic().heard,
   )
-  counterBy('fleet_requests_total', 'Requests sent to peers.', 'service', () => traffic().requests)
+  counterBy(
+    'fleet_requests_total',
+    'Requests sent to peers, except those that set up relays and bulk connections.',
+    'service',
+    () => traffic().requests,
+  )
   counterBy(
     'fleet_ledger_rounds_total',
     'Rounds of requests to the voters of a group.',
@@ -179,7 +184,11 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     const whole = (holders: (typeof statuses)[number]['holders']): number => holders.filter(each => each.whole).length
     set.set(statuses.reduce((sum, { wanted, holders }) => sum + wanted - whole(holders), 0))
   })
-  gauge('fleet_store_bytes', 'Disk space used by image chunks, in bytes.', set => set.set(retention.bytes()))
+  gauge(
+    'fleet_store_bytes',
+    'Size of the stored image chunks, in bytes, without removed chunks that await compaction.',
+    set => set.set(retention.bytes()),
+  )
   gauge('fleet_store_quota_bytes', 'Limit on the disk space for image chunks (--quota), in bytes.', async set =>
     set.set((await retention.space()).quota),
   )
