@@ -17,7 +17,7 @@ export const CHECK: Notes = {
   tcp: '`HOST:PORT`, or a port on 127.0.0.1. The check passes when a connection is accepted.',
   exec: "A shell command, run in the slot or inside the container, as the program's user. The check passes on exit 0.",
   interval:
-    'The pause between two runs. A new program is checked more often until it first passes, so a long interval does not delay a deploy.',
+    'The pause between two runs. A new program is checked more often until it first passes, so a long interval delays a deploy only if `successes` is above 1.',
   timeout: 'How long one run may take.',
   failures: 'How many failures in a row make the check fail.',
   successes: 'How many successes in a row make the check pass.',
