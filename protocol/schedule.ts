@@ -15,7 +15,7 @@ const SAMPLES = 16
 const MAX_CACHED = 256
 
 /** By default, the library adjusts only a single time of day for daylight saving, and no list or range of times. */
-export const CRON_OPTIONS = { paused: true, fixedTimeRule: 'no-wildcard' } as const
+const CRON_OPTIONS = { paused: true, fixedTimeRule: 'no-wildcard' } as const
 
 const parsed = new Map<string, Cron>()
 

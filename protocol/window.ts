@@ -50,6 +50,9 @@ export type WindowState =
  * A window opens whenever its cron expression matches in its time zone. If daylight saving skips that time, the window
  * opens when the gap ends. If the time repeats, the window opens only the first time. The duration is elapsed time, so
  * a three-hour window lasts three hours even when the clocks change.
+ *
+ * Unlike a job, a window with several times of day just follows the clock: it loses a skipped time, and opens again at
+ * a repeated one. The ledger's reducers call this through `stalled`, so every version must give the same answer.
  */
 export function windowsAt(windows: readonly MaintenanceWindow[], now: Millis): WindowState {
   if (windows.length === 0) return { open: true, closes: null }
