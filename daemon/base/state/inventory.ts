@@ -6,9 +6,19 @@ import * as z from 'zod'
 import { decode, encode } from '../../../protocol/index.ts'
 import { verified, withChecksum } from './checksum.ts'
 import { readIfThere, TEMPORARY_SUFFIX } from './durable.ts'
+import { FOLDERS as STATE_FOLDERS } from './stores.ts'
 
 const FILE = 'inventory'
-const FOLDERS = ['state', 'state/documents', 'state/ledger', 'db', 'packs', 'events', 'audit', 'secrets', 'evidence']
+const FOLDERS = [
+  'state',
+  ...STATE_FOLDERS.map(name => `state/${name}`),
+  'db',
+  'packs',
+  'events',
+  'audit',
+  'secrets',
+  'evidence',
+]
 /** Files left out of the inventory: LevelDB's lock and text logs hold no data. */
 const NO_DATA = /^db\/(LOCK|LOG)/
 const schema = z.tuple([z.number(), z.array(z.tuple([z.string(), z.number()]))])

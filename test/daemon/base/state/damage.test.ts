@@ -98,6 +98,11 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
   )
 })
 
+it.each(['state/intent/app', 'state/local/web'])('reports %s as lost if it was deleted with its copy', async file => {
+  for (const each of [file, `spare/${file.replaceAll('/', '+')}`]) rmSync(at(each))
+  expect(await visit(dir => dir.damage.hasLost(file))).toBe(true)
+})
+
 it('does not restore a file that was deleted deliberately', async () => {
   await visit(dir => dir.intent.save('app', null))
   expect(await visit(dir => dir.intent.load('app'))).toBeUndefined()
