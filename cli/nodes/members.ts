@@ -169,9 +169,12 @@ export async function leave(context: Context): Promise<undefined> {
   const { pid } = await client.call('GET /v1/info')
   const votes = await client.call('POST /v1/leave')
   context.show({ left: true, ...votes }, () =>
-    votes.moving !== undefined
-      ? `this node will leave the fleet once other hosts serve ${votes.moving.join(', ')}, or after a minute`
-      : ['this node has left the fleet; its daemon is stopping', ...voteWarnings(votes)].join('\n'),
+    [
+      votes.moving !== undefined
+        ? `this node will leave the fleet once other hosts serve ${votes.moving.join(', ')}, or after a minute`
+        : 'this node has left the fleet; its daemon is stopping',
+      ...voteWarnings(votes),
+    ].join('\n'),
   )
   if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return
   context.hint('waiting for the daemon and its programs to exit')

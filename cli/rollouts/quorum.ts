@@ -57,7 +57,7 @@ export function unlessQuorumLost<T>(context: Context, group: string, read: Promi
 }
 
 /** Returns the warnings that `fleetctl leave` prints if the node did not transfer all its voter roles. */
-export function voteWarnings({ keptVotes = [], handingOff, lastMember }: Result<'POST /v1/leave'>): string[] {
+export function voteWarnings({ keptVotes = [], handingOff, lastMember, moving }: Result<'POST /v1/leave'>): string[] {
   if (lastMember === true)
     return [
       "This node was the last member. Its data directory holds the fleet's ledgers; keep the directory if you may need the fleet again.",
@@ -65,6 +65,8 @@ export function voteWarnings({ keptVotes = [], handingOff, lastMember }: Result<
   const warnings = keptVotes.map(
     ({ reason }) => `warning: this node's voter role was not transferred to another member: ${plain(reason)}`,
   )
+  if (moving !== undefined)
+    warnings.push('warning: this node has yet to transfer any voter roles; see the daemon log for the outcome')
   if (handingOff === true)
     warnings.push('warning: this node is still transferring its voter roles; see the daemon log for the outcome')
   if (warnings.length === 0) return []

@@ -250,6 +250,11 @@ test('leave asks the daemon to leave the fleet', async () => {
   expect(fake.left).toBe(true)
 })
 
+test('leave advises keeping the data directory while replicas are still moving', async () => {
+  fake.handlers['POST /v1/leave'] = async () => ({ moving: ['shop'] })
+  expect((await ctl.run(['leave'])).stdout).toMatch(/once other hosts serve shop.*Keep the data directory/s)
+})
+
 test('leave on the last member does not advise running a command on another member', async () => {
   fake.handlers['POST /v1/leave'] = async () => ({ keptVotes: [{ group: 'web', reason: 'alone' }], lastMember: true })
   const { stdout } = await ctl.run(['leave'])
