@@ -13,6 +13,7 @@ import {
   type Policy,
 } from '../../../protocol/index.ts'
 import type { Consent } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 
@@ -34,7 +35,7 @@ export interface Consents {
   report(): ConsentView | null
   /** Durably stores a consent. Throws `refused` if `until` is in the past or too far ahead. */
   give(until: Millis, reason: string, by: string): Promise<void>
-  /** Binds the consent to this plan, so that no other can use it. Durable when it resolves. */
+  /** Durably binds an unused consent to this plan. Any other plan is then cancelled before it drains. */
   use(plan: Digest): Promise<void>
   /** Expires a consent that was used. Durable when it resolves. */
   end(): Promise<void>
@@ -56,6 +57,8 @@ export async function createConsents(init: {
   const bytes = await store.readFile(FILE)
   let given = bytes === undefined ? undefined : consentSchema.parse(decode(bytes, LIMITS.record))
   const ask = `fleetctl node consent ${init.name}`
+  // Layers share the consent. Without a queue, a second plan would find it unused while the first is being stored.
+  const inTurn = createSerialQueue()
 
   const save = async (next: ConsentView): Promise<void> => {
     await store.writeDurably(FILE, encode(next))
@@ -72,15 +75,17 @@ export async function createConsents(init: {
     async give(until, reason, by) {
       if (until <= now()) throw new FleetError('refused', 'the consent has already expired; check the clocks')
       if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'a consent can be valid for 31 days at most')
-      await save({ until, plan: null, reason, by })
+      await inTurn(() => save({ until, plan: null, reason, by }))
       const text = `a rollout may replace this host until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`
       init.note({ kind: 'consent', subject: 'host', by, text, detail: { until: `${until}` } })
     },
-    async use(plan) {
-      if (given !== undefined && given.plan === null && given.until > now()) await save({ ...given, plan })
-    },
-    async end() {
-      if (given !== undefined && given.plan !== null && given.until > now()) await save({ ...given, until: now() })
-    },
+    use: plan =>
+      inTurn(async () => {
+        if (given !== undefined && given.plan === null && given.until > now()) await save({ ...given, plan })
+      }),
+    end: () =>
+      inTurn(async () => {
+        if (given !== undefined && given.plan !== null && given.until > now()) await save({ ...given, until: now() })
+      }),
   }
 }
