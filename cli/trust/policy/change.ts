@@ -3,6 +3,7 @@ import {
   type Authority,
   FleetError,
   genesisVotersOf,
+  isProtected,
   mayHaveDroppedDeployers,
   type Policy,
   type PublicKey,
@@ -84,17 +85,19 @@ export function changes(before: Policy, after: Policy): string[] {
         ]),
     ...[...new Set([...Object.keys(before.groups), ...Object.keys(after.groups)])].flatMap(name => {
       const [was, is] = [before.groups[name], after.groups[name]]
-      if (is === undefined) return [`group ${name} no longer has its own budget`]
-      const kept = (was?.protected ?? false) === (is.protected ?? false)
+      // Compare the settings in effect, because a group without an entry inherits those of `*`.
+      const reclaimAfter = reclaimAfterOf(after, name)
+      const needsConsent = isProtected(after, name)
       return [
-        ...(was !== undefined && was.maxUnavailable === is.maxUnavailable
+        ...(is === undefined ? [`group ${name} no longer has its own budget`] : []),
+        ...(is === undefined || (was !== undefined && was.maxUnavailable === is.maxUnavailable)
           ? []
           : [`group ${name}: ${budget(is)}${was === undefined ? '' : ` instead of ${budget(was)}`}`]),
-        ...(reclaimAfterOf(before, name) === is.reclaimAfter ? [] : [`group ${name}: ${reclaimText(is.reclaimAfter)}`]),
-        ...(kept
+        ...(reclaimAfterOf(before, name) === reclaimAfter ? [] : [`group ${name}: ${reclaimText(reclaimAfter)}`]),
+        ...(isProtected(before, name) === needsConsent
           ? []
           : [
-              `group ${name}: hosts are replaced ${is.protected === true ? 'only with the consent of an operator' : 'without consent'}`,
+              `group ${name}: hosts are replaced ${needsConsent ? 'only with the consent of an operator' : 'without consent'}`,
             ]),
       ]
     }),
