@@ -14,6 +14,7 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
   if (yaml === true) return (await import('./file.ts')).policyShowYaml(context)
   const view = await context.client.call('GET /v1/policy')
   const { policy, fleet } = view
+  const { policyDigest } = await import('./digest.ts')
   context.show(view, () =>
     fields(
       [
@@ -22,9 +23,11 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
           'policy',
           `version ${policy.version}; a change needs ${policy.threshold} of ${policy.operators.length} operators`,
         ],
+        ['digest', policyDigest(view)],
         ...policy.operators.map(key => ['operator', key] as const),
         ...policy.publishers.map(key => ['publisher', key] as const),
         ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
+        ...(policy.pushes === 'publishers' ? [['pushes', 'registries accept pushes on publishers only'] as const] : []),
         ...(policy.signedOrders === true
           ? [['orders', 'voters accept only signed orders (rollout commands such as abort and undo)'] as const]
           : []),

@@ -195,3 +195,21 @@ test('adds, shows and removes a deployer, and preserves it across other changes'
   await ctl.json('policy', 'edit', '--remove-deployer', key)
   expect(policy().deployers).toBeUndefined()
 })
+
+test.each([
+  ['adding an entry under a protected *', { '*': { protected: true } }, { '*': { protected: true }, db: {} }],
+  ['deleting a protected entry', { '*': {}, db: { protected: true } }, { '*': {} }],
+])('tells signers that %s unprotects the group', async (_, before, after) => {
+  await apply(await changed({ groups: before }))
+  const { stdout } = await apply(await changed({ groups: after }), '--dry-run')
+  expect(stdout).toContain('group db: hosts are replaced without consent')
+})
+
+test("show prints the policy's digest, and whether pushes are restricted", async () => {
+  const show = async () => (await ctl.run(['policy', 'show'])).stdout
+  expect(await show()).toMatch(new RegExp(`digest +${fake.authority!.chain[0]!.id}`))
+  await apply(await changed({ pushes: 'publishers' }))
+  const shown = await show()
+  expect(shown).toMatch(new RegExp(`digest +${fake.authority!.chain[1]!.id}`))
+  expect(shown).toMatch(/pushes +.*publishers only/)
+})
