@@ -23,7 +23,7 @@ const KINDS = {
   key: /^node\.key$/,
   /** Files that fleetd restores from their copies in spare/. */
   spared:
-    /^(state\/(accepts-releases|boot|bootstrap|consent|drain|epoch|fleet|group|invites|mark-orders|peers|pins|reboot|revocations|run-orders|tags(-extended)?|voted|voter-offers|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program)\.json)$/,
+    /^(state\/(accepts-releases|boot|bootstrap|consent|drain|epoch|fleet|group|invites|mark-orders(-cutoff)?|peers|pins|reboot|revocations|run-orders|tags(-extended)?|voted|voter-offers|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program)\.json)$/,
   spare: /^spare\//,
   /** Files that fleetd rebuilds or fetches again. */
   replaceable:

@@ -25,6 +25,8 @@ import type { Consents } from '../layer/consents.ts'
 import type { Drains } from '../maintenance/drains.ts'
 
 const FILE = 'mark-orders'
+/** When FILE was last lost. It is a separate file because older releases read FILE as a plain list. */
+const CUTOFF_FILE = 'mark-orders-cutoff'
 const SERVICE = { order: 'mark', report: 'kept', scan: 'compare' } as const
 /** How long an order is valid after signing. It can be short because orders are delivered immediately, never queued. */
 const ORDER_TTL_MS = 10 * 60_000
@@ -48,11 +50,25 @@ export interface NodeOrders {
   scan(node: NodeId, signal: AbortSignal): Promise<DriftReport>
 }
 
+type Store = Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
+
+/** Returns the time before which an order may have been executed without being listed, and stores it after a loss. */
+async function openCutoff(store: Store, now: Millis): Promise<number> {
+  const bytes = await store.readFile(CUTOFF_FILE)
+  // The prefix matches both files.
+  if (store.damage?.hasLost(`state/${FILE}`) === true) {
+    await store.writeDurably(CUTOFF_FILE, encode(now)).catch(() => undefined)
+    return now
+  }
+  // Cap the stored time, or a clock that was once far ahead would block all orders until then.
+  return bytes === undefined ? 0 : Math.min(now, fields.time.parse(decode(bytes, LIMITS.record)))
+}
+
 /** Creates the node order service. Throws `corrupt` if the stored list of executed orders cannot be read. */
 export async function createNodeOrders(init: {
   readonly network: Network
   readonly trust: Pick<Trust, 'demand'>
-  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
+  readonly store: Store
   readonly drift: DriftMonitor
   readonly drains: Drains
   readonly consents: Consents
@@ -62,7 +78,7 @@ export async function createNodeOrders(init: {
   const { network, trust, store, drift, drains, consents, note, now } = init
   const bytes = await store.readFile(FILE)
   let done: readonly string[] = bytes === undefined ? [] : doneSchema.parse(decode(bytes, LIMITS.rpcMessage))
-  const forgottenUntil = store.damage?.hasLost(`state/${FILE}`) === true ? now() : 0
+  const forgottenUntil = await openCutoff(store, now())
   const enqueue = createSerialQueue()
 
   const report = (): DriftReport => ({

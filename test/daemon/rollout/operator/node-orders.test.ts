@@ -1,0 +1,34 @@
+import { expect, test, vi } from 'vitest'
+import { createNodeOrders } from '../../../../daemon/rollout/operator/node-orders.ts'
+import { MARK_ORDER, type MarkOrder, type Millis, sign } from '../../../../protocol/index.ts'
+import { at, fleet, NOW, node } from '../../../protocol/fleet.ts'
+
+test('rejects orders signed before the list of executed orders was lost, even after a restart', async () => {
+  const home = fleet()
+  const self = node(home).id
+  const files = new Map<string, Uint8Array>()
+  const undrain = vi.fn()
+  const start = (now: Millis, isLost: boolean) =>
+    createNodeOrders({
+      network: { self, serve: vi.fn() },
+      trust: { demand: () => home.authority },
+      store: {
+        readFile: async (name: string) => files.get(name),
+        writeDurably: async (name: string, bytes: Uint8Array) => void files.set(name, bytes),
+        damage: { hasLost: () => isLost },
+      },
+      drift: { report: vi.fn() },
+      drains: { undrain, report: vi.fn(), failure: vi.fn() },
+      consents: { report: vi.fn() },
+      note: vi.fn(),
+      now: () => now,
+    } as never)
+  await start(at(100), true)
+  const orders = await start(at(200), false)
+  const body: MarkOrder = { node: self, layer: null, act: 'undrain', until: NOW, reason: '' }
+  const give = (signedAt: Millis) =>
+    orders.give(sign(MARK_ORDER, home.id, signedAt, body, [home.operator]).bytes, new AbortController().signal)
+  await expect(give(at(99))).rejects.toThrow('lost its list of executed orders')
+  await give(at(101))
+  expect(undrain).toHaveBeenCalledOnce()
+})
