@@ -1,5 +1,6 @@
 import { Duplex } from 'node:stream'
 import {
+  assertMaySignRun,
   assertMayStartRun,
   assertNotFromTheFuture,
   type Digest,
@@ -53,14 +54,25 @@ export interface OneOffsInit {
   readonly redact: (text: string) => string
 }
 
+interface AcceptedRun {
+  readonly tasks: Tasks
+  /** Throws `unauthorized` if the current policy no longer lets the caller run the command. */
+  readonly assertStillAllowed: () => void
+}
+
 export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promise<OneOffs> {
   const { dataDir, trust, audit, latest, log } = node
   const { network, layers, consents } = init
   const use = await openUsedOrders(dataDir, wallClock)
   const sessions: NodeId[] = []
+  /** One check for each running command. */
+  const rechecks = new Set<() => void>()
+  node.documents.onPolicyChange(() => {
+    for (const recheck of rechecks) recheck()
+  })
 
-  /** Validates a run order and returns the app's tasks. Throws unless this host may execute the order now. */
-  function tasksFor(order: Statement<RunOrder>, caller: PublicKey | undefined): Tasks {
+  /** Validates a run order. Throws unless this host may execute the order now. */
+  function validate(order: Statement<RunOrder>, caller: PublicKey | undefined): AcceptedRun {
     const { app, group, image, notAfter } = order.body
     if (order.body.node !== network.self || group !== node.labels().group)
       throw new FleetError('refused', 'this request is addressed to a different host')
@@ -86,15 +98,18 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     const consent = consents.current()
     if (consent !== null && (consent.until <= latest() || consent.plan !== null))
       throw new FleetError('refused', `group ${group} is protected; an operator must first run: ${consent.ask}`)
-    return driver.tasks
+    return {
+      tasks: driver.tasks,
+      assertStillAllowed: () => assertMaySignRun(trust.demand().policy, caller!, order.body, manifest),
+    }
   }
 
-  async function accept(bytes: Uint8Array, caller: PublicKey | undefined): Promise<[Statement<RunOrder>, Tasks]> {
+  async function accept(bytes: Uint8Array, caller: PublicKey | undefined): Promise<[Statement<RunOrder>, AcceptedRun]> {
     try {
       const order = open(RUN_ORDER, trust.demand().fleet, bytes)
-      const tasks = tasksFor(order, caller)
+      const run = validate(order, caller)
       await use(order)
-      return [order, tasks]
+      return [order, run]
     } catch (error) {
       const { code, message } = toFleetError(error)
       const text = `a one-off command was refused: ${message}`
@@ -104,7 +119,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
   }
 
   const start: StartCommand = async (bytes, caller, terminal) => {
-    const [{ id, signers, body }, tasks] = await accept(bytes, caller)
+    const [{ id, signers, body }, { tasks, assertStillAllowed }] = await accept(bytes, caller)
     const { app, image, command } = body
     const entry = {
       kind: 'run',
@@ -120,7 +135,22 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
       note(`the one-off command in ${app} could not start`)
       throw error
     })
-    void task.result.then(result => result && note(`the one-off command in ${app} ${describeResult(result)}`))
+    const recheck = (): void => {
+      try {
+        assertStillAllowed()
+      } catch {
+        rechecks.delete(recheck)
+        note(`stopping the one-off command in ${app}: the policy no longer allows the caller's key to run it`)
+        task.stop()
+      }
+    }
+    rechecks.add(recheck)
+    // The policy may have changed while the command was starting.
+    recheck()
+    void task.result.then(result => {
+      rechecks.delete(recheck)
+      if (result !== undefined) note(`the one-off command in ${app} ${describeResult(result)}`)
+    })
     return task
   }
 
