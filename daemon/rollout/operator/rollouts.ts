@@ -198,8 +198,8 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     const app = value.plan === null ? undefined : value.layer
     assertMayOrder(trust.demand(), order, app)
     if (verb === 'undo' && plan !== undefined) assertUndoable(value, plan)
-    // Reject a future-dated readmit order, which would block write-offs of the node until its timestamp.
-    if (verb === 'readmit') assertNotFromTheFuture(order, wallClock())
+    // A future-dated readmit would block write-offs until its timestamp, and such a write-off would outlast a readmit.
+    if (isNodeVerb(verb)) assertNotFromTheFuture(order, wallClock())
     const action = actionOf(order, value, wallClock())
     const what = `${verb} of generation ${generation}`
     const done = statusOrThrow(await ledger.propose(group, action, signal), what, app)

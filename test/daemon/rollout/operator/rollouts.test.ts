@@ -1,0 +1,29 @@
+import { expect, test, vi } from 'vitest'
+import { createRollouts } from '../../../../daemon/rollout/operator/rollouts.ts'
+import { millis, ORDER, sign } from '../../../../protocol/index.ts'
+import { genesis } from '../../../../rollout/ledger/legacy/apply.ts'
+import { fleet, HOUR, node } from '../../../protocol/fleet.ts'
+
+vi.mock('../../../../daemon/rollout/observer.ts', () => ({ createLedgerObserver: () => ({}) }))
+
+test.for(['write-off', 'readmit'] as const)(
+  'rejects a %s order that is dated in the future',
+  async (verb, { signal }) => {
+    const home = fleet()
+    const propose = () => Promise.reject(new Error('reached the ledger'))
+    const rollouts = createRollouts(
+      {
+        trust: { demand: () => home.authority },
+        directory: {},
+        network: { serve: vi.fn() },
+        audit: { note: vi.fn() },
+      } as never,
+      { layers: {}, ledger: { plans: {}, read: async () => genesis('web', [node(home).id]), propose } } as never,
+    )
+    const body = { group: 'web', generation: 0, verb, node: node(home).id, reason: '' }
+    const order = (aheadMs: number) =>
+      rollouts.order(sign(ORDER, home.id, millis(Date.now() + aheadMs), body, [home.operator]).bytes, signal)
+    await expect(order(0)).rejects.toThrow('reached the ledger')
+    await expect(order(HOUR)).rejects.toThrow('in the future')
+  },
+)
