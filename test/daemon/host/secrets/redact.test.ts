@@ -1,4 +1,4 @@
-import { randomBytes } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { inspect } from 'node:util'
 import { expect, test } from 'vitest'
 import { Redactor } from '../../../../daemon/host/secrets/redact.ts'
@@ -51,13 +51,23 @@ test('redacts a short secret only as a whole word, and ignores very short secret
   expect(redacted('1 of 10 is on', '1', 'on', '')).toBe('1 of 10 is on')
 })
 
-test('scans 1 MB of logs for 1,000 secrets in under a second of CPU time', () => {
-  const redactor = new Redactor()
-  const values = Array.from({ length: 1000 }, () => randomBytes(24).toString('base64'))
-  for (const value of values) redactor.add(value)
-  const log = 'GET /products/42 200 12ms "Mozilla/5.0"\n'.repeat(26_000)
-  const before = process.cpuUsage()
-  const result = redactor.redact(log + values[500])
-  expect(process.cpuUsage(before).user).toBeLessThan(1_000_000)
-  expect(result === `${log}[redacted]`).toBe(true)
+test('reads a log about as often for 1,000 secrets as for one', () => {
+  const values = Array.from({ length: 1000 }, (_, at) => hash('sha256', `${at}`, 'base64'))
+  const log = 'GET /products/42 200 12ms "Mozilla/5.0"\n'.repeat(200)
+  const text = log + values[500]
+  const readsFor = (secrets: string[]): number => {
+    let reads = 0
+    const counted = new Proxy(Object(text), {
+      get(target, key) {
+        reads++
+        return typeof target[key] === 'function' ? target[key].bind(text) : target[key]
+      },
+    })
+    expect(redacted(counted, ...secrets)).toBe(`${log}[redacted]`)
+    return reads
+  }
+  const forOne = readsFor([values[500]!])
+  // This fails if the scan bypasses the counter, as a search of the whole text for each secret would.
+  expect(forOne).toBeGreaterThan(log.length)
+  expect(readsFor(values)).toBeLessThan(1.5 * forOne)
 })
