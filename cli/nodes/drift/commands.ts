@@ -87,7 +87,7 @@ export const DRIFT: readonly Spec[] = [
   },
   {
     usage: 'divergence',
-    summary: "List the hosts that do not run their group's target image, and why",
+    summary: 'List the hosts that do not run their target image, and why',
     example: `fleetctl divergence
     exits with 1 if any host is listed; differences due to a rollout in progress do not count`,
     load: async () => divergence,
