@@ -30,7 +30,7 @@ export const dismissalOf = (
 
 /**
  * Adds a dismissal, keeping one per incarnation. Returns the same array if nothing changes. Over the limit, the lowest
- * incarnations are kept, whoever signed them, because those may match the subject's next record. So forged dismissals
+ * incarnations are kept regardless of signer, because they may match the subject's next record. So forged dismissals
  * can evict only dismissals of incarnations that do not exist yet.
  */
 export function withDismissal(
