@@ -1,6 +1,7 @@
 // Describes apps that run on more or fewer hosts than they should. Every command loads this file, through `status`.
 
 import type { AppView, Release } from '../../protocol/index.ts'
+import { LIMITS } from '../../protocol/limits.ts'
 import type { Context } from '../context.ts'
 import { plural, size, span } from '../output/text.ts'
 import { listed } from './preflight.ts'
@@ -22,14 +23,18 @@ export async function leftRunning(
   return names.length === 0 ? undefined : `${app} still runs on ${listed(names)}, which rollout.select does not match`
 }
 
-export function missingReplicas({ app, group, placement, assigned, hosts, memory }: AppView): string | undefined {
+export function missingReplicas(view: AppView): string | undefined {
+  const { app, group, placement, assigned, hosts, memory, atLayerLimit } = view
   const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
   if (placement.replicas === null) return `${app} in ${group} is not running on any host`
   const shortfall = `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}`
   const isUnassigned = assigned !== undefined && assigned < placement.replicas
-  if (memory !== undefined && memory.full.length > 0 && (isUnassigned || placement.failover !== null))
+  const needsHost = isUnassigned || placement.failover !== null
+  if (needsHost && memory !== undefined && memory.full.length > 0)
     return `${shortfall}; no other host has the ${size(memory.needed)} of memory that a replica needs: ${leftOn(memory.full)}`
+  if (needsHost && atLayerLimit !== undefined)
+    return `${shortfall}; these hosts already have the maximum of ${LIMITS.layers} layers: ${listed(atLayerLimit)}`
   if (isUnassigned) return `${shortfall}; too few available hosts match its placement`
   const outlook =
     placement.failover === null

@@ -109,6 +109,8 @@ const appSchema = z.object({
   placement: placementSchema.optional(),
   /** With `placement.replicas`: how many hosts are assigned a replica, whether or not they are up. */
   assigned: counter.optional(),
+  /** The names of the hosts that would get a missing replica if they did not have the maximum number of layers. */
+  atLayerLimit: list(z.string()).optional(),
   /** Set if some hosts have less free memory than the `needed` bytes of the app. Each list names only a few hosts. */
   memory: z
     .object({

@@ -17,6 +17,8 @@ export interface ReplicaHost {
   readonly load: number
   /** Whether the host's other apps leave too little memory for a replica. */
   readonly lacksMemory?: boolean
+  /** Whether the host has the maximum number of layers, not counting this app. */
+  readonly atLayerLimit?: boolean
 }
 
 interface Wanted {
@@ -26,8 +28,10 @@ interface Wanted {
 
 const REPLICA_RANK = { serving: 0, present: 1, none: 2 } as const
 
-const mayStay = ({ matches, state, lacksMemory }: ReplicaHost, pinned: boolean): boolean =>
-  matches && (pinned || (!lacksMemory && (state === 'up' || state === 'down')))
+const hasRoom = ({ lacksMemory, atLayerLimit }: ReplicaHost): boolean => !lacksMemory && !atLayerLimit
+
+const mayStay = (host: ReplicaHost, pinned: boolean): boolean =>
+  host.matches && (pinned || (hasRoom(host) && (host.state === 'up' || host.state === 'down')))
 
 /** Whether all replicas can stay on their assigned hosts, so that `assignReplicas` would add no host. */
 export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly ReplicaHost[]): boolean =>
@@ -37,7 +41,7 @@ export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly Repli
  * Chooses the hosts that should run an app, given the current assignment. It minimizes moves, spreads replicas over
  * zones, and prefers hosts with few apps. A replica that must move keeps its old host until the other replicas serve,
  * or for as long as no other host can take it. A `pinned` replica has data, and stays while its host matches the
- * placement. A host that lacks memory gets no new replica, and its existing replica is moved.
+ * placement. A host that lacks memory or is at the layer limit gets no new replica, and its existing replica is moved.
  */
 export function assignReplicas(
   { replicas, pinned }: Wanted,
@@ -65,7 +69,7 @@ export function assignReplicas(
     }
   }
   fillFrom(assigned.filter(host => mayStay(host, pinned)))
-  fillFrom(hosts.filter(({ state, lacksMemory }) => state === 'up' && !lacksMemory))
+  fillFrom(hosts.filter(host => host.state === 'up' && hasRoom(host)))
   fillFrom(assigned)
   const starting = pinned
     ? []
@@ -91,7 +95,7 @@ const comparing =
   (perZone: ReadonlyMap<string, number>) =>
   (a: ReplicaHost, b: ReplicaHost): number =>
     REPLICA_RANK[a.replica] - REPLICA_RANK[b.replica] ||
-    Number(a.lacksMemory === true) - Number(b.lacksMemory === true) ||
+    Number(hasRoom(b)) - Number(hasRoom(a)) ||
     (perZone.get(a.zone) ?? 0) - (perZone.get(b.zone) ?? 0) ||
     a.load - b.load ||
     (a.node < b.node ? -1 : 1)

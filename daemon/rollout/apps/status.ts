@@ -8,6 +8,7 @@ import {
   isReachable,
   isUndeployment,
   type LayerStatus,
+  LIMITS,
   type Millis,
   millis,
   type RolloutStatusView,
@@ -21,6 +22,7 @@ import { leadMs } from '../../base/clock.ts'
 import { mapInTurns } from '../../base/turns.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
 import { labelsOf } from '../host-labels.ts'
+import { hostsAtLayerLimit } from '../placement/hosts.ts'
 import { type MemoryLimits, memoryLimitOf } from '../placement/memory-limits.ts'
 import { memoryShortage } from '../placement/memory-report.ts'
 import { isOffline, releasesBehind } from './devices.ts'
@@ -109,7 +111,13 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
     ...(value.placement === null ? {} : { placement: value.placement }),
     ...(value.assignment === null ? {} : { assigned: value.assignment.length }),
     ...(memory === undefined ? {} : { memory }),
+    ...(value.assignment === null ? {} : layerLimitOf(value, group)),
   }
+}
+
+function layerLimitOf(app: AppState, { value, members, now }: GroupState): Pick<AppView, 'atLayerLimit'> {
+  const full = hostsAtLayerLimit({ value, members, labelsOf, now: now(), watchingSince: now() }, app)
+  return full.length === 0 ? {} : { atLayerLimit: full.map(({ name }) => name) }
 }
 
 async function shortageOf(app: AppState, { value, members, memory, now }: GroupState): Promise<AppView['memory']> {
@@ -216,6 +224,8 @@ function problemOf(
   if (layer === undefined && value.stopped) return 'it is stopped'
   if (layer === undefined && !member.features.includes('releases'))
     return `its fleetd ${member.version} is too old to run releases; upgrade it`
+  if (layer === undefined && member.layers.length >= LIMITS.layers)
+    return `the host already has the maximum of ${LIMITS.layers} layers; undeploy or move another app`
   if (layer === undefined)
     return report === undefined && !isOver(value.phase)
       ? 'it has not reported the app yet; the rollout is under way'

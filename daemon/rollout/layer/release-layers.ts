@@ -66,17 +66,19 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
       if (release?.layer !== layer) return true
       if (!named.has(layer) && (release.undeploy !== undefined || !(await selectorOf(release))(tags()))) return false
     }
-    await enqueue(async () => (signal.aborted || has(layer) ? undefined : createWithinLimit(layer)))
+    // A full host must not stall an upgrade or an undeploy, neither of which starts an app.
+    const startsApp = !isAgent(layer) && release?.undeploy === undefined
+    await enqueue(async () => (signal.aborted || has(layer) ? undefined : createWithinLimit(layer, startsApp)))
     return true
   }
 
-  async function createWithinLimit(layer: string): Promise<void> {
+  async function createWithinLimit(layer: string, startsApp: boolean): Promise<void> {
     // A new layer counts as gone until it starts to install its image.
     if (init.layers.filter(each => !each.isGone() || pending.has(each.name)).length >= LIMITS.layers) {
       const reason = `the host already has the maximum of ${LIMITS.layers} layers`
-      // Refusing a layer that the group is waiting for would stall its rollout.
-      if (!named.has(layer) && !isAgent(layer)) throw new FleetError('refused', reason)
-      log.warn({ layer }, `${reason}; health reports and host permits may omit layer ${layer} until one is removed`)
+      // Health reports and host permits would omit the app, so its budget would not protect it.
+      if (startsApp) throw new FleetError('refused', reason)
+      log.warn({ layer }, `${reason}; health reports may omit layer ${layer} until one is removed`)
     }
     await create(layer)
   }

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, isReachable, type NodeId, type Placement, type Plan } from '../../../protocol/index.ts'
+import { FleetError, isReachable, LIMITS, type NodeId, type Placement, type Plan } from '../../../protocol/index.ts'
 import { type App, assignReplicas, isFenced, isPlaced, type ReplicaHost } from '../../../rollout/index.ts'
 import { compileSelector } from '../apps/selector.ts'
 import { compileSelectors } from '../host-labels.ts'
@@ -71,7 +71,9 @@ function changeTo(view: PlacementView, app: App, placement: Placement | null, ne
   if (!isSame) assertEnoughMatch(view, placement, hosts)
   if (!isSame && assignment.length < wanted.replicas) {
     const full = membersAmong(view, hosts, host => host.state === 'up' && host.lacksMemory === true)
-    throw full.length > 0 ? memoryRefusal(view, app, need, full) : tooFewInService(view, wanted.replicas, hosts)
+    if (full.length > 0) throw memoryRefusal(view, app, need, full)
+    const atLimit = membersAmong(view, hosts, host => host.state === 'up' && host.atLayerLimit === true)
+    throw atLimit.length > 0 ? layerLimitRefusal(app, atLimit) : tooFewInService(view, wanted.replicas, hosts)
   }
   if (replicas === null) return isSame ? {} : { placement }
   // Reassign now only if replicas are pinned or the release no longer fits a current host. Voters make all other moves.
@@ -118,6 +120,14 @@ function assertEnoughMatch(view: PlacementView, placement: Placement, hosts: rea
     fail(
       `cannot place ${replicas} replicas: only ${matching} of group ${group}'s hosts match, and a host can run only one replica`,
     )
+}
+
+function layerLimitRefusal({ layer }: App, full: readonly MemberSnapshot[]): FleetError {
+  const names = full.slice(0, MAX_NAMED).map(({ name }) => name)
+  return new FleetError(
+    'refused',
+    `cannot place ${layer} on hosts that already have the maximum of ${LIMITS.layers} layers: ${names.join(', ')}; undeploy or move another app, or add a host`,
+  )
 }
 
 function tooFewInService(view: PlacementView, replicas: number, hosts: readonly ReplicaHost[]): FleetError {

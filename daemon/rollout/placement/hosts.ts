@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { type Millis, type NodeId, type Placement, RUNS_RELEASES } from '../../../protocol/index.ts'
+import { LIMITS, type Millis, type NodeId, type Placement, RUNS_RELEASES } from '../../../protocol/index.ts'
 import {
   type App,
   appsOf,
@@ -50,6 +50,9 @@ export function replicaHosts(
       const { id: node, zone, group, features, layers } = member
       const own = layers.find(status => status.layer === layer && status.digest !== null)
       const apps = [...layers.map(each => each.layer), ...(otherApps.get(node) ?? [])]
+      const load = new Set(apps.filter(name => name !== layer)).size
+      // On an assigned host, count only reported layers, or two apps that compete for its last layer would both leave.
+      const taken = assigned.has(node) ? layers.length : load
       const isUp = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
       const isServing = isUp && !replacing.has(node)
       // Keep a stateful replica on a host with a downgraded fleetd: it still runs there and must not also start
@@ -59,7 +62,8 @@ export function replicaHosts(
         ...{ node, zone, state: stateOf(view, member, placement, hostPermits.get(node)) },
         matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
-        load: new Set(apps.filter(name => name !== layer)).size,
+        load,
+        atLayerLimit: taken >= LIMITS.layers && !layers.some(each => each.layer === layer),
         lacksMemory: lacksMemory(member),
       }
     })
@@ -122,4 +126,13 @@ export function canVacate(view: PlacementView, app: App, node: NodeId): boolean 
     (host): ReplicaHost => (host.node === node ? { ...host, state: 'vacating' } : host),
   )
   return !assignReplicas(wanted, assignment, hosts).assignment.includes(node)
+}
+
+/** The hosts that would get a missing replica if they were not at the layer limit. */
+export function hostsAtLayerLimit(view: PlacementView, app: App): MemberSnapshot[] {
+  const { placement } = app
+  if (placement?.replicas == null || !view.members.some(({ layers }) => layers.length >= LIMITS.layers)) return []
+  const usable = replicaHosts(view, app, placement).filter(({ matches, state }) => matches && state === 'up')
+  const full = usable.filter(({ atLayerLimit }) => atLayerLimit).map(({ node }) => node)
+  return usable.length - full.length >= placement.replicas ? [] : membersIn(view, full)
 }

@@ -47,3 +47,22 @@ test('a late joiner stops at the layer limit, and sets up the next app once ther
   layers[0]!.isGone = () => true
   await vi.waitFor(() => expect(layers).toHaveLength(LIMITS.layers + 1), 20_000)
 })
+
+test.each([
+  ['refuses a replica that it is assigned', undefined, 0],
+  ['takes part in an undeploy', {}, 1],
+])('a host at the layer limit %s', async (_, undeploy, created) => {
+  const node = NODES[0]!
+  const manifest = vi.fn(async () => ({ release: { layer: 'app', select: {}, undeploy } }) as never)
+  const create = vi.fn(async () => undefined)
+  const releases = createReleaseLayers({
+    ...{ node, peers: { manifest }, tags: () => ({}), acceptsReleases: true, hasAgent: false, log: quiet, create },
+    layers: Array.from({ length: LIMITS.layers }, (_, at) => ({ name: `l${at}`, isGone: () => false })),
+    has: () => false,
+  })
+  onTestFinished(releases.stop)
+  const ledger = { value: group().roll('v1', placedOn(node)).value, plans: knownPlans, host: labels }
+  releases.observe({ all: [ledger], of: () => ledger })
+  await vi.waitUntil(() => manifest.mock.calls.length > 1 || create.mock.calls.length > 0, 20_000)
+  expect(create).toHaveBeenCalledTimes(created)
+})
