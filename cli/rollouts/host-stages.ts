@@ -30,8 +30,8 @@ const LABELS: Readonly<Record<HostStage, string>> = {
   reverting: 'rolling back',
 }
 
-/** The stages whose reasons already say what the host is doing, and so need no label. */
-const SELF_EXPLANATORY: readonly HostStage[] = ['fetching', 'draining', 'starting']
+/** The stages whose reasons already say what the host is doing or why, and so need no label. */
+const SELF_EXPLANATORY: readonly HostStage[] = ['fetching', 'draining', 'starting', 'reverting']
 
 export interface StageWording {
   /** Leaves out the stages that pass quickly, and hosts that only wait for their turn. */

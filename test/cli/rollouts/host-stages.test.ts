@@ -44,6 +44,7 @@ test.each([
   ['fetching', 'fetching os:2 from peers', 'm1: fetching os:2 from peers'],
   ['draining', 'draining under permit 1', 'm1: draining under permit 1'],
   ['starting', 'starting the new image', 'm1: starting the new image'],
+  ['reverting', 'rolled back to the previous image: exit 1', 'm1: rolled back to the previous image: exit 1'],
   ['checking', '500 from /healthz', 'm1: checking: 500 from /healthz'],
 ])(
   'does not print the stage name "%s" twice when it explains why a host is still in that stage',
