@@ -103,12 +103,13 @@ export interface DriverSteps {
   /**
    * Unpacks an image into a slot other than the current one and, if possible, the previous one. On success the slot is
    * synced and read-only; on failure it is empty. A slot that already holds the image is reused. One staging runs at a
-   * time, concurrently with flips.
+   * time, concurrently with flips. A driver that writes a partition passes the fraction written to `onProgress`.
    */
   stage(
     image: { digest: Digest },
     unpack: (directory: string, signal: AbortSignal, donor?: Donor) => Promise<void>,
     signal: AbortSignal,
+    onProgress?: (fraction: number) => void,
   ): Promise<void>
   /** Asks whether the layer may go out of service for `image` now. `ok` if there is no hook or nothing is installed. */
   ready(image: Digest, signal: AbortSignal): Promise<HookAnswer>

@@ -31,6 +31,8 @@ export interface LayerProgress {
   reset(): void
   entered(state: LayerState, reason: string): void
   unpacking(): void
+  /** Records how much of a system image is written, as the reason of the `unpacking` step. */
+  written(fraction: number): void
   /** Records why the image could not be fetched or unpacked. Pass undefined to clear the problem. */
   blocked(problem: string | undefined): void
   /**
@@ -78,6 +80,13 @@ export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => M
       else if (state === 'running' || state === 'empty') progress = { ...progress, problem: null }
     },
     unpacking: () => step('unpacking', ''),
+    written(fraction) {
+      if (progress.steps.at(-1)?.stage !== 'unpacking') return
+      step(
+        'unpacking',
+        fraction < 1 ? `writing the partition, ${Math.floor(fraction * 100)}%` : 'verifying the partition',
+      )
+    },
     blocked(problem) {
       progress = { ...progress, problem: problem?.slice(0, MAX_REASON) ?? null }
     },

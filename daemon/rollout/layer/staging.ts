@@ -44,7 +44,12 @@ export function createStaging(
   const fill = async (image: Digest, signal: AbortSignal): Promise<void> => {
     await keepMarked(signal)
     await init.evidence.replicated()
-    await driver.stage({ digest: image }, (...where) => init.images.unpack(image, ...where), signal)
+    await driver.stage(
+      { digest: image },
+      (...where) => init.images.unpack(image, ...where),
+      signal,
+      parts.progress.written,
+    )
   }
   const fetch = (attempt: Attempt, plan: Statement<Plan> | undefined, signal: AbortSignal): Promise<void> => {
     const fillEarly = async (): Promise<boolean> => {

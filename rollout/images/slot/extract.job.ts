@@ -23,12 +23,25 @@ type Request = { readonly image: ImageLayout } & (
   | { readonly type: 'compare' | 'write'; readonly copies: readonly Copy[] }
 )
 
+interface Calls extends ChunkCalls {
+  /** Gets the fraction of bytes written, at most once for each percent. */
+  onProgress?(fraction: number): void
+}
+
 /** Reads single files of an image, without unpacking it. `compare` and `write` return whether all targets match. */
-export async function run(request: Request, store: ChunkCalls, signal: AbortSignal): Promise<TopFile[] | boolean> {
+export async function run(request: Request, store: Calls, signal: AbortSignal): Promise<TopFile[] | boolean> {
   const reader = new ImageReader(request.image.digest, request.image.size, store, signal)
   if (request.type === 'list') return list(reader, request.image)
+  const total = request.copies.reduce((sum, { entry }) => sum + entry.size, 0)
+  let written = 0
+  const percent = (): number => Math.floor((100 * written) / total)
+  const onWritten = (bytes: number): void => {
+    const before = percent()
+    written += bytes
+    if (percent() > before) store.onProgress?.(written / total)
+  }
   for (const copy of request.copies) {
-    if (request.type === 'write') await write(reader, copy)
+    if (request.type === 'write') await write(reader, copy, onWritten)
     if (!(await matches(reader, copy))) return false
   }
   return true
@@ -47,13 +60,18 @@ async function list(reader: ContentReader, { entries }: ImageLayout): Promise<To
 }
 
 /** Writes an entry to its target. Closing a device drops its cached pages, so a later comparison reads the disk. */
-async function write(reader: ContentReader, { entry, target }: Copy): Promise<void> {
+async function write(
+  reader: ContentReader,
+  { entry, target }: Copy,
+  onWritten: (bytes: number) => void,
+): Promise<void> {
   // With O_EXCL, Linux refuses a partition that is mounted.
   const isDevice = statSync(target, { throwIfNoEntry: false })?.isBlockDevice() === true
   const file = openSync(target, constants.O_WRONLY | (isDevice ? constants.O_EXCL : constants.O_CREAT), 0o644)
   try {
     await readContent(reader, entry, (piece, position) => {
       for (let at = 0; at < piece.byteLength; ) at += writeSync(file, piece, at, piece.byteLength - at, position + at)
+      onWritten(piece.byteLength)
     })
     fsyncSync(file)
   } finally {

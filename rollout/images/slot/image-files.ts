@@ -7,15 +7,22 @@ export interface ImageFiles {
   list(image: Digest, signal: AbortSignal): Promise<readonly TopFile[]>
   /** Whether each target starts with the content of its entry. */
   compare(image: Digest, copies: readonly Copy[], signal: AbortSignal): Promise<boolean>
-  /** Writes and syncs the targets, then compares them. */
-  write(image: Digest, copies: readonly Copy[], signal: AbortSignal): Promise<boolean>
+  /** Writes and syncs the targets, then compares them. `onProgress` gets the fraction of bytes written. */
+  write(
+    image: Digest,
+    copies: readonly Copy[],
+    signal: AbortSignal,
+    onProgress?: (fraction: number) => void,
+  ): Promise<boolean>
 }
 
 export function imageFilesOf(store: ImageSource): ImageFiles {
   const copy =
     (type: 'compare' | 'write'): ImageFiles['write'] =>
-    async (digest, copies, signal) =>
-      (await run({ type, image: await layoutOf(store, digest), copies }, chunkCalls(store), signal)) as boolean
+    async (digest, copies, signal, onProgress) => {
+      const calls = { ...chunkCalls(store), ...(onProgress && { onProgress }) }
+      return (await run({ type, image: await layoutOf(store, digest), copies }, calls, signal)) as boolean
+    }
   return {
     list: async (digest, signal) =>
       (await run({ type: 'list', image: await layoutOf(store, digest) }, chunkCalls(store), signal)) as TopFile[],

@@ -22,9 +22,12 @@ export interface BootControl {
   readonly before: BootState | undefined
   state(): BootState
   /**
-   * Runs boot steps. The caller must serialize calls. `trialSeconds` applies to `try` steps, and `signal` to `write`.
+   * Runs boot steps. The caller must serialize calls. `trialSeconds` applies to `try` steps, and the rest to `write`.
    */
-  run(steps: readonly BootStep[], options?: { trialSeconds?: number; signal?: AbortSignal }): Promise<void>
+  run(
+    steps: readonly BootStep[],
+    options?: { trialSeconds?: number; signal?: AbortSignal; onProgress?: ((fraction: number) => void) | undefined },
+  ): Promise<void>
 }
 
 /** Detects the booted slot and loads the boot state. Throws `bad-input` if the config does not match this machine. */
@@ -46,12 +49,13 @@ export async function openBootControl(
       : createCommandLoader(config.boot, { partitions, directory, log, environment: slot => environment(slot, state) })
   const slots = new BootSlots(partitions, loader, imageFiles!)
 
-  const run: BootControl['run'] = async (steps, { trialSeconds = 0, signal = new AbortController().signal } = {}) => {
+  const run: BootControl['run'] = async (steps, options = {}) => {
+    const { trialSeconds = 0, signal = new AbortController().signal, onProgress } = options
     for (const step of steps) {
       if (step.type === 'save') {
         if (JSON.stringify(step.state) !== JSON.stringify(state)) await files.write(file, JSON.stringify(step.state))
         state = step.state
-      } else if (step.type === 'write') await slots.write(step.slot, step.image, signal)
+      } else if (step.type === 'write') await slots.write(step.slot, step.image, signal, onProgress)
       else if (step.type === 'stop-timer') await stopTimer()
       else if (step.type === 'reboot')
         await runInstallCommand(config.reboot, {

@@ -51,11 +51,16 @@ export class BootSlots {
     return this.files.compare(image, this.copiesOf(slot, await this.partsOf(image, signal)), signal)
   }
 
-  async write(slot: SlotName, image: Digest, signal: AbortSignal): Promise<void> {
+  async write(
+    slot: SlotName,
+    image: Digest,
+    signal: AbortSignal,
+    onProgress?: (fraction: number) => void,
+  ): Promise<void> {
     const parts = await this.partsOf(image, signal)
     const directory = this.loader.directoryOf(slot)
     for (const file of [KERNEL, INITRD]) await rm(join(directory, file), { force: true })
-    if (!(await this.files.write(image, this.copiesOf(slot, parts), signal)))
+    if (!(await this.files.write(image, this.copiesOf(slot, parts), signal, onProgress)))
       throw new FleetError(
         'corrupt',
         `the data read back from ${this.partitions[slot].name} differs from the data written; check the disk`,

@@ -78,8 +78,8 @@ export function createMachineDriver(config: MachineConfig, init: DriverInit): Dr
       checks.reset(shell())
     },
     stop: () => stop(async () => checks.stop()),
-    stage: ({ digest }, _unpack, signal) =>
-      inTurn(signal, () => stage(control, digest, AbortSignal.any([signal, stopping]))),
+    stage: ({ digest }, _unpack, signal, onProgress) =>
+      inTurn(signal, () => stage(control, digest, AbortSignal.any([signal, stopping]), onProgress)),
     ready: (image, signal) => hook('ready', signal, image),
     drain: (image, signal) => hook('drain', signal, image),
     drainHost: signal => hook('drain', signal),
@@ -119,7 +119,12 @@ export function createMachineDriver(config: MachineConfig, init: DriverInit): Dr
   }
 }
 
-async function stage(control: BootControl, image: Digest, signal: AbortSignal): Promise<void> {
+async function stage(
+  control: BootControl,
+  image: Digest,
+  signal: AbortSignal,
+  onProgress?: (fraction: number) => void,
+): Promise<void> {
   const state = control.state()
   const idle = otherSlot(state.booted)
   if (holds(state, state.booted, image)) return
@@ -136,7 +141,7 @@ async function stage(control: BootControl, image: Digest, signal: AbortSignal): 
   }
   if (holds(state, idle, image) && (await control.slots.isIntact(idle, image, signal))) return
   await control.slots.assertFits(idle, image, signal)
-  await control.run(write(state, image), { signal })
+  await control.run(write(state, image), { signal, onProgress })
 }
 
 async function flip(

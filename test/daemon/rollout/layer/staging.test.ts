@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import type { LayerFetchOptions } from '../../../../daemon/rollout/layer/images.ts'
 import type { LayerInit } from '../../../../daemon/rollout/layer/init.ts'
+import { createLayerProgress } from '../../../../daemon/rollout/layer/progress.ts'
 import { createStaging } from '../../../../daemon/rollout/layer/staging.ts'
 import { type Digest, FleetError } from '../../../../protocol/index.ts'
 import { image } from '../../../rollout/ledger/fixtures.ts'
@@ -23,11 +24,12 @@ async function halfFetched(holds: Digest[], change: { authorize?: () => void; st
     evidence: { replicated: nothing },
     host: { onChange: nothing },
   } as unknown as LayerInit
-  const parts = { audit: { staged: nothing }, progress: { unpacking: nothing, blocked: nothing }, keepMarked: nothing }
+  const progress = createLayerProgress(init.driver, Date.now as never)
+  const parts = { audit: { staged: nothing }, progress, keepMarked: nothing }
   const staging = createStaging(init, parts as never, new AbortController().signal)
   const result = staging.stage(image('v2'), undefined)
   await new Promise(setImmediate)
-  return { stage, result, end }
+  return { stage, result, end, progress }
 }
 
 test('an empty layer unpacks an image while it downloads', async () => {
@@ -67,4 +69,15 @@ test('a failed download cancels early unpacking and is reported as the cause', a
   end(new FleetError('no-space', 'the store is full'))
   expect(await result).toMatchObject({ type: 'stage-failed', reason: 'cannot fetch shop:v2: the store is full' })
   expect(stage.mock.calls[0]![2].aborted).toBe(true)
+})
+
+test.each([
+  [0.426, 'writing the partition, 42%'],
+  [1, 'verifying the partition'],
+])('reports a written fraction of %s as "%s"', async (fraction, reason) => {
+  const { stage, result, end, progress } = await halfFetched([image('v1')])
+  stage.mockImplementation(async (_image, _unpack, _signal, onProgress?) => onProgress(fraction))
+  end()
+  await result
+  expect(progress.report(undefined).steps).toMatchObject([{ stage: 'unpacking', reason }])
 })

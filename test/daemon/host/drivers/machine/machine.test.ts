@@ -50,7 +50,8 @@ const imageFiles: ImageFiles = {
     Object.entries(partsOf(digest)).map(([path, head]) => ({ type: 'file', path, head, size: head.byteLength })),
   compare: async (digest, copies) =>
     copies.every(({ entry, target }) => readFileSync(target).equals(partsOf(digest)[entry.path]!)),
-  async write(digest, copies) {
+  async write(digest, copies, _signal, onProgress) {
+    onProgress?.(0.5)
     for (const { entry, target } of copies) writeFileSync(target, partsOf(digest)[entry.path]!)
     return true
   },
@@ -276,4 +277,10 @@ test('refuses to start when the machine booted from neither slot', async () => {
   mkdirSync(disk.path('other'))
   kernel.cmdline = `root=${disk.path('other')}`
   await expect(restart()).rejects.toThrow('was booted from neither')
+})
+
+test('reports progress while it writes a partition', async () => {
+  const onProgress = vi.fn()
+  await driver.stage({ digest: image('v1') }, async () => undefined, never, onProgress)
+  expect(onProgress).toHaveBeenCalledWith(0.5)
 })
