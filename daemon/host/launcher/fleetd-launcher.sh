@@ -119,7 +119,7 @@ while :; do
     fi
     if [ -n "$stopping" ]; then
       [ "$expired" = 0 ] || [ -e "$dir/leaving" ] || tell KILL
-    elif [ "$expired" -gt "$asked" ] && unproved; then
+    elif [ "$expired" -gt "$asked" ] && { [ "$asked" -gt 0 ] || unproved; }; then
       if [ "$asked" = 0 ]; then tell TERM; alarm "$grace"; else tell KILL; fi
       asked=$expired
     fi
@@ -130,10 +130,11 @@ while :; do
   [ -z "$stopping" ] || exit "$status"
   # fleetd switched the link before it exited: start the new target.
   [ "$(target)" = "$now" ] || continue
-  unproved || exit "$status"
+  # Even if the trial ended meanwhile: the service manager would not restart a fleetd that the launcher stopped cleanly.
   if [ "$asked" -gt 0 ]; then
     go_back "$back" "$now" "it did not become healthy within $seconds s"
   else
+    unproved || exit "$status"
     say "$now exited ($status) before becoming healthy"
   fi
 done
