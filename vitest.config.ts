@@ -19,7 +19,7 @@ const BOTH_FORMATS = [
 
 const FAILURE_LIST = process.env.FLEETD_TEST_FAILURES
 
-const setupFiles = ['test/support/seed-properties.ts']
+const setupFiles = ['test/support/seed-properties.ts', 'test/support/compare-bytes.ts']
 
 /** Fake timers start at a fixed time, because some timers are aligned to whole seconds of the wall clock. */
 const fakeTimers = { now: Date.UTC(2026, 0, 1) }

@@ -44,7 +44,15 @@ describe.skipIf(lacks(...NAMESPACES))('hosts behind NAT in a fleet of mixed vers
 
       relay.kill('SIGKILL')
       await relay.exited()
-      await expectRelayed(await relay.restart(), behindNat)
+      const restarted = await relay.restart()
+      // fleetd 0.2 retries a failed reservation only after ten minutes, so its recovery at a 0.2 relay is unreliable.
+      // No current code takes part in that, so restart the old host. The current host must recover without help.
+      if (relayProgram === V0_2.fleetd) {
+        behindNat[1].kill('SIGKILL')
+        await behindNat[1].exited()
+        behindNat[1] = await behindNat[1].restart()
+      }
+      await expectRelayed(restarted, behindNat)
 
       const { code, stdout, stderr } = await behindNat[0].ctl('--timeout', '90s', 'deploy', writeRelease(box, 'shop'))
       expect(code, stderr + stdout).toBe(0)

@@ -61,7 +61,8 @@ async function broken(version: string, then: string): Promise<void> {
 const rollout = (layer: string, image: string, ...flags: string[]): Promise<CtlResult> =>
   first.ctl(
     ...['rollout', 'start', ...GROUP, '--layer', layer, '--image', image, '--detach'],
-    ...['--min-healthy', '200ms', '--deadline', '20s', ...flags],
+    // The deadline is long because the launcher runs `sync`, which also waits for the writes of other tests.
+    ...['--min-healthy', '200ms', '--deadline', '2m', ...flags],
   )
 
 async function everybodyIs(status: string): Promise<void> {
@@ -81,7 +82,7 @@ function reaches(phase: RolloutStatusView['phase']): Promise<RolloutStatusView> 
       seen = await first.json<RolloutStatusView>('rollout', 'status', ...GROUP)
       return seen.phase === phase && seen
     },
-    { seconds: 120, everyMs: 200, seen: () => seen },
+    { seconds: 300, everyMs: 200, seen: () => seen },
   )
 }
 
@@ -134,11 +135,11 @@ async function replacedBy(version: string): Promise<void> {
 
 test('upgrades five daemons one at a time, keeping their node IDs and running programs', async () => {
   await replacedBy('1.0.1')
-}, 240_000)
+}, 400_000)
 
 test('upgrades the daemons from one fleetd image to a newer one', async () => {
   await replacedBy('1.0.2')
-}, 240_000)
+}, 400_000)
 
 test.each([
   ['exits immediately', '1.0.3', /it exited 3 times/],
@@ -162,5 +163,5 @@ test.each([
     expect(after.filter((self, index) => self.epoch !== before[index]!.epoch)).toHaveLength(1)
     expect(watched.list()).toHaveLength(1)
   },
-  240_000,
+  400_000,
 )

@@ -23,6 +23,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { type DataDir, openDataDir } from '../../../../daemon/base/state/index.ts'
 import { type Address, type Digest, generateKeyPair, nodeIdOf, sha256 } from '../../../../protocol/index.ts'
 import { lacks, MOUNTS } from '../../../support/needs.ts'
+import { bundleScript } from '../../../support/script.ts'
 import { contentOf } from './content.ts'
 
 let base: string
@@ -60,7 +61,7 @@ const visit = async (work: (dir: DataDir) => Promise<void> = async () => undefin
   }
 }
 const run = (script: string, ...args: string[]): ChildProcess => {
-  const child = spawn(process.execPath, ['--import', 'tsx', join(import.meta.dirname, script), ...args], {
+  const child = spawn(process.execPath, [bundleScript(join(import.meta.dirname, script)), ...args], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   children.push(child)
