@@ -28,12 +28,9 @@ const PARTS: Readonly<Record<string, RegExp>> = {
 const LONG_IN_CI = [
   'packaging/deb-upgrade',
   'docs/guides',
-  'process/convergence/targets',
-  'packaging/first-fleet',
-  'packaging/deb',
   'docs/stack',
+  'packaging/first-fleet',
   'docs/from-serf',
-  'process/recovery',
 ].map(name => `test/${name}.long.ts`)
 
 const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)

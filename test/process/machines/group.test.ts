@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { describe, test, vi } from 'vitest'
+import { FULL } from '../../support/full.ts'
 import { lacks, MOUNTS } from '../../support/needs.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { machineFleet } from './pretend.ts'
@@ -7,10 +8,11 @@ import { machineFleet } from './pretend.ts'
 vi.setConfig({ testTimeout: 400_000 })
 
 describe.skipIf(lacks(...MOUNTS)).concurrent('a group of machines', () => {
-  test.for([
+  const fleets = [
     ['systemd-boot', 5],
     ['exec', 2],
-  ] as const)(
+  ] as const
+  test.for(FULL ? fleets : fleets.slice(0, 1))(
     'the first system rollout respects its selector and the disruption budget (%s)',
     async ([kind, count], { expect }) => {
       const fleet = await machineFleet(kind, count)
