@@ -20,7 +20,7 @@ import { blastRadius, inOrder } from './plan/blast-radius.ts'
 import { composePlan, type PlanContext, type PlanRequest } from './plan/compose.ts'
 import { estimate } from './plan/estimate.ts'
 import { readPlanFile } from './plan/file.ts'
-import { alreadyDown, warnings } from './plan/lint.ts'
+import { alreadyDown, barrierWarnings, warnings } from './plan/lint.ts'
 import { requireQuorum } from './quorum-watch.ts'
 import type { SpareCopyOptions } from './spare-copy.ts'
 import { type Submission, signAndSubmit } from './submit.ts'
@@ -80,15 +80,15 @@ export function hintAtRisks(context: Context, authority: Authority, drafted: Dra
 }
 
 /**
- * Warns about adjusted settings, and about hosts that are down or written off. Commands such as `deploy` call it before
- * signing a plan.
+ * Warns about adjusted settings, and about hosts that are down, written off or may skip a barrier. Commands such as
+ * `deploy` call it before signing a plan.
  */
 export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafted): void {
   const down = draft.down.length === 0 ? [] : [alreadyDown(plan, draft.down)]
   const back = draft.excluded.flatMap(({ name, reason, writtenOff }) =>
     writtenOff === true ? [`${name} is left out: ${reason}`] : [],
   )
-  printWarnings(context, [...adjusted, ...down, ...back].map(plain))
+  printWarnings(context, [...adjusted, ...down, ...back, ...barrierWarnings(draft)].map(plain))
 }
 
 /** The plan settings that the calling command sets itself, as opposed to the user's flags. */

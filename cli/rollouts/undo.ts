@@ -1,4 +1,4 @@
-import { FleetError, type RolloutStatusView } from '../../protocol/index.ts'
+import { FleetError, type RolloutDraft, type RolloutStatusView, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { warnOfIgnored } from '../input/flag-warnings.ts'
 import { groupOr } from '../nodes/find.ts'
@@ -7,6 +7,7 @@ import { signerOf } from '../trust/signer.ts'
 import { flagsFor, hasEnded, type RolloutRef, readHistory, rolloutToOrder } from './find.ts'
 import { goBack, type Image, imageName } from './go-back.ts'
 import { repeatInHistory } from './legacy/repeat.ts'
+import { assertReversible } from './plan/compose.ts'
 import type { RolloutStartOptions } from './start.ts'
 
 type Options = RolloutStartOptions & { readonly app?: string; readonly to?: number }
@@ -23,7 +24,9 @@ export async function undo(context: Context, { app, to, ...flags }: Options): Pr
   const { generation, image } = status
   const repeat = await findRepeat(context, status)
   if (repeat === undefined || image === null) {
-    warnOfIgnored(context, flags, ['force'], 'without --to')
+    const back = await draftPastAbort(context, status)
+    if (back?.goesBackPast === undefined) warnOfIgnored(context, flags, ['force'], 'without --to')
+    else if (flags.force !== true) assertReversible(back)
     return goBack(context, signer, status, { ...flags, detach: true })
   }
   const { layer, earlier } = repeat
@@ -41,6 +44,28 @@ export async function undo(context: Context, { app, to, ...flags }: Options): Pr
     { group, app: layer, from: image, to: earlier, repeat: status, prepare: hosts => paceOf(status, hosts) },
     { reason: `undo of generation ${generation}`, ...flags, detach: true },
   )
+}
+
+/** Drafts the way back from a completed rollout, if it leads past an aborted one, whose image may be irreversible. */
+async function draftPastAbort(
+  context: Context,
+  { group, generation, phase }: RolloutStatusView,
+): Promise<RolloutDraft | undefined> {
+  if (phase !== 'done') return undefined
+  const { generations } = await readHistory(context, { group })
+  const layer = generations.find(past => past.generation === generation)?.layer
+  const earlier = generations
+    .filter(past => past.layer === layer && past.generation < generation)
+    .sort((a, b) => a.generation - b.generation)
+  const to = earlier.findLast(past => past.phase === 'done')
+  if (to === undefined || !earlier.some(past => past.phase === 'aborted' && past.generation > to.generation))
+    return undefined
+  const query = { layer: to.layer, image: to.image.digest, select: [] }
+  return context.client.call('GET /v1/rollouts/:group/draft', { params: { group }, query }).catch(error => {
+    // Hosts can go back to an image that this daemon cannot find.
+    if (toFleetError(error).code !== 'not-found') throw error
+    return undefined
+  })
 }
 
 async function completed(context: Context, ref: RolloutRef, generation: number): Promise<{ app: string; to: Image }> {

@@ -222,6 +222,10 @@ export const draftSchema = z.object({
   ),
   /** Irreversible images of aborted rollouts, which some hosts may still run. */
   abortedIrreversible: list(digest).optional(),
+  /** The version of an irreversible image whose rollout was aborted, and which came after the plan's image. */
+  goesBackPast: z.string().optional(),
+  /** Barriers that have left the layer's history (`expired`) or soon will, and the hosts that may skip them. */
+  expiringBarriers: list(z.object({ version: z.string(), expired: z.boolean(), hosts: list(label) })).optional(),
   /** Roster nodes that must wait because their other layers do not yet meet the image's requirements. */
   lacking: list(z.object({ node: nodeId, name: label, layer: label, requires: digest, runs: digest.nullable() })),
   roster: list(

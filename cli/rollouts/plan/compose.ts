@@ -232,7 +232,8 @@ function zonesOf(roster: RolloutDraft['roster'], cap: number): Plan['zones'] {
 }
 
 /** Throws `refused` if the plan would take hosts back past an irreversible image. */
-export function assertReversible({ group, image, previous, lineage, roster, abortedIrreversible }: RolloutDraft): void {
+export function assertReversible(draft: RolloutDraft): void {
+  const { group, image, previous, lineage, roster, abortedIrreversible, goesBackPast } = draft
   const at = lineage.findIndex(past => past.image === image.digest)
   if (at < 0 || isUndeployment(image.version)) return
   const refusal = (what: string): FleetError =>
@@ -244,6 +245,8 @@ export function assertReversible({ group, image, previous, lineage, roster, abor
     ({ digest }) => digest !== null && digest !== image.digest && abortedIrreversible?.includes(digest),
   )
   if (host !== undefined) throw refusal(`${host.version ?? host.digest}, which ${host.name} runs`)
+  if (goesBackPast !== undefined)
+    throw refusal(`${goesBackPast}, which hosts may have run before its rollout was aborted`)
 }
 
 function assertPossible(draft: RolloutDraft, request: PlanRequest): void {

@@ -1,4 +1,5 @@
 import { type Plan, type RolloutDraft, shortNameOf } from '../../../protocol/index.ts'
+import { plural } from '../../output/text.ts'
 
 /** Warnings about a plan that is valid but risky, shown before it is signed. */
 export function warnings(plan: Plan, draft: RolloutDraft): string[] {
@@ -50,8 +51,16 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
       `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped; hosts on older images will upgrade without installing it`,
     )
   if (plan.force) found.push('the image is activated even on hosts where it failed before (--force)')
-  return found
+  return [...found, ...barrierWarnings(draft)]
 }
+
+export const barrierWarnings = ({ layer, expiringBarriers = [] }: RolloutDraft): string[] =>
+  expiringBarriers.map(({ version, expired, hosts }) => {
+    const who = `${plural(hosts.length, 'host')} (${hosts.slice(0, 3).join(', ')}${hosts.length > 3 ? ', ...' : ''})`
+    return expired
+      ? `barrier ${version} has left the history of layer ${layer}, so ${who} may upgrade without ever installing it; migrate or reinstall each by hand`
+      : `barrier ${version} may soon leave the history of layer ${layer}, and ${who} would then skip it; let each upgrade before you start further rollouts`
+  })
 
 /** Whether a host runs neither the plan's image nor the one that an undo would restore. */
 const runsOtherImage = ({ image, previous }: Plan, digest: RolloutDraft['roster'][number]['digest']): boolean =>

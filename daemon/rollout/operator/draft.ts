@@ -9,6 +9,7 @@ import {
   type LayerStatus,
   type NodeId,
   type Plan,
+  type RolloutDraft,
 } from '../../../protocol/index.ts'
 import { compileFilter, filterInTurns, tagConditions } from '../../../protocol/patterns/index.ts'
 import {
@@ -25,10 +26,13 @@ import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { failingLayers } from '../../cluster/members/member-index.ts'
 import { type EffectiveLedger, mayConvert, readsAppLedger } from '../../ledger/index.ts'
 import type { PlacementDraft, ReleaseNeeds } from '../placement/draft.ts'
+import { constraintsOf, type Host } from './constraints.ts'
 
 export type Member = ReturnType<MemberLookup['all']>[number]
 
-export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
+export interface Draft
+  extends Pick<Plan, 'placement' | 'assignment'>,
+    Pick<RolloutDraft, 'goesBackPast' | 'expiringBarriers'> {
   readonly group: string
   readonly layer: string
   readonly generation: number
@@ -169,6 +173,7 @@ export async function draftOf(
     ...(stopping.length === 0 ? {} : { stopping }),
     denied: image !== undefined && isDenied(value, image) ? [...new Set([image, ...value.denied])] : value.denied,
     ...(value.target?.hold && { abortedIrreversible: value.target.hold.irreversible }),
+    ...constraintsOf(value, plans, image, hostsOf(value, members, roster)),
     past: pastOf(value),
     roster,
     excluded,
@@ -179,6 +184,17 @@ export async function draftOf(
       .filter(member => !isFenced(value, member.id) && usesBudget(member))
       .map(({ id, name }) => ({ node: id, name })),
   }
+}
+
+function hostsOf({ group, layer }: AppState, members: readonly Member[], roster: Draft['roster']): Host[] {
+  const updated = new Set(roster.filter(({ drained }) => !drained).map(({ node }) => node))
+  return members
+    .filter(member => member.group === group && member.status !== 'left')
+    .map(member => ({
+      name: member.name,
+      digest: member.layers.find(each => each.layer === layer)?.digest ?? null,
+      updatesNow: isReachable(member) && updated.has(member.id),
+    }))
 }
 
 /**

@@ -336,3 +336,17 @@ test.each<[PlanRequest, string[]]>([
 ])('reports any adjustments to the requested settings %j', (request, expected) => {
   expect(adjustments(request, compose(10, request, 3), () => ({ rack: '1' }))).toEqual(expected)
 })
+
+test('requires --force to go back past an aborted irreversible image that no host runs any more', () => {
+  const drafted = draft(3, { lineage: [past('a'), past('b')], goesBackPast: 'shop:c' })
+  expect(() => composePlan(drafted, {}, CONTEXT)).toThrow(/shop:c, .* is irreversible/)
+  expect(() => composePlan(drafted, { force: true }, CONTEXT)).not.toThrow()
+})
+
+test('warns about hosts that may skip a barrier', () => {
+  const expiringBarriers = [true, false].map(expired => ({ version: 'shop:c', expired, hosts: ['n1'] }))
+  expect(warnings(compose(9, {}), draft(9, { expiringBarriers }))).toEqual([
+    expect.stringMatching(/^barrier shop:c has left .*\(n1\)/),
+    expect.stringMatching(/^barrier shop:c may soon leave .*\(n1\)/),
+  ])
+})

@@ -249,6 +249,24 @@ test.each(['pause', 'resume', 'promote', 'abort', 'undo'])(
   },
 )
 
+test('undo of a completed rollout needs --force to go back past an aborted irreversible image', async () => {
+  await ctl.json(...start('--detach'))
+  fake.status = { ...fake.status, generation: 3, phase: 'done', repeat: null }
+  fake.history = (['done', 'aborted', 'done'] as const).map((phase, at) => ({
+    ...{ generation: at + 1, plan: fake.status.image!.digest, layer: 'app', image: fake.status.image!, phase },
+    ...{ since: 0, at: 0, reason: '', ok: 1, failed: 0 },
+  }))
+  const draft = fake.handlers['GET /v1/rollouts/:group/draft']
+  fake.handlers['GET /v1/rollouts/:group/draft'] = async (...args) => ({
+    ...(await draft(...args)),
+    lineage: [{ image: fake.status.image!.digest, version: 'shop:v1', barrier: false, reversible: true }],
+    goesBackPast: 'shop:x',
+  })
+  expect(await ctl.run(['rollout', 'undo'])).toMatchObject({ code: 5, stderr: expect.stringContaining('shop:x') })
+  expect(fake.orders).toEqual([])
+  expect((await ctl.run(['rollout', 'undo', '--force'])).code).toBe(0)
+})
+
 test.each(['pause', 'undo'])('rollout %s --sign writes the order to a file that the API accepts', async verb => {
   await ctl.json(...start('--detach'))
   const file = join(ctl.dir, `${verb}.signed`)
