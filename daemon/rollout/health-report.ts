@@ -9,6 +9,7 @@ import type { ImageHints } from '../images/hints.ts'
 import type { Images } from '../images/index.ts'
 import type { Replicator } from '../images/replicas/index.ts'
 import type { LayerView } from './layer/layer.ts'
+import { listedLayers } from './layer/layer-limit.ts'
 import type { Drains } from './maintenance/drains.ts'
 import type { Evacuation } from './placement/evacuation.ts'
 import { differsOnlyInSteps, type Incoming, MAX_DELAY_MS, stepDelayMs } from './report-steps.ts'
@@ -143,7 +144,7 @@ function reportedStatus(layer: LayerView): LayerStatus {
 
 function vitalsOf(sources: HealthSources): SelfVitals {
   const { images, replicator, services, promises, drift, drains, evacuation } = sources
-  const layers = sources.layers.filter(layer => !layer.isGone()).slice(0, LIMITS.layers)
+  const layers = listedLayers(sources.layers)
   const states = layers.map(layer => layer.health())
   const failing = states.find(state => state.health === 'failing')
   const allPass = states.length > 0 && states.every(state => state.health === 'passing')

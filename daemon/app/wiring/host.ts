@@ -162,7 +162,6 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     tags: () => node.labels().tags,
     acceptsReleases,
     hasAgent: agent.config !== undefined,
-    layers: layers.all,
     has: name => layers.drivers.has(name),
     create: name => factory.create(name, name === AGENT_LAYER ? agent.config : undefined),
     log,

@@ -79,7 +79,14 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
 
   async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {
     await directories.shareIfNeeded(name, layerConfig)
-    const images = createLayerImages(node, init.images, init.holders, name, layerConfig?.driver === 'agent')
+    const images = createLayerImages(
+      node,
+      init.images,
+      init.holders,
+      name,
+      layerConfig?.driver === 'agent',
+      layers.reserve,
+    )
     const position = createRosterPosition(network.self, launched, directory)
     const bare = createDriver(layerConfig, {
       host: init.programHost,

@@ -32,7 +32,10 @@ export interface LayerFetchOptions {
 export interface LayerImages {
   /** Downloads and verifies the whole image, waiting for a holder if there is none. */
   fetch(image: Digest, signal: AbortSignal, options?: LayerFetchOptions): Promise<void>
-  /** Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer. */
+  /**
+   * Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer, and `refused` if the
+   * host has no room for another app.
+   */
   authorize(image: Digest, plan: Statement<Plan> | undefined): void
   unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
   /** `name:version`, or null if this node lacks the manifest. */
@@ -47,6 +50,7 @@ export function createLayerImages(
   holders: Pick<Holders, 'missing'>,
   layer: string,
   isAgent: boolean,
+  reserve: (layer: string) => void,
 ): LayerImages {
   const labelOf = (image: Digest): string | null => {
     const manifest = images.get(image)?.manifest
@@ -83,6 +87,7 @@ export function createLayerImages(
       const problem = isAgent ? agentImageProblem(manifest, process.arch) : undefined
       if (problem !== undefined)
         throw new FleetError('unauthorized', `${labelOf(image)} may not run in layer ${layer}: ${problem}`)
+      if (manifest.release !== undefined && manifest.release.undeploy === undefined) reserve(layer)
     },
     unpack: images.unpack,
     labelOf,

@@ -4,6 +4,7 @@ import type { Driver } from '../../host/drivers/index.ts'
 import type { RetentionReason } from '../../images/index.ts'
 import type { LayerHost, ObservedLedgers } from './init.ts'
 import type { Layer } from './layer.ts'
+import { createLayerLimit } from './layer-limit.ts'
 
 /** The layers of this host with their drivers. It grows when a release creates a layer. */
 export interface LayerSet {
@@ -11,6 +12,8 @@ export interface LayerSet {
   readonly all: readonly Layer[]
   readonly drivers: ReadonlyMap<string, Driver>
   add(layer: Layer, driver: Driver): void
+  /** Call before a layer installs an app. Throws `refused` if the host has the maximum number of layers. */
+  reserve(layer: string): void
   /** Call when all layers that exist at startup have been added. */
   markLoaded(): void
   /** Passes each layer the ledger that it follows, and then passes all ledgers to the subscribers. */
@@ -67,6 +70,7 @@ export function createLayerSet(): LayerSet {
       drivers.set(layer.name, driver)
       all.push(layer)
     },
+    reserve: createLayerLimit(all),
     markLoaded() {
       isLoaded = true
     },

@@ -1,14 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import {
-  AGENT_LAYER,
-  agentImageProblem,
-  type Digest,
-  FleetError,
-  LIMITS,
-  type NodeId,
-} from '../../../protocol/index.ts'
+import { AGENT_LAYER, agentImageProblem, type Digest, type NodeId } from '../../../protocol/index.ts'
 import { appsOf, isOver, isPlaced } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
@@ -16,7 +9,6 @@ import { PINNED_SETTINGS, readPins } from '../../host/drivers/index.ts'
 import type { AppPeers } from '../apps/peers.ts'
 import { selectorOf } from '../apps/selector.ts'
 import type { ObservedLedgers } from './init.ts'
-import type { LayerView } from './view.ts'
 
 /**
  * The backoff range between attempts to fetch a manifest. Gossip about who has a new image takes a moment to arrive.
@@ -36,7 +28,6 @@ export interface ReleaseLayersInit {
   readonly acceptsReleases: boolean
   /** The host has the built-in agent layer. */
   readonly hasAgent: boolean
-  readonly layers: readonly Pick<LayerView, 'name' | 'isGone'>[]
   readonly has: (layer: string) => boolean
   readonly create: (layer: string) => Promise<void>
   readonly log: Logger
@@ -66,21 +57,8 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
       if (release?.layer !== layer) return true
       if (!named.has(layer) && (release.undeploy !== undefined || !(await selectorOf(release))(tags()))) return false
     }
-    // A full host must not stall an upgrade or an undeploy, neither of which starts an app.
-    const startsApp = !isAgent(layer) && release?.undeploy === undefined
-    await enqueue(async () => (signal.aborted || has(layer) ? undefined : createWithinLimit(layer, startsApp)))
+    await enqueue(async () => (signal.aborted || has(layer) ? undefined : create(layer)))
     return true
-  }
-
-  async function createWithinLimit(layer: string, startsApp: boolean): Promise<void> {
-    // A new layer counts as gone until it starts to install its image.
-    if (init.layers.filter(each => !each.isGone() || pending.has(each.name)).length >= LIMITS.layers) {
-      const reason = `the host already has the maximum of ${LIMITS.layers} layers`
-      // Health reports and host permits would omit the app, so its budget would not protect it.
-      if (startsApp) throw new FleetError('refused', reason)
-      log.warn({ layer }, `${reason}; health reports may omit layer ${layer} until one is removed`)
-    }
-    await create(layer)
   }
 
   async function retryUntilCreated(layer: string, image: Digest, signal: AbortSignal): Promise<void> {

@@ -28,6 +28,8 @@ export interface LayerView {
   previous(): { readonly digest: Digest; readonly version: string | null } | null
   /** The layer was created on demand and has nothing to run, so the host no longer reports it. */
   isGone(): boolean
+  /** Whether the layer exists only on demand and has no app or image installed. It may be fetching one. */
+  isEmpty(): boolean
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
   holdsPermit(): boolean
@@ -62,6 +64,10 @@ export function createLayerView(
   const { layer, driver, images } = init
   // Report only the image that is still wanted, because a fetch continues after its rollout has ended.
   const missingImage = (): MissingImage | undefined => staging.missing(machine.view().wanted)
+  const isEmpty = (): boolean => {
+    const { fromRelease, undeployed } = driver.settings()
+    return (fromRelease || init.isBuiltIn === true) && (undeployed || driver.current().digest === undefined)
+  }
   return {
     name: layer,
     status() {
@@ -80,11 +86,8 @@ export function createLayerView(
       const { previous: digest } = driver.current()
       return digest === undefined ? null : { digest, version: images.labelOf(digest) }
     },
-    isGone() {
-      const { fromRelease, undeployed } = driver.settings()
-      const isOnDemand = fromRelease || init.isBuiltIn === true
-      return isOnDemand && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'
-    },
+    isEmpty,
+    isGone: () => isEmpty() && machine.view().stage === 'idle',
     // Until the built-in agent layer has an image, the packaged fleetd runs in its place.
     health: () =>
       init.isBuiltIn === true && driver.current().digest === undefined

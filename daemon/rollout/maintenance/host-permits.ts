@@ -1,11 +1,12 @@
 import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
-import { AGENT_LAYER, LIMITS } from '../../../protocol/index.ts'
+import { AGENT_LAYER } from '../../../protocol/index.ts'
 import type { LedgerValue, Permit, ProposerOutcome, UnavailableMember } from '../../../rollout/index.ts'
 import { coversApps } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { GroupLedgers } from '../../ledger/index.ts'
 import type { LayerView } from '../layer/layer.ts'
+import { type CountedLayer, listedLayers } from '../layer/layer-limit.ts'
 import { NO_MEMBER_LIST } from '../member-list.ts'
 
 /** The purpose of a whole-host permit: a reboot or a drain. `renew` replaces the lost permit of an ongoing drain. */
@@ -32,7 +33,7 @@ export interface HostPermitsInit {
   readonly groups: Pick<GroupLedgers, 'propose'>
   /** Lists the unavailable members, which count against a budget. Undefined if they are not known yet. */
   readonly down: (signal: AbortSignal) => Promise<readonly UnavailableMember[] | undefined>
-  readonly layers: readonly Pick<LayerView, 'name' | 'isGone'>[]
+  readonly layers: readonly CountedLayer[]
   readonly note: AuditWriter
   readonly now: () => Millis
   readonly log: Logger
@@ -50,10 +51,7 @@ export const unhealthyLayer = <One extends Pick<LayerView, 'health' | 'status'>>
  * apply.
  */
 export const appsOn = (layers: HostPermitsInit['layers']): string[] =>
-  layers
-    .filter(layer => layer.name !== AGENT_LAYER && !layer.isGone())
-    .map(({ name }) => name)
-    .slice(0, LIMITS.layers)
+  listedLayers(layers.filter(({ name }) => name !== AGENT_LAYER)).map(({ name }) => name)
 
 export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitPurpose): Permit | undefined =>
   value.permits.find(

@@ -53,7 +53,7 @@ test.each<[string, Partial<Manifest>, boolean]>([
   const create = vi.fn(async () => undefined)
   const manifest = vi.fn(async () => manifestOf([], change))
   const layers = createReleaseLayers({
-    ...{ node: NODES[0]!, peers: { manifest }, tags: () => ({}), has: () => false, layers: [], create },
+    ...{ node: NODES[0]!, peers: { manifest }, tags: () => ({}), has: () => false, create },
     ...{ acceptsReleases: false, hasAgent: true, log: pino({ enabled: false }) },
   })
   const ledger = { value: ledgerWith({ agent: image('fleetd'), shop: image('shop') }), plans: knownPlans }

@@ -1,0 +1,28 @@
+// Health reports and host permits list at most LIMITS.layers layers. An app beyond that would run without the
+// protection of its budget.
+
+import { AGENT_LAYER, FleetError, LIMITS } from '../../../protocol/index.ts'
+import type { LayerView } from './view.ts'
+
+export type CountedLayer = Pick<LayerView, 'name' | 'isGone' | 'isEmpty'>
+
+const rank = (layer: CountedLayer): number => (layer.isEmpty() ? 2 : layer.name === AGENT_LAYER ? 1 : 0)
+
+/** The layers to list in a report or permit. If there are too many, installed apps come first. */
+export function listedLayers<T extends CountedLayer>(layers: readonly T[]): T[] {
+  const present = layers.filter(layer => !layer.isGone())
+  return present.length <= LIMITS.layers ? present : present.sort((a, b) => rank(a) - rank(b)).slice(0, LIMITS.layers)
+}
+
+/** Returns a function that reserves room for a layer before it installs an app, or throws `refused`. */
+export function createLayerLimit(layers: readonly CountedLayer[]): (name: string) => void {
+  const reserved = new Set<string>()
+  return name => {
+    for (const layer of layers) if (layer.isGone() || !layer.isEmpty()) reserved.delete(layer.name)
+    const taken = layers.filter(layer => !layer.isEmpty() || reserved.has(layer.name))
+    if (taken.some(layer => layer.name === name)) return
+    if (taken.length >= LIMITS.layers)
+      throw new FleetError('refused', `the host already has the maximum of ${LIMITS.layers} layers`)
+    reserved.add(name)
+  }
+}

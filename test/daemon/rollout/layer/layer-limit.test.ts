@@ -1,0 +1,34 @@
+import { expect, test } from 'vitest'
+import { createLayerLimit, listedLayers } from '../../../../daemon/rollout/layer/layer-limit.ts'
+import { LIMITS } from '../../../../protocol/index.ts'
+
+function layer(name: string, state: 'running' | 'installing' | 'gone') {
+  const self = { name, state, isGone: () => self.state === 'gone', isEmpty: () => self.state !== 'running' }
+  return self
+}
+const running = (count: number) => Array.from({ length: count }, (_, at) => layer(`app${at}`, 'running'))
+
+test('a full host can update its apps, but installs another only after one has left', () => {
+  const apps = running(LIMITS.layers)
+  const reserve = createLayerLimit([layer('new', 'installing'), ...apps])
+  expect(() => reserve('app0')).not.toThrow()
+  expect(() => reserve('new')).toThrow('maximum of 16 layers')
+  apps[0].state = 'gone'
+  expect(() => reserve('new')).not.toThrow()
+})
+
+test('only one of two apps that install at the same time gets the last free layer', () => {
+  const [a, b] = [layer('a', 'installing'), layer('b', 'installing')]
+  const reserve = createLayerLimit([a, b, ...running(LIMITS.layers - 1)])
+  reserve('a')
+  expect(() => reserve('b')).toThrow('maximum')
+  a.state = 'gone'
+  reserve('b')
+  a.state = 'installing'
+  expect(() => reserve('a')).toThrow('maximum')
+})
+
+test('a waiting app or the agent layer never pushes a running app out of a report', () => {
+  const apps = running(LIMITS.layers)
+  expect(listedLayers([layer('agent', 'running'), layer('new', 'installing'), ...apps])).toEqual(apps)
+})
