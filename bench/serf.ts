@@ -1,7 +1,7 @@
 // Measures fleetd and then Serf, both through Serf's RPC protocol. Each agent has its own network namespace on a shared
 // bridge. Needs root, iproute2, nftables and serf.
 // `npm run bench -- serf [--count 20,50 --loss-seconds 300]`
-// Failure detection is then measured again with a container bridge on every host. `--bridge-only` runs only that part.
+// `--bridge-only` instead measures failure detection with and without a container bridge on every host.
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { loadavg, tmpdir } from 'node:os'
@@ -46,7 +46,8 @@ function outside(): void {
 }
 
 async function compare(place: Place): Promise<void> {
-  for (const count of values['bridge-only'] ? [] : counts)
+  if (values['bridge-only']) return compareWithBridges(place, Math.min(...counts))
+  for (const count of counts)
     await withSettings(place, count, async settings => {
       if (values.only !== undefined) {
         const system = values.only === 'serf' ? serf : fleetd()
@@ -57,7 +58,6 @@ async function compare(place: Place): Promise<void> {
       const theirs = await measure(serf, settings)
       report(`serf-${count}`, figures(ours, theirs, settings.lossSeconds))
     })
-  if (values.only === undefined) await compareWithBridges(place, Math.min(...counts))
 }
 
 /** Runs a measurement with a temporary directory of its own. */
