@@ -16,7 +16,7 @@ interface GossipSubInternals extends ForwardingInternals {
 /** How many mesh neighbours stay unchoked and send full messages. With two, losing one causes no delay. */
 const EAGER_PEERS = 2
 
-/** A topic that carries no messages. To choke a neighbour, a node tells only that neighbour that it subscribes. */
+/** A topic used only as a signal. A node chokes a neighbour by sending that neighbour a subscription to this topic. */
 export const CHOKE_TOPIC = 'choke'
 
 /**

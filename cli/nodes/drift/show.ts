@@ -32,9 +32,12 @@ function driftLines(name: string, { layer, version, image, compared, marks, sinc
   const age = since === null ? '' : `, for ${span(Date.now() - since)}`
   const limit = until === null ? '' : `, until ${stamp(until)} at most`
   const runs = `${what}: ${version ?? image.slice(0, 12)}${age}${limit}`
+  const unscanned = marks.some(({ why }) => why === 'hotfix')
+    ? '  not scanned during a hotfix'
+    : '  not scanned yet; run: fleetctl drift --scan'
   const seen =
     compared === null
-      ? '  not scanned yet; run: fleetctl drift --scan'
+      ? unscanned
       : compared.error !== null
         ? `  scan failed: ${compared.error}`
         : `  ${compared.total === 0 ? 'matches its image' : `differs in ${plural(compared.total, 'place')}`}: ${plural(compared.files, 'file')}, ${size(compared.bytes)}, at ${stamp(compared.at)}`

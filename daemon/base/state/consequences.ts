@@ -26,7 +26,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/local\//, 'the newest rollout plan with local coordination is applied again'],
   [
     /^events\//,
-    'user events that peers still hold are fetched again, but are only available for replay; event cursors may be reset',
+    'user events are fetched again from peers, for replay but not as new events; clients may lose their place in the stream',
   ],
   [/^(db|packs)\b/, 'images are fetched again from other members when they are needed'],
   [/^secrets\//, 'the secret is fetched again from the group'],

@@ -66,7 +66,7 @@ function isTakenOver({ body }: Statement<Plan>, { group, plans }: LocalView): bo
  * Whether this node has finished a local plan and must now follow the group's ledger. That is the case if:
  * - the app's latest plan does not apply to the node, or
  * - the latest plan superseded this plan and was then undone, or
- * - this plan was undone and its roster omits the node, which may have had no image before.
+ * - this plan was undone and the node is not in its roster. Such a node may have no earlier image to roll back to.
  */
 function isLeftBehind(plan: Statement<Plan>, view: LocalView): boolean {
   const { node, state, group, plans } = view
