@@ -38,7 +38,7 @@ test('estimates a small change as a patch on a constrained link, but as whole ch
   expect(fastLink.minBytes).toBeGreaterThan(40 * KIB)
 })
 
-test('estimates no patch if the image names differ, and up to the uncompressed size on a fast link', async () => {
+test('estimates a full download if the image names differ', async () => {
   const large = text(1200 * KIB, 2)
   const { bytes, fastLink } = (await estimateTransfer(await upgradeOf(large, edited(large), 'other')))!
   expect(bytes / large.length).toBeCloseTo(0.5, 1)

@@ -29,7 +29,7 @@ function host() {
   return { hints, state }
 }
 
-test('announces an image once to each neighbour in the group that supports hints and lacks the image', () => {
+test('announces an image once to each eligible neighbour', () => {
   const { hints, state } = host()
   state.hear(NODES[5]!, encode(IMAGE))
   hints.tell(IMAGE)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { createHolders } from '../../../daemon/images/holders.ts'
 
-test("an image known only from a neighbour's announcement is not reported as missing, but has no counted copy", () => {
+test('an announced image counts as neither missing nor stored', () => {
   const holders = createHolders({
     ...{ self: 'a', isWhole: () => false, replicas: () => [], hinted: () => ['b'] },
     members: () => ['a', 'b'].map(id => ({ id, name: id, status: 'alive', whole: [] })),

@@ -80,7 +80,7 @@ test('detects a flipped bit and refetches only that chunk from a peer', async ()
   expect(await isWhole(store, image.digest)).toBe(true)
 })
 
-test('reports and stops serving a corrupt chunk that no peer has, and repairs it once a peer does', async () => {
+test('withholds a corrupt chunk until a peer can supply a good copy', async () => {
   const chunk = rot(5)
   const kept = peer.get(chunk)!
   peer.delete(chunk)

@@ -39,7 +39,7 @@ test('fetches the first ledger value in full and rebuilds later values from delt
   expect(fetched).toHaveLength(1)
 })
 
-test('announces a large ledger change in under 2,000 bytes, and each node fetches the value from a neighbour', async () => {
+test('nodes fetch a large ledger change from a neighbour when it is announced', async () => {
   const { near, far, write, fetched } = nodes()
   for (const moreBytes of [0, 1_380, 10_000]) {
     const { bytes, announcement } = write(moreBytes)
@@ -59,7 +59,7 @@ test('fetches the full ledger value after a missed announcement', async () => {
   expect(await near.take(announcement, NODES[0]!, true)).toSatisfy(same(bytes))
 })
 
-test('ignores a duplicate announcement even after the announced ledger value has been evicted from the cache', async () => {
+test('ignores a duplicate announcement of a value that is no longer cached', async () => {
   const { near, write } = nodes()
   const all = []
   for (let count = 0; count < 10; count++) {

@@ -219,7 +219,7 @@ test('a voter forwards the release of its own permit only if the ledger format s
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('a voter that forwards its permit release to a stalled voter gives up in time to propose it directly', async () => {
+test('a voter releases its permit directly if forwarding stalls', async () => {
   const release = { type: 'release', node: ids[2]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   cached = ledgerWith({}, 'per-app')
   peers[0]!.outcome = () => new Promise(() => undefined)

@@ -5,7 +5,7 @@ import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
-test('gossips a committed value even if it is already known from a refused proposal in the same batch', async () => {
+test('gossips a committed value that was first seen in a refusal', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
   const publish = vi.spyOn(NoticePublisher.prototype, 'publish').mockReturnValue()
   const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
@@ -62,7 +62,7 @@ function follower(value: LedgerValue, answer: () => Promise<object | undefined> 
   return { ledger, view, asked }
 }
 
-test('a host that cannot get an announced value asks three neighbours before it reads from the voters', async () => {
+test('asks three neighbours for an announced value before asking the voters', async () => {
   const value = genesis('web', NODES.slice(0, 3))
   const { ledger, asked } = follower(value)
   ledger.hear({ body: { ...value, version: 5 }, signer: NODES[0] } as never, NODES[4]!)
@@ -70,7 +70,7 @@ test('a host that cannot get an announced value asks three neighbours before it 
   expect(asked).toEqual(['neighbour', 'neighbour', 'neighbour', 'voters'])
 })
 
-test("does not read from the voters if a voter's gossip confirms the newer value that a neighbour reported", async () => {
+test("does not read from the voters if gossip confirms a neighbour's value", async () => {
   const { view, asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await vi.advanceTimersByTimeAsync(4_000)
   view.value = newer
@@ -78,7 +78,7 @@ test("does not read from the voters if a voter's gossip confirms the newer value
   expect(new Set(asked)).toEqual(new Set(['neighbour']))
 })
 
-test("reads from the voters if no voter's gossip confirms the newer value that a neighbour reported", async () => {
+test("reads from the voters if a neighbour's value stays unconfirmed", async () => {
   const { asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await vi.advanceTimersByTimeAsync(10_000)
   expect(asked.at(-1)).toBe('voters')

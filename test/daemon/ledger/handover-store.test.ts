@@ -24,7 +24,7 @@ async function handOver(from: Peer, to: Peer): Promise<void> {
 const begin = ({ groups, id }: Peer, group: string) =>
   groups.of(group).voter.answer({ type: 'install', group, first: genesis(group, [id]) })
 
-test('after a founder handover, a new ledger starts as if its voter had changed from founder to successor', async () => {
+test("a new ledger starts with the founder's successor as its voter", async () => {
   const { founder, heir, third } = await threePeers()
   await handOver(founder, heir)
   const closed = apply(genesis('db', [founder.id]), { type: 'reconfigure', voters: [heir.id] }, () => undefined)
@@ -32,7 +32,7 @@ test('after a founder handover, a new ledger starts as if its voter had changed 
     expect(await peer.groups.read('db', soon())).toEqual(successor(closed as LedgerValue))
 })
 
-test("handing over the founder's role as initial voter does not change the voters of existing ledgers", async () => {
+test('a founder handover does not change the voters of existing ledgers', async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.read('a', soon())
   await handOver(founder, heir)
@@ -42,7 +42,7 @@ test("handing over the founder's role as initial voter does not change the voter
   expect(values.map(value => value?.voters)).toEqual([[founder.id], [heir.id], [third.id]])
 })
 
-test('the founder creates no ledger once it starts handing over the initial voter role, even after a restart', async () => {
+test('the founder stops creating ledgers once a handover begins', async () => {
   const { peers, founder, heir, third } = await threePeers()
   const [, reply] = await Promise.all([founder.handovers.handTo(heir.id, async () => []), begin(founder, 'db')])
   expect(reply).toMatchObject({ type: 'moved', first: { voters: [heir.id] } })
@@ -63,7 +63,7 @@ test('the founder creates no ledger if its handover file is unwritable or corrup
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
 })
 
-test("an existing ledger keeps its voters even if the founder's handover does not list it as an exception", async () => {
+test('an existing ledger keeps its voters even if the handover omits that ledger', async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.propose('web', { type: 'reconfigure', voters: [third.id] }, soon())
   await founder.handovers.handTo(heir.id, async () => [])

@@ -119,7 +119,7 @@ test('refuses a recovery if no copy of the ledger is reachable but the group is 
   expect(() => draft(found, plans)).toThrow(/no reachable host has a copy of its ledger/)
 })
 
-test('refuses to draft a recovery while a voter has accepted an earlier one that this host has not received', async () => {
+test('refuses to draft a recovery if this host has missed an earlier recovery', async () => {
   const recovery = draftRecovery(second, {
     ...{ voters: [ids[1]!], lost: [ids[2]!, ids[3]!], members: [], planned: 3, now: now(), chance: 1 },
   })
@@ -134,7 +134,7 @@ test('refuses to draft a recovery while a voter has accepted an earlier one that
   expect((await survey(stranger)).newest.epoch).toBe(recovery.epoch)
 })
 
-test('rejects a recovery before signing if the recovered ledger would be too large to add a permit to', () => {
+test('rejects a recovery that leaves no room in the ledger for a permit', () => {
   const overflow = { denied: new Uint8Array(62 * 1024), fenced: new Uint8Array() }
   const silent = new Map(second.voters.slice(1).map(node => [node, 'gone'] as const))
   const found = { newest: second, silent, abstaining: new Set(), hasLostState: false }

@@ -63,7 +63,7 @@ const accept = (value: LedgerValue, action?: LedgerAction): VoterRequest => ({
   change: action === undefined ? null : { from: running, action },
 })
 
-test('voters refuse actions that a member proposes for another node or without a matching operator-signed order', async () => {
+test("voters refuse a member's unauthorized proposals", async () => {
   const { propose, ledger } = await startFleet()
   const attempts = [
     release,

@@ -37,7 +37,7 @@ test('a voter gossips a value if the proposer gossiped only an older version', (
   expect(gossiped).toEqual([5])
 })
 
-test('if the proposer fails to gossip, another voter gossips after a delay that later writes do not extend', () => {
+test('another voter gossips a write if the proposer fails to do so in time', () => {
   const { gossiped, publisher } = voter()
   for (const version of [5, 6]) {
     publisher.backUp(at(version))

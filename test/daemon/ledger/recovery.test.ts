@@ -134,7 +134,7 @@ test.each([
   },
 )
 
-test('a host that has reached no peer since startup drafts a recovery that treats all its saved peers as lost', async () => {
+test('a host isolated from startup treats all its saved peers as lost', async () => {
   const alone = await host(1, diskWith(last, first), { knew: [ids[2]!, ids[4]!] })
   const { silent, recovery } = await alone.draft()
   expect(silent.map(({ node }) => node).sort()).toEqual(ids.slice(2, 5).sort())

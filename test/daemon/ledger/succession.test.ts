@@ -56,7 +56,7 @@ async function fleetOfTwo() {
   return { founder, second, join, joinAsThief, revoke, retire, passMinute }
 }
 
-test('new hosts accept a handover from a founder that was later revoked, if the only other member confirms it', async () => {
+test("new hosts accept a revoked founder's handover if the remaining member confirms it", async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const fresh = [await join(2), await join(3)]
@@ -64,7 +64,7 @@ test('new hosts accept a handover from a founder that was later revoked, if the 
   for (const { handovers } of fresh) expect(await handovers.firstVoter()).toBe(second.id)
 })
 
-test('the role of initial voter for new ledgers passes to a new host each time its holder leaves and is revoked', async () => {
+test('the initial voter role can be handed over repeatedly', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const third = await join(2)
@@ -95,7 +95,7 @@ test("a member with a stolen, revoked key cannot forge the founder's first hando
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
-test('a new host does not accept a founder handover while a member sends invalid confirmations, but does later', async () => {
+test("invalid confirmations only delay a new host's acceptance of a handover", async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]

@@ -92,18 +92,15 @@ test.each([
   ['at once', 0, false],
   ['much later', 10 * MINUTE_MS, false],
   ['after a restart', 0, true],
-])(
-  'a delayed proposal to add voters cannot commit if those members agreed and then left %s',
-  async (_, waitMs, restarts) => {
-    const { world, resume, restart, leave } = await delayedChange()
-    await vi.advanceTimersByTimeAsync(waitMs)
-    if (restarts) for (const id of [B, C]) restart(id)
-    for (const id of [B, C]) expect((await leave(id)).kept).toEqual([])
-    resume()
-    await vi.advanceTimersByTimeAsync(0)
-    expect(world.value).toMatchObject({ voters: [A], epoch: 2 })
-  },
-)
+])('a delayed proposal cannot add voters that left %s', async (_, waitMs, restarts) => {
+  const { world, resume, restart, leave } = await delayedChange()
+  await vi.advanceTimersByTimeAsync(waitMs)
+  if (restarts) for (const id of [B, C]) restart(id)
+  for (const id of [B, C]) expect((await leave(id)).kept).toEqual([])
+  resume()
+  await vi.advanceTimersByTimeAsync(0)
+  expect(world.value).toMatchObject({ voters: [A], epoch: 2 })
+})
 
 test('a member that becomes a voter while leaving hands off its vote', async () => {
   const { world, resume, leave } = await delayedChange()
@@ -112,7 +109,7 @@ test('a member that becomes a voter while leaving hands off its vote', async () 
   expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
 })
 
-test('a leaving member warns that it may still become a voter if it cannot withdraw its agreement to vote', async () => {
+test('a leaving member warns if it cannot withdraw its agreement to vote', async () => {
   const { world, leave } = await delayedChange()
   world.isCutOff = true
   expect((await leave(B)).kept).toEqual([{ group: 'web', reason: expect.stringContaining('may still become a voter') }])
@@ -125,7 +122,7 @@ test('a member rejects an offer to become a voter if it cannot persist the offer
     await expect(request(B, 'voter-offer', encode(['web', 2]))).rejects.toThrow('disk full')
 })
 
-test('a voter offer for a nonexistent epoch neither stops a member from leaving nor replaces a real offer', async () => {
+test('a leaving member ignores a voter offer for a nonexistent epoch', async () => {
   const { world, leave, request } = await delayedChange()
   await request(B, 'voter-offer', encode(['web', 999]))
   expect((await leave(B)).kept).toEqual([])

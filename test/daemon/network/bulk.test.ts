@@ -270,7 +270,7 @@ describe('bulk channels between nodes', () => {
       }
     }).then(({ count }) => count)
 
-  test('opens a channel as a separate connection to the same port, and closes the channel if the peer is revoked', async () => {
+  test('a channel has its own connection, which closes if the peer is revoked', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     const before = await connectionsTo(b.network)
@@ -299,7 +299,7 @@ describe('bulk channels between nodes', () => {
     })
   }
 
-  test('does not close an unneeded link to a peer until the bulk channel to that peer has closed', async () => {
+  test('keeps an unneeded link open while the peer has a bulk channel', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     const channel = await a.network.openChannel(b.network.self, 'chunks', { signal: soon() })

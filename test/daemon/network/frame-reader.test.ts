@@ -58,7 +58,7 @@ test('rejects an oversized or unterminated length prefix', () => {
 })
 
 test.each([0, 1, 127, 128, 16_383, 16_384, 2_097_151, 2_097_152])(
-  'prefixes a frame of %i bytes with its length, without copying if the buffer has room before the frame',
+  'adds the length prefix to a %i-byte frame, in place if there is room',
   length => {
     const memory = randomBytes(10 + length)
     const frame = memory.subarray(10)

@@ -128,23 +128,20 @@ describe('reachability checks', () => {
   test.each([
     ['silent', [false]],
     ['gone', [false, true]],
-  ])(
-    'a dial-back from inside the NAT does not mark a node as reachable when the peer outside the NAT is %s',
-    async (how, later) => {
-      const [inside, outside] = [peer(), peer()]
-      const answers = new Map([inside, outside].map(id => [id, () => id === inside]))
-      const { told, reachability } = world(answers)
-      reachability.scheduleCheck()
-      await vi.advanceTimersByTimeAsync(6_000)
-      if (how === 'gone') answers.delete(outside)
-      else answers.set(outside, silent)
-      reachability.scheduleCheck(inside)
-      await vi.advanceTimersByTimeAsync(60_000)
-      expect(told).toEqual([false])
-      await vi.advanceTimersByTimeAsync(400_000)
-      expect(told).toEqual(later)
-    },
-  )
+  ])('ignores a dial-back from inside the NAT when the outside peer is %s', async (how, later) => {
+    const [inside, outside] = [peer(), peer()]
+    const answers = new Map([inside, outside].map(id => [id, () => id === inside]))
+    const { told, reachability } = world(answers)
+    reachability.scheduleCheck()
+    await vi.advanceTimersByTimeAsync(6_000)
+    if (how === 'gone') answers.delete(outside)
+    else answers.set(outside, silent)
+    reachability.scheduleCheck(inside)
+    await vi.advanceTimersByTimeAsync(60_000)
+    expect(told).toEqual([false])
+    await vi.advanceTimersByTimeAsync(400_000)
+    expect(told).toEqual(later)
+  })
 
   test('reports reachable again once all checked peers can dial back', async () => {
     let open = false

@@ -22,6 +22,6 @@ test('presumes a slow connection dead only after receiving nothing for twice its
   expect(verdicts(2_500).indexOf(true)).toBe(2)
 })
 
-test('any byte from the peer restarts the timeout after which the connection is presumed dead', () => {
+test('any byte from the peer resets the silence timeout', () => {
   expect(verdicts(2_500, 4_000).indexOf(true)).toBe(4)
 })

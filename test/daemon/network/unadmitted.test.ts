@@ -40,7 +40,7 @@ test('loses no data if the pre-admission byte limit is lifted while a buffer is 
   expect(await sizesOf(source)).toEqual([344, 100_000])
 })
 
-test("once unadmitted peers have used up a turn's time budget, defers their work to later turns, in order", async () => {
+test('defers work for unadmitted peers that exceed their time budget', async () => {
   let now = 0
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => now)
   onTestFinished(() => clock.mockRestore())

@@ -86,7 +86,7 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
   return { reports, hinted, change }
 }
 
-test('in a large fleet, reports only the result of an update, and does so before the permit is released', async () => {
+test('reports only the final result of an update in a large fleet', async () => {
   const { reports, change } = await host(100)
   await change(...STEPS, { ...STEPS[4], wanted: null })
   expect(reports).toEqual(['running v2 passing'])
@@ -163,7 +163,7 @@ test('reports a stuck download even while the rollout progresses', async () => {
   expect(reports).toEqual(['fetching v1 passing'])
 })
 
-test('restarts the timer that delays the health report when the download ends and unpacking begins', async () => {
+test('restarts the health report delay when unpacking begins', async () => {
   const { reports, change } = await host(20)
   await change(...Array(12).fill(STEPS[0]), ...Array(12).fill({ ...STEPS[0], progress: 1 }))
   expect(reports).toEqual([])
@@ -175,7 +175,7 @@ test('a host reports only the result, not each step, when a rollout first instal
   expect(reports).toEqual(['running v2 passing'])
 })
 
-test('a replacement host reports a new layer immediately, so that peers do not assume the host is ready', async () => {
+test('a replacement host reports a new layer immediately', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change({ ...STEPS[0], health: 'unknown', updated: 0, replaces: { node: 'predecessor' } })
   expect(reports).toEqual(['fetching v1 unknown'])

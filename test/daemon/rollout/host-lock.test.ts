@@ -46,7 +46,7 @@ test('several layers can hold the lock in shared mode, and a host drain waits fo
   expect(lock.take('web', 'shared')).toBe('the host is drained')
 })
 
-test("a layer may use only its own app's permit or, while it locks the host exclusively, a legacy permit", () => {
+test('a layer may use only a permit that matches its app and lock mode', () => {
   const node = NODES[0]!
   const own = group('per-app').start('v1').act(grant(node)).value
   const old = group('legacy').start('v1').act(grant(node)).value

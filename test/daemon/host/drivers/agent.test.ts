@@ -59,7 +59,7 @@ test('refuses to start unless fleetd runs under fleetd-launcher', async () => {
   )
 })
 
-test("keeps a fleetd upgrade revertible until it is confirmed, and adds a margin to the launcher's timeout", async () => {
+test('keeps a fleetd upgrade revertible until it is confirmed', async () => {
   const first = await started()
   expect(first.health().health).toBe('unknown')
   const second = await replaced(first, 'v1')
@@ -74,7 +74,7 @@ test("keeps a fleetd upgrade revertible until it is confirmed, and adds a margin
   expect(third.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
 })
 
-test('rolling back an unconfirmed fleetd upgrade restores the previous version without a trial period', async () => {
+test('rolling back an unconfirmed fleetd upgrade starts no new trial', async () => {
   const first = await replaced(await started(), 'v1')
   await first.settle()
   const back = await replaced(await replaced(first, 'v2'), 'v1')

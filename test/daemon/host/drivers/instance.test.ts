@@ -111,7 +111,7 @@ test('reports the new host healthy once it has joined, runs the image and passes
   expect(driver.surge!.successor()).toMatchObject({ health: 'failing' })
 })
 
-test('a rollback undrains the old host before terminating the new one, and retire terminates the old host', async () => {
+test('a rollback terminates the new host, and retiring terminates the old one', async () => {
   await started({ hooks: { drain: says('drain'), undrain: says('undrain') } })
   await stage('v2')
   await driver.flip(image('v2'), never)

@@ -107,7 +107,7 @@ describe('queries', () => {
 })
 
 describe('event replay', () => {
-  it('replays matching events from before the node joined only once, even across a restart', async () => {
+  it('replays past events only once, even across a restart', async () => {
     const specs = [`user:deploy=cat >> ${dir}/ran`]
     const events = eventLog(() => eventBus)
     events.recall(userEvent(1, 'deploy', 'v1'))
@@ -247,7 +247,7 @@ describe('user events', () => {
     await until('out', ['1', '3'])
   })
 
-  it('after a restart, runs a new handler for its first event, which was still queued at shutdown', async () => {
+  it("a new handler's first queued event survives a restart", async () => {
     const events = eventLog(() => eventBus)
     const spec = `user=cat >> ${dir}/out`
     const first = await start([spec])
@@ -260,7 +260,7 @@ describe('user events', () => {
     await until('out', ['1'])
   })
 
-  it('does not warn of missed events after a restart if the handler had already filtered out the expired events', async () => {
+  it('does not report filtered-out events as missed when they expire', async () => {
     const events = eventLog(() => eventBus)
     const spec = `user:mine=cat >> ${dir}/out`
     const first = await start([spec, `user=cat >> ${dir}/all`])

@@ -113,7 +113,7 @@ test('kills a new fleetd that hangs past the trial timeout and starts the previo
   expect(read('launch/refused')).toMatch(/did not become healthy within 1 s/)
 })
 
-test('starts the previous version even if a timed-out fleetd ends its trial while it is being stopped', async () => {
+test('rolls back an upgrade that is confirmed too late', async () => {
   // The script expires its own trial, so that its trap is certain to be set by then.
   slot('a', 'trap "rm launch/trial; exit 0" TERM; while :; do kill -USR1 $PPID; sleep 1 & wait; done')
   expect(await launch(program('first', `[ -e launch/refused ] && exit 5; ${SWITCH}`))).toBe(5)

@@ -90,7 +90,7 @@ test('never throws on a corrupt packet or sends a refusal larger than the query'
   )
 })
 
-test('serves cached answers while the daemon is down or starting, and waits for the daemon on a cache miss', async () => {
+test('serves cached answers while the daemon is down or starting', async () => {
   let daemon: { addresses: string[]; starting: boolean } | undefined
   let asked = 0
   const names = new FleetNames(async query => {

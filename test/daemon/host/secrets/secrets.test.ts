@@ -39,7 +39,7 @@ const fetchAs = (from: Host, { statement }: SecretEntry, certificate = from.cert
   request(from, a, 'secret-fetch', { certificate, versions: [statement.id] })
 
 describe('secret access control', () => {
-  test('a host stores a secret only if it was invited to the group or allowlisted; other hosts only relay it', async () => {
+  test("only invited or allowlisted hosts store a group's secret", async () => {
     const [named, claimer, outsider] = [
       await site.add('named', undefined),
       await site.add('claimer', undefined),
@@ -104,7 +104,7 @@ describe('secret access control', () => {
     expect(a.notes).toEqual([])
   })
 
-  test('distributes secrets that an operator signed before being removed, but rejects those signed afterwards', async () => {
+  test("accepts a removed operator's secrets only if they predate the removal", async () => {
     const entry = await published('first-value')
     const { operator, first, id } = site.fleet
     const successor = generateKeyPair()
@@ -151,7 +151,7 @@ describe('secret sync between hosts', () => {
     expect(a.secrets.redact('was first-value')).toBe('was [redacted]')
   })
 
-  test('syncs secrets from a new neighbour even if its member record arrives only after it has connected', async () => {
+  test('syncs secrets from a neighbour whose member record arrives late', async () => {
     const b = await site.add('b', 'web')
     await site.stop(b)
     await published('first-value')

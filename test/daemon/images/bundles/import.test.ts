@@ -32,7 +32,7 @@ const take = (bytes: Uint8Array, to: Host = site, signal = new AbortController()
   return importBundle(to, source, { signal, onProgress: () => undefined }).then(result => ({ ...result, source }))
 }
 
-test('imports a signed image, offers its chunks to peers, and does not store them again on a second import', async () => {
+test('imports a signed image once and offers its chunks to peers', async () => {
   const image = await imageWith(noise(900 * KIB, 1))
   const bytes = await bundleBytes(origin, image)
   expect(bytes.byteLength - image.manifest.size).toBeLessThan(3000)

@@ -108,7 +108,7 @@ test('computes a patch once and serves later requests from the cache', async () 
   expect(await fetches(second, seed)).toBe(true)
 })
 
-test('fetches a patch from the seed host if the peer that should relay it no longer has it', async () => {
+test('falls back to the seed host if the relaying peer has lost the patch', async () => {
   const [seed, relay, site] = [await host([V1, V2]), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
   await fetches(relay, seed)
   handlers.delete(peerService(relay.self, SERVICE.read))

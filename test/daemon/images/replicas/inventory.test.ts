@@ -56,12 +56,12 @@ test('the host that built images keeps only those that the replica host still la
   expect(laptop.status(version(151).image)?.holders).toEqual([{ node: server.id, whole: true }])
 })
 
-test('does not count an image as replicated if the host chosen to store it has not heard of it', async () => {
+test('does not count a replica on a host that is unaware of the image', async () => {
   start('server', ALL.slice(1))
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test("counts none of a host's replicas if its list of missing images does not fit in its health report", async () => {
+test('counts no replicas on a host with too many missing images to report', async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })

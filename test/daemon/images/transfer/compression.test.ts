@@ -107,7 +107,7 @@ describe('adaptive compression', () => {
     expect(transfer(perMs(110), perMs(50), 0.35).packedOfLast).toBe(0)
   })
 
-  test('is at most 10% slower than the better of always and never compressing, plus a few MiB spent measuring', () => {
+  test('adaptive compression is nearly as fast as the best fixed setting', () => {
     const rate = fc.double({ min: 0.5, max: 1500, noNaN: true }).map(perMs)
     fc.assert(
       fc.property(rate, rate, fc.double({ min: 0.1, max: 0.95, noNaN: true }), (link, packer, share) => {

@@ -11,7 +11,7 @@ const downloadOf = (lacking: [Digest, number[]][], asked: number[] = []) => ({
   partCame: vi.fn(),
 })
 
-test('a chunk counts as requested while any running download has requested any occurrence of it in an image', () => {
+test('tracks which chunks the running downloads have requested', () => {
   const downloads = new ConcurrentDownloads()
   downloads.add(downloadOf([[B, [0]]]))
   const leave = downloads.add(downloadOf([[A, [1, 7]]], [7]))

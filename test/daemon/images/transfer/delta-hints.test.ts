@@ -134,7 +134,7 @@ test('refetches the full chunk after an invalid patch, without banning the peer'
   expect(banned).toBeUndefined()
 })
 
-test('completes the download if an old chunk is deleted before the patch against it arrives', async () => {
+test("completes the download if a patch's base chunk is deleted midway", async () => {
   const local = storeOf([imageOf('1', old), imageOf('2', next)], old)
   const { types } = await fetchNext(
     old,
@@ -169,7 +169,7 @@ test('stops sending hints to a peer after three invalid patches and logs a warni
   expect(banned).toBeUndefined()
 })
 
-test('does not refetch a chunk after an invalid patch if the chunk has been stored in the meantime', async () => {
+test('an invalid patch does not cause a stored chunk to be refetched', async () => {
   const local = storeOf([imageOf('1', old), imageOf('2', next)], old)
   const { types } = await fetchNext(
     old,

@@ -30,7 +30,7 @@ test('does not delay a download when a neighbour has the image', async () => {
   expect(vi.getTimerCount()).toBe(0)
 })
 
-test('while no neighbour has the image, staggers the hosts that start downloading from non-neighbours', async () => {
+test('staggers downloads from non-neighbours when no neighbour has the image', async () => {
   let has = far.slice(0, 1)
   let over = 0
   const hosts = { ...around(1), groupSize: () => 100, providers: () => has }

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { payloadOf, wireSize } from '../../../../daemon/images/transfer/overhead.ts'
 
-test('payloadOf returns a payload size whose wire size fits the given limit, wasting at most 22 bytes', () => {
+test('payloadOf nearly fills the wire size limit without exceeding it', () => {
   fc.assert(
     fc.property(fc.integer({ min: 200, max: 128 * 1024 }), wire => {
       const bytes = payloadOf(wire)

@@ -46,7 +46,7 @@ test('does not treat a link as slow while all downloads are idle', async () => {
   expect(pacer.free).toBe(true)
 })
 
-test('gives the bandwidth that a compressed chunk left unused to other senders immediately', async () => {
+test('immediately gives bandwidth saved by compression to other senders', async () => {
   const pacer = createPacer(() => millis(now))
   const closing = new AbortController()
   const sender = (peer: number) => {
@@ -81,7 +81,7 @@ test('gives the bandwidth that a compressed chunk left unused to other senders i
   closing.abort()
 })
 
-test('grants flow-control credit for a chunk request made while the previous grant is still being sent', async () => {
+test('grants credit for a new request while an earlier grant is being sent', async () => {
   for (let moment = 0; moment < 40; moment++) {
     const asked = { bytes: 0, chunks: 0 }
     const credits: (number | null)[] = []

@@ -55,7 +55,7 @@ test('a small download falls back to a seed when its neighbours send no chunks',
   expect(look(1_500, { missing: 2 ** 20, idle: 3 })[0]).toBe(SEED)
 })
 
-test('dials the peers that download from this node, but reserves three connections for other providers', () => {
+test('reserves three connections for peers that do not download from this node', () => {
   const { open, look } = downloading(nodes(30))
   const downloaders = nodes(40, 'taker')
   for (let now = 0; now < 5_000; now += 100) look(now, { downloaders })

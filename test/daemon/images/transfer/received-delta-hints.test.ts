@@ -12,7 +12,7 @@ const names = namesOf(salt, piecesOf(chunk))
 const long = Buffer.concat([names, Buffer.alloc(MAX_HINT_BYTES - names.byteLength)])
 const like = (index: number, of: Uint8Array = names) => ({ type: 'like', index, salt, names: of }) as const
 
-test("limits the memory for one peer's delta hints across channels, and frees it when the channels close", () => {
+test("a peer's channels share one memory limit for delta hints", () => {
   let now = 0
   const heard = createReceivedHints(() => millis(now))
   const channels = Array.from({ length: 8 }, () => heard.of(PEER))

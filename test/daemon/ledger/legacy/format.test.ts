@@ -10,7 +10,7 @@ const value = ledgerWith({}, 'legacy')
 const members = NODES.map((id, at) => ({ id, name: `n${at}`, group: 'web', status: 'alive', features: ['app-ledger'] }))
 const withOld = (at: number, change: object) => members.with(at, { ...members[at]!, features: [], ...change })
 
-test('once all members are upgraded, any plan except a fleetd upgrade may convert a ledger to per-app format', () => {
+test('converting a ledger requires upgraded members and a plan other than a fleetd upgrade', () => {
   expect(['app', AGENT_LAYER].map(layer => mayConvert(value, layer, members))).toEqual([true, false])
 })
 

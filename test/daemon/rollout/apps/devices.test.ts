@@ -52,7 +52,7 @@ describe('offline devices that block a rollout', () => {
     expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
   })
 
-  test('lists the device that holds the only permit if the device is away, but not if it is just unresponsive', () => {
+  test('lists the only permit holder when it is away, but not when it is just unresponsive', () => {
     expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
     expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
   })
@@ -73,18 +73,15 @@ describe('a device that updates under a local plan', () => {
   test.each([
     ['verifying', ['fetching', 'checking']],
     ['running', []],
-  ])(
-    'its progress omits the wait for a permit, and lists no stages after the update (layer state: %s)',
-    async (state, stages) => {
-      const ledger = group().roll('v1').start('v2')
-      const plan = { ...ledger.plan(), body: { ...ledger.plan().body, coordination: 'local' as const } }
-      const steps = ['fetching', 'waiting', 'checking'].map(stage => ({ stage }))
-      const report = async () => ({ plan: plan.id, status: { ...status, state }, progress: { steps, failure: null } })
-      const lookup = { peers: { report }, find: () => device, now: () => 0 }
-      const [host] = await rolloutHosts(ledger.app(), plan, lookup as never, signal)
-      expect(host.steps.map(({ stage }) => stage)).toEqual(stages)
-    },
-  )
+  ])('shows only the progress stages that apply (layer state: %s)', async (state, stages) => {
+    const ledger = group().roll('v1').start('v2')
+    const plan = { ...ledger.plan(), body: { ...ledger.plan().body, coordination: 'local' as const } }
+    const steps = ['fetching', 'waiting', 'checking'].map(stage => ({ stage }))
+    const report = async () => ({ plan: plan.id, status: { ...status, state }, progress: { steps, failure: null } })
+    const lookup = { peers: { report }, find: () => device, now: () => 0 }
+    const [host] = await rolloutHosts(ledger.app(), plan, lookup as never, signal)
+    expect(host.steps.map(({ stage }) => stage)).toEqual(stages)
+  })
 
   test('while the device is offline, its release is compared with the target of its local plan', async () => {
     const rollouts = {

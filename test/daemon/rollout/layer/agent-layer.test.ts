@@ -16,7 +16,7 @@ const LAUNCHER = '/nonexistent/fleetd/layers/agent'
 const agent = layerSchema.parse({ driver: 'agent', patience: '5s' })
 const app = layerSchema.parse({ driver: 'process', command: ['true'] })
 
-test('a daemon started by the launcher offers self-upgrades, and reports the agent layer once it has an image', () => {
+test('a daemon started by the launcher offers self-upgrades', () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'fleetd-agent-'))
   onTestFinished(() => rmSync(dataDir, { recursive: true }))
   const find = () => builtInAgent({ ...HOST, dataDir }, `${dataDir}/layers/agent/`, [])

@@ -46,7 +46,7 @@ describe('port ownership on real sockets', () => {
     expect(await ask(program(checkOf(port)), await start('new', port))).toContain('of app old')
   })
 
-  test('accepts a check answered by a proxy if the checked program listens on another port or address', async () => {
+  test('accepts a health check answered by a proxy in front of the program', async () => {
     const port = await freePort()
     await start('proxy', port)
     expect(await ask(program(checkOf(port)), await start('new', await freePort()))).toBeUndefined()
@@ -81,7 +81,7 @@ test.each([
   expect(isMistaken({ ...user, isProven: false }, user.run.checks[0]!, finding)).toBe(expected)
 })
 
-test('accepts a health check answered by another app only if the checked release was healthy before', () => {
+test('another app cannot answer the health check of an unproven release', () => {
   const user = program(checkOf(8080))
   const finding = { holder: holder('node', { app: 'api' }), own: 'nothing' } as const
   expect([true, false].map(isProven => isMistaken({ ...user, isProven }, user.run.checks[0]!, finding))).toEqual([

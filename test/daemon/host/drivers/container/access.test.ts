@@ -69,7 +69,7 @@ describe.skipIf(lacks('root'))('app data ownership', () => {
     expect(await ownersOf('data', 'data/operator')).toEqual([7, 0])
   })
 
-  it("does not chown app data for a one-off container, and chowns new files at the app's next start", async () => {
+  it('chowns app data when the app starts, but not for a one-off container', async () => {
     await data.takeOver(as(7))
     await data.share(as(8))
     await writeFile(join(dir, 'data/migrated'), '')
@@ -85,7 +85,7 @@ describe.skipIf(lacks('root'))('app data ownership', () => {
     expect(await ownersOf('data', 'data/root', 'data/service')).toEqual([100_000, 100_000, 100_999])
   })
 
-  it('a non-root daemon with userns-remap makes app data world-writable only if its parent has mode 0700', async () => {
+  it('a non-root daemon makes app data world-writable only inside a private directory', async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(1000)
     await chmod(dir, 0o755)
     await expect(data.takeOver(as(7, REMAPPED))).rejects.toThrow(`chmod 700 ${dir}`)

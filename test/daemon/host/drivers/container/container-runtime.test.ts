@@ -95,7 +95,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     },
   )
 
-  it("preserves a file system mounted inside a volume, and removes only fleetd's own mounts on stop", async () => {
+  it('leaves a file system mounted inside a volume intact', async () => {
     const disk = join(data, 'volumes/db/wal')
     await mkdir(disk, { recursive: true })
     // Use shared propagation, as systemd does, so that an unmount affects every copy of a mount.
@@ -153,7 +153,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     expect(existsSync(join(dir, 'container/env'))).toBe(false)
   })
 
-  it("reloads an image that was pruned from podman, and unloading it keeps another node's tag", async () => {
+  it("reloads a pruned image and unloads only this node's tag", async () => {
     const [mine, other] = [runtimeOf(), runtimeOf({ node: 'n2' })]
     const names = (): Promise<string> => run('podman', 'images', '--format={{.Repository}}:{{.Tag}}')
     await mine.load(image, slot, signal)
@@ -289,7 +289,7 @@ describe('container runtime with a fake docker', () => {
     await expect(runtimeOf().verify(instanceOf({ env: { 'A*': 'b' } }))).rejects.toThrow(/variable "A\*"/)
   })
 
-  it('allows host path mounts only for locally configured layers, or if releaseUsers includes root', async () => {
+  it('a release may mount host paths only if releaseUsers includes root', async () => {
     await mkdir(`${data}-other`)
     const instance = instanceOf({ volumes: [`${data}-other:/host:ro`] })
     await expect(runtimeOf().verify(instance)).rejects.toThrow(/add root to releaseUsers/)
@@ -319,7 +319,7 @@ describe('container runtime with a fake docker', () => {
     expect((await stat(data)).mode & 0o7777).toBe(0o2770)
   })
 
-  it("a non-root daemon makes a volume group-writable when the container's user changes from root to non-root", async () => {
+  it('a non-root daemon keeps a volume writable when the container stops running as root', async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(process.geteuid!() || 1000)
     await commandOf(instanceOf({ volumes: ['db:/db'] }))
     await chown(join(data, 'volumes/db'), process.geteuid!(), process.getegid!())

@@ -96,7 +96,7 @@ describe("a program's log", () => {
     await eventually('the rotation', () => statSync(`${path}.1`).size > MAX_LOG_BYTES && statSync(path).size === 0)
   })
 
-  it('a reader gets whole lines in order while the log rotates, and an exact count of the lines that it missed', async () => {
+  it('a reader receives each line or counts it as missed while the log rotates', async () => {
     const descriptor = await log.open()
     const script = 'BEGIN { for (i = 1; i <= 20000; i++) printf "%-4999d\\n", i }'
     const program = spawn('awk', [script], { stdio: ['ignore', descriptor, 'ignore'] })

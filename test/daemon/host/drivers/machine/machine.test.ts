@@ -122,7 +122,7 @@ afterEach(async () => {
   await place.close()
 })
 
-test('until the system is committed, boots it with a trial timer and panic=1, and masks systemd-bless-boot', async () => {
+test('boots with trial kernel arguments until the system is committed', async () => {
   await tryOut('v1')
   expect(kernel.cmdline).toMatch(
     /ro quiet panic=1 systemd.mask=systemd-bless-boot.service init=\/bin\/sh -- -c ".*sleep 240;.*exec \/sbin\/init"$/,
@@ -212,7 +212,7 @@ test('preserves the machine id across system updates', async () => {
   }
 })
 
-test('can roll back to the original OS until its slot is overwritten, which also disables its boot entry', async () => {
+test('can roll back to the original OS until its slot is overwritten', async () => {
   await install('v1')
   await install('installed')
   expect(driver.current()).toMatchObject({ digest: undefined, previous: image('v1') })

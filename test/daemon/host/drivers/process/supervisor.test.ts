@@ -123,7 +123,7 @@ function world(machine: Supervisor, events: readonly Event[]): string[] {
 }
 
 describe('supervisor state machine', () => {
-  it('for any event order, runs at most one copy, stays stopped after a stop, and restarts a program that exits', () => {
+  it('keeps a single copy of the program running until stopped, for any event order', () => {
     fc.assert(
       fc.property(fc.integer(), fc.array(event, { maxLength: 60 }), (seed, events) => {
         expect(world(createSupervisor(seededRandom(seed)), events)).toEqual([])
@@ -163,7 +163,7 @@ describe('supervisor state machine', () => {
     expect(found.failed).toBe(true)
   })
 
-  it('doubles the restart delay from 200 ms up to 30 s, and subtracts up to 50 percent as jitter', () => {
+  it('backs off restarts exponentially from 200 ms to 30 s, with jitter', () => {
     fc.assert(
       fc.property(fc.integer(), fc.integer({ min: 1, max: 1_000 }), (seed, failures) => {
         const full = Math.min(RESTART_MS.last, RESTART_MS.first * 2 ** Math.min(failures - 1, 30))

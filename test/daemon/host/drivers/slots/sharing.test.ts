@@ -34,7 +34,7 @@ async function install(name: string, sharing?: Sharing, meanwhile?: (donor: Dono
   await slots.use(image(name))
 }
 
-test('if the program can modify its files, reuses files only from the slot that is being overwritten', async () => {
+test('does not share writable files between slots', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, async ({ directory }) => expect(existsSync(join(directory, 'file'))).toBe(true))
   expect(calls).toEqual(['write', 'write', 'move'])
@@ -65,7 +65,7 @@ test('unpacks again without hard links if a hotfix starts during linking', async
   expect(statSync(fileOf('b')).nlink).toBe(1)
 })
 
-test('repairs a slot that was modified through a hard link, and does not delete the slot if the repair fails', async () => {
+test('repairs a slot that was modified through a hard link', async () => {
   for (const name of ['v1', 'v2']) await install(name, SHARING)
   const repair = (unpack: (directory: string) => Promise<void>) => slots.repair(image('v1'), unpack, never)
   const failing = () => Promise.reject(new Error('no chunks'))
@@ -86,7 +86,7 @@ test("unshare replaces the current slot's hard links with copies", async () => {
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
 
-test('assumes that a slot may hold private files, unless it was just unpacked and had none', async () => {
+test('rules out private files only for a freshly unpacked slot', async () => {
   const fill = (name: string, mode: number): Promise<void> =>
     slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
   await fill('v1', 0o644)

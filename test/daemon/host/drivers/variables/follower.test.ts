@@ -51,7 +51,7 @@ test('does not restart a program on the loopback address when the host loses all
   expect(await (await started([OLD])).during(1000, [])).toBe('nothing')
 })
 
-test('a program that restarts gets its old address during a short outage, and loopback during a longer one', async () => {
+test('a restarted program falls back to loopback only in a long network outage', async () => {
   const program = await started([OLD])
   await program.during(20, [])
   expect(await program.restart()).toBe(OLD)
@@ -59,7 +59,7 @@ test('a program that restarts gets its old address during a short outage, and lo
   expect(await program.restart()).toBe('127.0.0.1')
 })
 
-test("moves a program to a second interface's address if the first link stays down, but not while it flaps", async () => {
+test('moves a program to another interface only if the first stays down', async () => {
   const program = await started([OLD, VPN])
   for (let flap = 0; flap < 5; flap++) {
     expect(await program.during(25, [VPN])).toBe('nothing')
@@ -80,7 +80,7 @@ test('restarts an adopted program whose original address is gone', async () => {
   expect(await program.during(35, [NEW])).toBe('restart')
 })
 
-test('requests a permit to restart when a tag that the program uses changes, but not when the tag is removed', async () => {
+test('requests a restart permit for a changed tag, but not for a removed tag', async () => {
   const program = await started([OLD], 'serve $FLEET_TAG_PORT')
   delete program.tags.FLEET_TAG_PORT
   expect(await program.during(100, [OLD])).toBe('nothing')
