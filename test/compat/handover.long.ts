@@ -9,7 +9,7 @@ test.each([
   ['0.1', V0_1],
   ['0.2', V0_2],
 ])(
-  "after the fleet's first node leaves, fleetd %s can form a new group but cannot open that node's data",
+  "fleetd %s can form a new group after the fleet's first node leaves",
   async (_, { fleetd: program }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())

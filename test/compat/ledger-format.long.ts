@@ -94,7 +94,7 @@ test('the upgrade restarts no program and keeps the paused rollout, permit and l
   expect(await state()).toEqual(before)
 })
 
-test('the first deploy after the upgrade migrates the ledger while another rollout is paused', async () => {
+test('a deploy migrates the ledger while another rollout is paused', async () => {
   const [{ permits }, untouched] = [await ledger(), programs()]
   expectExit(await ctl.run(...deployOf(box, 'cart', 'v1', AT_ONCE)), 0)
   expect(running(hosts, 'cart')).toEqual(['v1', 'v1', 'v1'])

@@ -155,7 +155,7 @@ test('a deployer key created by 0.2 works with the old fleetctl and new daemon, 
   expect(await getJson(upgraded, '/v1/ledger/web')).not.toMatchObject({ perApp: true })
 })
 
-test('rejects variables that a 0.2 host would have to expand, but accepts variables that fleetctl expands', async () => {
+test('rejects variables that a 0.2 host would have to expand', async () => {
   const dryRun = (env: object) => {
     const file = { name: 'tool', group: 'web', source: '.', interpolate: true, run: { command: 'true', env } }
     return newCtl().run(

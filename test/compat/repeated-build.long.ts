@@ -73,7 +73,7 @@ test('repeating a build and rollout after the upgrade restarts nothing', async (
   expect(startsOn(box, 'n0')).toEqual(starts)
 })
 
-test('rebuilding a tree with bytecode or a key keeps the 0.1 digest and warns about the key', async () => {
+test('a tree containing bytecode or a key keeps its 0.1 digest', async () => {
   expect(await script(FLEETCTL, 'bytecode')).toMatchObject({ digest: digests.bytecode })
   const warnings = expect.arrayContaining([expect.stringMatching(/shop:key .* still holds/)])
   expect(await script(FLEETCTL, 'key')).toMatchObject({ digest: digests.key, warnings })

@@ -12,7 +12,7 @@ test.each([
   ['0.1', V0_1],
   ['0.2', V0_2],
 ])(
-  'voters on fleetd %s advance the ledger epoch if a node leaves after agreeing to become a voter',
+  'fleetd %s advances the ledger epoch when an incoming voter leaves',
   async (_, { fleetd: program }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())

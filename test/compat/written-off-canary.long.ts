@@ -12,7 +12,7 @@ import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 vi.setConfig({ testTimeout: 240_000 })
 beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
 
-test('with a 0.2 voter, writing off the canary host rolls back, and redeploying needs no --force', async () => {
+test('a group with a 0.2 voter rolls back when the canary is written off', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const hosts = await box.fleet(3, at => ({ group: 'web', program: at === 2 ? V0_2.fleetd : FLEETD }))

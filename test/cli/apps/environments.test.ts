@@ -81,13 +81,10 @@ test.each([
     ':7: run.secrets.1: KEY is in both run.secrets and run.env; remove it from one of them (in environment staging)',
   ],
   [`run: { env: { BIG: ${'x'.repeat(70_000)} } }`, ':12: run is larger than 64 KiB'],
-])(
-  'reports the line of an error in an environment, even if that environment is not selected (%#)',
-  async (line, problem) => {
-    for (const environment of ['staging', undefined])
-      expect((await problemsIn(withStaging(line), environment))[0]).toContain(problem)
-  },
-)
+])('reports the line of an error in an unselected environment (%#)', async (line, problem) => {
+  for (const environment of ['staging', undefined])
+    expect((await problemsIn(withStaging(line), environment))[0]).toContain(problem)
+})
 
 test('reports an error in the base settings once, even if the environment overrides the key', async () => {
   const broken = (content: string): string => content.replace('replicas: 3', 'replicas: many')

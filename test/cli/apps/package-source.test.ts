@@ -87,7 +87,7 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
     },
   )
 
-  test('keeps a jar packed and warns if the command refers to neither the jar nor its contents', async () => {
+  test('warns about a jar that the command does not use', async () => {
     const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', { command: 'serve' })
     expect(listingOf(slot)).toEqual(['644 app.jar'])
     expect(warnings).toEqual([expect.stringMatching(/run\.command does not refer to it; .* \.zip name/)])

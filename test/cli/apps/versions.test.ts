@@ -13,7 +13,7 @@ function namesake(MODE: string, isOwn: boolean) {
   return { manifest, digest: digestOf(manifest), hasOtherFiles: false, isOwn }
 }
 
-test('refuses other settings for a deployed version, even if another group uses those settings', () => {
+test('refuses to reuse a deployed version with different settings', () => {
   const staging = namesake('a', false)
   const prod = namesake('b', true)
   const candidate = { manifest: staging.manifest, group: 'prod' }

@@ -618,14 +618,14 @@ test('distinguishes members with the same name by node ID', () => {
   ])
 })
 
-test('says that an old identity counts against the limits only if its successor is in another group', () => {
+test("warns that a host's old identity in another group counts against the limits", () => {
   const report = (group: string) =>
     found(facts({ members: [ALPHA, BETA, GAMMA, DELTA, { ...member('beta'), status: 'failed', group }] })).join()
   expect(report(BETA.group)).not.toContain('counts against')
   expect(report('other')).toContain('listed as failed and counts against')
 })
 
-test('damaged files are reported with their consequence, and with the command that clears the warning', () => {
+test('reports damaged files with their impact and a cleanup command', () => {
   const file = (name: string, consequence: string) =>
     ({ file: name, at: 0 as Millis, problem: 'damaged', restored: false, consequence }) as const
   const damagedFiles = [

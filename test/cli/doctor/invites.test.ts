@@ -15,7 +15,7 @@ function findings(invite: object, features = ['invites'], at = 0): string {
     .join('\n')
 }
 
-test('reports a one-time invite used by two hosts, unless one is revoked or the invite history has expired', () => {
+test('reports a one-time invite used by two hosts', () => {
   const hosts = [host('x'), host('y')]
   expect(findings({ once: true, hosts })).toMatch(/^problem: .* admitted 2: x, y; fleetctl revoke id-y/)
   expect(findings({ hosts })).toBe('')
@@ -27,7 +27,7 @@ test('warns only about hosts that joined after their invite was revoked', () => 
   expect(findings({ revocation: { at: 5 }, hosts: [host('x', 4), host('y', 6)] })).toMatch(/^warning: y joined with/)
 })
 
-test('warns about fleetd 0.1 members while a one-time or revoked invite has not yet expired', () => {
+test('warns about fleetd 0.1 members when one-time or revoked invites exist', () => {
   for (const limit of [{ once: true }, { revocation: { at: 0 } }]) {
     expect(findings(limit, [])).toMatch(/^warning: fleetd 0.1 on m admits/)
     expect(findings(limit, [], 101)).toBe('')

@@ -18,7 +18,7 @@ test('lists each command under exactly one help heading, with at most 15 command
   expect(TREE.groups.filter(({ commands }) => commands.length > 15)).toEqual([])
 })
 
-test('the main help lists everyday commands first and global options last, and fits summaries in 80 columns', () => {
+test('the main help lists everyday commands first', () => {
   const help = programHelp({ sections: SECTIONS, flags: [], exitCodes: EXIT_CODES }, 80)
   expect(headingsIn(help).slice(0, 2)).toEqual(['Example', 'Everyday commands'])
   expect(headingsIn(help).at(-1)).toBe('Global options')

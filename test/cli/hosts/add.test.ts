@@ -43,7 +43,7 @@ async function useContext(api: string): Promise<void> {
   await world.ctl(['context', 'use', 'prod'])
 }
 
-test('creates the fleet on the first host, gives each host a one-time invite and saves a context', async () => {
+test('creates a fleet on the first host and joins the other hosts', async () => {
   writeFileSync(join(beta.root, 'uid'), '1000')
   const result = await add(['root@alpha', 'admin@beta', '--group', 'web', '--zone', 'z1', '--tag', 'role=web'])
   expect(result, result.stderr).toMatchObject({ code: 0, stdout: expect.stringContaining('2 hosts ready') })
@@ -63,7 +63,7 @@ test('creates the fleet on the first host, gives each host a one-time invite and
   expect(world.pids().filter(isRunning)).toEqual([])
 })
 
-test('does not upgrade a host that is already a member, and recreates a missing fleetctl context', async () => {
+test('adding an existing member restores the context without upgrading the host', async () => {
   await found(alpha)
   deb = world.deb('2.0.0')
   const { code, stdout } = await add(['alpha', '--group', 'web'])
@@ -167,7 +167,7 @@ test.each([[['beta']], [['beta', 'alpha']]])(
   },
 )
 
-test('if the context points to a host that is down, reaches the fleet through a member on the command line', async () => {
+test("connects through another member when the context's host is down", async () => {
   const [gamma, delta] = [await world.host('gamma'), await world.host('delta')]
   await add(['alpha', 'beta', 'gamma'])
   rmSync(alpha.root, { recursive: true })
@@ -177,7 +177,7 @@ test('if the context points to a host that is down, reaches the fleet through a 
   expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
 })
 
-test('if the context points to a reinstalled host, joins that host again through a member on the command line', async () => {
+test("rejoins the context's reinstalled host through another member", async () => {
   await world.host('gamma')
   await add(['alpha', 'beta', 'gamma'])
   alpha.fake.authority = undefined
@@ -207,7 +207,7 @@ test('rejects a host that runs fleetd from a custom systemd unit, and installs n
   expect(installs(alpha)).toBe(0)
 })
 
-test('emits no Node.js warning when there are more hosts to add than concurrent SSH logins allowed', async () => {
+test('emits no Node.js warning when SSH logins are queued', async () => {
   const warnings: Error[] = []
   const onWarning = (warning: Error) => warnings.push(warning)
   process.on('warning', onWarning)
@@ -223,7 +223,7 @@ test('does not create a fleet if any of the hosts to add is unreachable', async 
   expect([installs(alpha), existsSync(key)]).toEqual([0, false])
 })
 
-test("does not add a daemon on the operator's workstation to the new fleet, even if it has no fleet yet", async () => {
+test("does not add the operator's workstation to the new fleet", async () => {
   expect((await add(['alpha'], { FLEETD_DATA_DIR: join(beta.root, 'var/lib/fleetd') })).code).toBe(0)
   expect([alpha.fake.authority === undefined, beta.fake.authority]).toEqual([false, undefined])
 })

@@ -74,7 +74,7 @@ test("build stores no image if the key is not a publisher's or the input is inva
   expect(await ctl.run(['--format', 'text', 'info'])).toMatchObject({ code: 1 })
 })
 
-test('build signs nothing if a daemon too old for uploads finds different files at the source path', async () => {
+test('build signs nothing if an old daemon sees different source files', async () => {
   const buildThere = fake.handlers['POST /v1/images/build']
   fake.handlers['POST /v1/images/build'] = ({ body }, ...rest) =>
     buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
@@ -245,7 +245,7 @@ test('peers lists the peers that served an image and marks banned peers', async 
   expect((await ctl.run(['image', 'peers', 'shop:v1'])).stdout).toMatch(/liar .*sent bad bytes/)
 })
 
-test('replicate signs a new replica count that overrides the old count, and lists the nodes with a copy', async () => {
+test('replicate overrides the previous replica count', async () => {
   const { digest } = await ctl.json<{ digest: Digest }>(...build())
   expect(await ctl.run(['image', 'replicate', 'shop:v1'])).toMatchObject({
     code: 0,

@@ -95,7 +95,7 @@ test('hotfix list prints a table and reports hotfixes on unreachable nodes', asy
   )
 })
 
-test("evidence list shows where evidence is stored, and evidence get shows the program's last output", async () => {
+test('evidence list and evidence get show the saved evidence', async () => {
   expect((await ctl.run(['evidence', 'list'])).stdout).toMatch(
     /abababababab +alpha +app +shop:v1 .* failed +alpha beta gamma +http 500/,
   )

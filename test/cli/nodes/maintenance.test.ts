@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('node drain waits for the drain, members shows the node as drained, and undrain restores service', async () => {
+test('node drain and undrain take a node out of service and back', async () => {
   expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/beta is drained; put it back into service with: fleetctl node undrain beta/),

@@ -24,7 +24,7 @@ async function* refused(): AsyncGenerator<unknown> {
   throw new FleetError('unavailable', 'no daemon answers')
 }
 
-test('starts the reconnect timeout at the disconnect, not at the last update before a long soak', async () => {
+test('measures the reconnect timeout from the disconnect', async () => {
   let clock = 0
   vi.spyOn(performance, 'now').mockImplementation(() => clock)
   const soaking = async function* () {
@@ -47,30 +47,27 @@ test('starts the reconnect timeout at the disconnect, not at the last update bef
 test.for([
   { hosts: 'quick', pollMs: 20, polls: 101 },
   { hosts: 'slow', pollMs: 2_000, polls: 2 },
-])(
-  'when hosts are $hosts to answer, makes $polls polls in 100 rollout updates and prints the final status',
-  async ({ pollMs, polls }) => {
-    let clock = 0
-    vi.spyOn(performance, 'now').mockImplementation(() => clock)
-    let outcome = 'pending'
-    const context = contextOf([
-      async function* () {
-        for (let update = 0; update < 100; update++) yield status('rolling')
-        outcome = 'ok'
-        yield status('done')
-      },
-    ])
-    const call = vi.fn(async () => {
-      clock += pollMs
-      return { generation: 1, hosts: [{ node: 'a', name: 'web-1', outcome, steps: [], problem: null, failure: null }] }
-    })
-    const print = vi.fn()
-    const watching = { ...context, client: { ...context.client, call }, json: false, print } as unknown as Context
-    expect(await follow(watching, { group: 'web', generation: 1, untilPaused: false })).toBe(0)
-    expect(call).toHaveBeenCalledTimes(polls)
-    expect(print).toHaveBeenCalledWith('web-1: done')
-  },
-)
+])('polls $hosts hosts $polls times in 100 rollout updates', async ({ pollMs, polls }) => {
+  let clock = 0
+  vi.spyOn(performance, 'now').mockImplementation(() => clock)
+  let outcome = 'pending'
+  const context = contextOf([
+    async function* () {
+      for (let update = 0; update < 100; update++) yield status('rolling')
+      outcome = 'ok'
+      yield status('done')
+    },
+  ])
+  const call = vi.fn(async () => {
+    clock += pollMs
+    return { generation: 1, hosts: [{ node: 'a', name: 'web-1', outcome, steps: [], problem: null, failure: null }] }
+  })
+  const print = vi.fn()
+  const watching = { ...context, client: { ...context.client, call }, json: false, print } as unknown as Context
+  expect(await follow(watching, { group: 'web', generation: 1, untilPaused: false })).toBe(0)
+  expect(call).toHaveBeenCalledTimes(polls)
+  expect(print).toHaveBeenCalledWith('web-1: done')
+})
 
 test("prints a host's failure once in the progress output and once in the final error message", async () => {
   const failing = { reason: 'web-1 failed: no disk', cause: { code: 'host-failed', name: 'web-1', detail: 'no disk' } }

@@ -46,9 +46,6 @@ test.each([
   ['starting', 'starting the new image', 'm1: starting the new image'],
   ['reverting', 'rolled back to the previous image: exit 1', 'm1: rolled back to the previous image: exit 1'],
   ['checking', '500 from /healthz', 'm1: checking: 500 from /healthz'],
-])(
-  'does not print the stage name "%s" twice when it explains why a host is still in that stage',
-  async (stage, reason, line) => {
-    expect(await linesDuring(stage, reason)).toContain(line)
-  },
-)
+])('does not repeat the stage name "%s" when explaining a delay', async (stage, reason, line) => {
+  expect(await linesDuring(stage, reason)).toContain(line)
+})

@@ -61,7 +61,7 @@ const past = (fill: string, more: Partial<RolloutDraft['lineage'][number]> = {})
   ...{ image: image(fill), version: `shop:${fill}`, barrier: false, reversible: true, ...more },
 })
 
-test('marks the earlier images that hosts must not skip, and warns if it cannot tell whether one may be skipped', () => {
+test('marks the earlier images that hosts must not skip', () => {
   const drafted = draft(3, { lineage: [past('c', { barrier: true }), past('d', { reversible: null }), past('b')] })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(plan.lineage.map(({ version, barrier }) => `${version} ${barrier}`)).toEqual([
@@ -99,7 +99,7 @@ test('requires --force to go back past an irreversible image that is no longer t
   expect(after(oneWay, past('a'), past('b')).image).toBe(image('a'))
 })
 
-test('requires --force to take hosts back from the irreversible image of an aborted rollout', () => {
+test("requires --force to revert an aborted rollout's irreversible image", () => {
   const drafted = draft(3, { previous: image('a'), lineage: [past('a')], abortedIrreversible: [image('c')] })
   const roster = drafted.roster.with(1, { ...drafted.roster[1]!, digest: image('c'), version: 'shop:c' })
   expect(() => composePlan({ ...drafted, roster }, {}, CONTEXT)).toThrow(/shop:c, which n1 runs, is irreversible/)
@@ -108,7 +108,7 @@ test('requires --force to take hosts back from the irreversible image of an abor
   expect(() => composePlan(drafted, {}, CONTEXT)).not.toThrow()
 })
 
-test("a restart of one host keeps the app's budget, within the policy and below the app's host count", () => {
+test("a single-host restart uses the whole app's budget", () => {
   const budget = (maxUnavailable: number, allowed?: number): number =>
     composePlan(draft(1), { maxUnavailable }, { ...CONTEXT, policy: policy(allowed), appSize: 6 }).maxUnavailable
   expect([budget(3), budget(3, 2), budget(9)]).toEqual([3, 2, 5])
@@ -140,7 +140,7 @@ test('warns about hosts that lack a required layer image, and rejects the plan i
   )
 })
 
-test('a surge plan needs hosts that can launch their replacements, and allows replacing all hosts at once', () => {
+test('a surge plan requires hosts that can launch their replacements', () => {
   const of = (surges: boolean[]) => ({
     ...draft(3),
     roster: draft(3).roster.map((one, at) => ({ ...one, surges: surges[at]! })),
@@ -337,7 +337,7 @@ test.each<[PlanRequest, string[]]>([
   expect(adjustments(request, compose(10, request, 3), () => ({ rack: '1' }))).toEqual(expected)
 })
 
-test('requires --force to go back past an aborted irreversible image that no host runs any more', () => {
+test('requires --force to revert an irreversible image even if no host runs it', () => {
   const drafted = draft(3, { lineage: [past('a'), past('b')], goesBackPast: 'shop:c' })
   expect(() => composePlan(drafted, {}, CONTEXT)).toThrow(/shop:c, .* is irreversible/)
   expect(() => composePlan(drafted, { force: true }, CONTEXT)).not.toThrow()

@@ -36,7 +36,7 @@ function followWithout(
   return lines
 }
 
-test("reports a voter's planned reboot once, and reports a lost quorum only if the reboot is overdue", async () => {
+test("reports a lost quorum only when a voter's planned reboot is overdue", async () => {
   const lines = followWithout(['m1'], 60_000)
   await vi.advanceTimersByTimeAsync(59_000)
   expect(lines.slice(1)).toEqual(['m1 is rebooting'])
@@ -55,7 +55,7 @@ test.each([
   expect(lines.join()).not.toContain('rebooting')
 })
 
-test('does not report a lost quorum until a slow voter has failed, and reports when the quorum is back', async () => {
+test('does not mistake a slow voter for a lost quorum', async () => {
   const state = { mayBeSlow: true, isLost: true }
   const lines = followWithout(['m1'], undefined, state)
   await vi.advanceTimersByTimeAsync(30_000)

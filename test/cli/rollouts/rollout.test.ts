@@ -249,7 +249,7 @@ test.each(['pause', 'resume', 'promote', 'abort', 'undo'])(
   },
 )
 
-test('undo of a completed rollout needs --force to go back past an aborted irreversible image', async () => {
+test('undo needs --force to roll back past an aborted irreversible image', async () => {
   await ctl.json(...start('--detach'))
   fake.status = { ...fake.status, generation: 3, phase: 'done', repeat: null }
   fake.history = (['done', 'aborted', 'done'] as const).map((phase, at) => ({

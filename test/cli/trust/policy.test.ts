@@ -60,7 +60,7 @@ test('applies a maxUnavailable change with one signature and preserves genesisVo
   expect(policy()).toMatchObject({ version: 2, groups: { web: { maxUnavailable: '25%', genesisVoters } } })
 })
 
-test("a policy that adds a second operator and raises the threshold to two needs the new operator's signature", async () => {
+test("raising the threshold to two requires the new operator's signature", async () => {
   const [second, third] = keys as [(typeof keys)[0], (typeof keys)[0]]
   const file = await changed({ operators: [...policy().operators, second.key], threshold: 2 })
   expect((await apply(file, '--dry-run')).stdout).toMatch(
@@ -109,7 +109,7 @@ test('replacing the operator requires signatures from both the old and the new o
   expect(policy()).toMatchObject({ version: 2, operators: [second.key] })
 })
 
-test('when an operator is removed, a remaining operator re-signs the revocations that the removed one issued', async () => {
+test('re-signs the revocations issued by a removed operator', async () => {
   const [second] = keys as [(typeof keys)[0]]
   expect(await ctl.run(['revoke', 'beta', '--reason', 'stolen'])).toMatchObject({ code: 0 })
   const by = () => [...fake.authority!.revoked.values()].map(({ body, signers }) => [body.reason, ...signers])

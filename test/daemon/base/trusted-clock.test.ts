@@ -67,7 +67,7 @@ test('recovers after the system clock was temporarily set far into the future', 
   expect((await device.start())()).toBe(TODAY + DAY)
 })
 
-test('never goes back after a restart, or a clock change that stays within a year of the last signed timestamp', async () => {
+test('stays monotonic across restarts and clock errors of under a year', async () => {
   const step = fc.oneof(
     fc.record({ type: fc.constant('set' as const), to: fc.integer({ min: -300, max: 300 }) }),
     fc.record({ type: fc.constant('pass' as const), ms: fc.nat(DAY) }),
@@ -96,23 +96,20 @@ test('never goes back after a restart, or a clock change that stays within a yea
   )
 })
 
-test.each([false, true])(
-  'pauses instead of going back when a system clock that is 2 hours fast is corrected (restart: %s)',
-  async restart => {
-    const device = host()
-    device.set(TODAY + 2 * HOUR)
-    let latest = await device.start()
-    // Record an operator's statement dated by the fast clock, as happens when the fleet was created on this host.
-    latest.signed(millis(TODAY + 2 * HOUR))
-    if (restart) await latest.stop()
-    device.set(TODAY)
-    if (restart) latest = await device.start()
-    device.pass(HOUR)
-    expect(latest()).toBe(TODAY + 2 * HOUR)
-    device.pass(2 * HOUR)
-    expect(latest()).toBe(TODAY + 3 * HOUR)
-  },
-)
+test.each([false, true])('pauses when a fast system clock is set back (restart: %s)', async restart => {
+  const device = host()
+  device.set(TODAY + 2 * HOUR)
+  let latest = await device.start()
+  // Record an operator's statement dated by the fast clock, as happens when the fleet was created on this host.
+  latest.signed(millis(TODAY + 2 * HOUR))
+  if (restart) await latest.stop()
+  device.set(TODAY)
+  if (restart) latest = await device.start()
+  device.pass(HOUR)
+  expect(latest()).toBe(TODAY + 2 * HOUR)
+  device.pass(2 * HOUR)
+  expect(latest()).toBe(TODAY + 3 * HOUR)
+})
 
 test("reaches a plan's expiry time on schedule even if the system clock is set back", async () => {
   const device = host()

@@ -24,7 +24,7 @@ function setUp(options: Partial<ReplicatedSet> = {}) {
   return { rounds, finish: () => vi.runAllTimersAsync().then(() => seen) }
 }
 
-test('combines sync requests that arrive during a round of syncs, and serves them in the next round', async () => {
+test('batches sync requests that arrive mid-round into the next round', async () => {
   const { rounds, finish } = setUp({ pauseMs: 100 })
   rounds.start()
   for (const peer of [a, b, a, b]) rounds.request(peer)
@@ -47,7 +47,7 @@ test('a round skips a failing peer and ends once enough peers have replied', asy
   expect(await finish()).toEqual(['a at 0', 'down at 10', 'b at 20'])
 })
 
-test('retries a failed sync a limited number of times with extra peers, and a new request resets the count', async () => {
+test('retries a failed sync a limited number of times', async () => {
   const { rounds, finish } = setUp({
     choose: (due, isSampling) => (isSampling ? [...due, a] : due),
     retryMs: failures => [100, 200][failures],
@@ -58,7 +58,7 @@ test('retries a failed sync a limited number of times with extra peers, and a ne
   expect(await finish()).toHaveLength(10)
 })
 
-test('marks a sync as a reply only if every pending request to sync with that peer was a reply', async () => {
+test('marks a batched sync as a reply only if all its requests were replies', async () => {
   const { rounds, finish } = setUp()
   rounds.request(a)
   for (const peer of [a, b, c]) rounds.request(peer, { isReply: true })

@@ -420,7 +420,7 @@ describe('validation errors', () => {
       )
   })
 
-  it('accepts a public API address with a token, and requires a certificate, a key and a token for TLS', async () => {
+  it("validates the API's token and TLS settings", async () => {
     expect((await load(['--api', '0.0.0.0:7981', '--api-token-file', 't'])).api).toEqual(['0.0.0.0:7981'])
     expect(await refusal(['--api-token-file', 't', '--api-key-file', 'k'])).toMatch(/must be set together/)
     expect(await refusal(['--api-cert-file', 'c', '--api-key-file', 'k'])).toMatch(/--api-token-file/)

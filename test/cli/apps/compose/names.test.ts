@@ -36,7 +36,7 @@ test.each([
   expect(notes.some(({ service }) => service === 'web')).toBe(isListed)
 })
 
-test('uses the published port in a URL, but publishes the container port if only the host name is given', async () => {
+test('keeps a remapped port reachable by URL and by host name', async () => {
   const db = 'image: postgres, ports: ["5433:5432"]'
   const byUrl = await withDb(['environment: [URL=postgres://db/shop]'], db)
   expect([byUrl.apps.web!.run.env, byUrl.apps.db!.run.ports]).toEqual([

@@ -82,7 +82,7 @@ test('creates two secrets when services give the same variable different values'
   expect(apps.other!.run).toEqual({ env: { TOKEN: '${OTHER_TOKEN}' }, secrets: ['OTHER_TOKEN'] })
 })
 
-test('replaces a password with a secret reference where it appears inside another variable', async () => {
+test('replaces an embedded password with a secret reference', async () => {
   const { apps } = await convert(web('environment: [PASSWORD=tr0ub4dor, LOGIN=admin/tr0ub4dor]'))
   expect(apps.web!.run.env).toEqual({ LOGIN: 'admin/${PASSWORD}' })
 })

@@ -62,7 +62,7 @@ test.each([
   expect(chosen(options, env)).toMatchObject(expected)
 })
 
-test('stores contexts with mode 0600 and falls back to local when the current one is removed', async () => {
+test('stores and removes contexts in a private file', async () => {
   expect((await ctl('context list')).stdout).toMatch(/^local +- .*\nlab +- +ssh:\/\/down .*\nprod +yes /m)
   expect(statSync(file).mode & 0o777).toBe(0o600)
   await ctl('context rm prod')

@@ -55,7 +55,7 @@ test.each([
   expect([code, world.logins()]).toEqual([2, []])
 })
 
-test('uses one ssh process with the given user and port for all requests, and stops ssh on exit', async () => {
+test('shares one ssh process among all requests', async () => {
   const { fake } = await world.host('alpha')
   const { code } = await world.ctl(['init', '--api', 'ssh://admin@alpha:2222', '--key', join(world.dir, 'key')])
   expect(code).toBe(0)

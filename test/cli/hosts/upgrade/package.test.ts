@@ -63,7 +63,7 @@ test.each([
   })
 })
 
-test("uses fleetctl's own installation as the default package only if the installation bundles Node", () => {
+test("defaults to fleetctl's own installation only if Node is bundled", () => {
   const dir = packages()
   const program = join(dir, 'root/usr/bin/fleetctl')
   expect(installationOf(program)).toBe(join(dir, PROGRAMS))

@@ -67,7 +67,7 @@ function tick(dir: string): void {
   for (const first = stamp(); stamp() === first; );
 }
 
-test('a rebuild reads nothing if no file changed, and otherwise only the chunks around the changed file', async () => {
+test('a rebuild reads only the chunks around changed files', async () => {
   const { dir, env, size } = fixture()
   expect(await build(dir, env)).toBeGreaterThan(size)
   expect(await build(dir, env)).toBe(0)
@@ -158,7 +158,7 @@ test.each([
   expect(await build(dir, env)).toBe(0)
 })
 
-test('builds succeed if the cache directory is unusable, the cache is off, or several builds run at once', async () => {
+test('builds succeed with an unusable, disabled or shared cache', async () => {
   const { dir, env, records, size } = fixture(8)
   await build(dir, { XDG_CACHE_HOME: join(dir, 'f0') })
   await Promise.all([build(dir, env), build(dir, env), build(dir, env)])

@@ -62,14 +62,14 @@ test('uploads nothing if the daemon would have to evict an image', async () => {
   expect((await send({ quota: TREE_BYTES - 1 })).routes).toEqual(['POST /v1/uploads/open'])
 })
 
-test('a failed request stops the upload that runs alongside the build, but does not fail the build', async () => {
+test('a failed early upload does not fail the build', async () => {
   const onBatch = (): never => {
     throw new Error('connection reset')
   }
   expect((await send({ onBatch })).routes.length).toBeLessThan(10)
 })
 
-test('stops the upload that runs alongside the build if a slow connection would delay the build', async () => {
+test('stops an early upload that would delay the build', async () => {
   const put = store.put
   store.put = async (...chunks) => {
     await put(...chunks)

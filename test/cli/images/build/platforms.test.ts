@@ -64,7 +64,7 @@ describe('platform selection', () => {
     await expect(open(indexed(), '?platform=arm/v6')).rejects.toThrow('no image for linux/arm/v6')
   })
 
-  test('also keeps the platforms of the target hosts, unless platforms are requested explicitly', async () => {
+  test("includes the target hosts' platforms by default", async () => {
     const { indexed } = await imagesFor('amd64 arm/v6 arm/v7 arm64 ppc64le s390x')
     const target = targetOf(['x64', 'arm', 'ppc64'])
     expect((await open(indexed(), '', target)).platforms).toEqual(['amd64', 'arm/v7', 'arm64', 'ppc64le'])
@@ -111,7 +111,7 @@ describe('platform selection', () => {
     },
   )
 
-  test('keeps the CPU variant that fleetctl 0.2 selected if the app is already running that variant', async () => {
+  test('keeps the CPU variant of an app deployed by fleetctl 0.2', async () => {
     const { indexed } = await imagesFor('amd64/v3 amd64')
     const earlier = await open(indexed(), '?platform=amd64/v3')
     const target = targetOf(['x64'], earlier.digests)
@@ -197,7 +197,7 @@ describe('container archives', () => {
     expect((await open(files, ':a:1', targetOf([], first.digests))).digests).toEqual(first.digests)
   })
 
-  test('reads an archive with one entry per tag and a gzipped layer behind a directory symlink', async () => {
+  test('reads a multi-tag archive with a symlinked, gzipped layer', async () => {
     const layer = await tarOf({ a: '1' })
     const rootfs = { diff_ids: [`sha256:${sha256(layer)}`] }
     const entry = (tag: string) => ({ Config: './c.json', RepoTags: [tag], Layers: ['./y/layer.tar'] })

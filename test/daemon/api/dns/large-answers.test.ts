@@ -70,7 +70,7 @@ test.each(['udp', 'local-udp', 'tcp'] as const)('over %s, each SRV target has an
   }
 })
 
-test('the AAAA answer for a large service with only a few IPv6 instances includes all of those instances', () => {
+test('an AAAA answer lists every IPv6 instance of a mostly IPv4 service', () => {
   const fleet = webHosts(4096, index => (index < 3 ? { addresses: [`/ip6/fd00::${index + 1}/tcp/1` as Address] } : {}))
   expect(read(send(fleet, queryFor(NAME, 'AAAA'))).data.sort()).toEqual(['fd00::1', 'fd00::2', 'fd00::3'])
 })

@@ -34,7 +34,7 @@ afterEach(async () => {
 
 const socket = (): string => `unix:${join(dir, 'api.sock')}`
 
-test('aborts the handler at the "Prefer: wait" deadline and returns its error, even if GC runs in the meantime', async () => {
+test('the "Prefer: wait" deadline still fires after garbage collection', async () => {
   fake.handlers['GET /v1/ledger/:group'] = (_request, signal) =>
     new Promise((_, fail) =>
       signal.addEventListener('abort', () => fail(new FleetError('no-quorum', 'too few voters answer')), {
@@ -156,7 +156,7 @@ test("preserves the code, message and details of a handler's error", async () =>
   expect((await ask(address, '/v1/policy')).json().code).toBe('unclaimed')
 })
 
-test('a streaming route returns an HTTP error if it fails before its first update, and otherwise streams events', async () => {
+test('a stream that fails before its first update returns an HTTP error', async () => {
   const address = await api.listen(socket())
   const early = await post(address, '/v1/images/nothing/fetch', {})
   expect(early.status).toBe(404)

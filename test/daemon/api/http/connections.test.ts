@@ -32,7 +32,7 @@ test('at the connection limit, evicts idle connections first, then GET requests,
   expect(change.socket.closed).toBe(false)
 })
 
-test('at the limit, a server that protects busy connections closes the new connection and keeps active requests', async () => {
+test('refuses a connection over the limit when busy connections are protected', async () => {
   const open = await serve(true)
   const busy = [await open('GET'), await open('GET'), await open('GET')]
   await (await open()).closed

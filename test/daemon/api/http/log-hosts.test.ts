@@ -23,7 +23,7 @@ function hostsFor(query: object) {
   return handlers['GET /v1/logs/:group/:app'](request as never, () => {}, new AbortController().signal)
 }
 
-test('includes logs from a host that is installing the app, before its health report lists the app', async () => {
+test('includes logs from a host that is still installing the app', async () => {
   expect(await hostsFor({})).toEqual(['n0', 'n1'])
 })
 

@@ -10,7 +10,7 @@ afterEach(() => world?.close())
 const wholeAt = ({ store }: RegistryNode): boolean =>
   store.images().every(({ index }) => index.every(({ digest }) => store.has(digest)))
 
-test('reports a blob with a lost chunk as missing, so that a second push repairs the image', async () => {
+test('a second push repairs a blob with a lost chunk', async () => {
   world = await registryWorld(1)
   const node = world.nodes[0]!
   const image = testImage([700_000])

@@ -25,7 +25,7 @@ describe('manifest expiry', () => {
     expect([0, 1, 3].map(keep => expired(all, keep))).toEqual([['c', 'a', 'b'], ['a', 'b'], []])
   })
 
-  test('expires platform manifests and signatures along with their index, unless another index lists them', () => {
+  test('an index expires along with its unshared manifests and signatures', () => {
     const all = [
       ...[held('shared', 1, byDigest), held('arm', 1, byDigest), held('old', 2, { lists: ['shared', 'arm'] })],
       held('new', 3, { lists: ['shared'] }),
@@ -36,14 +36,14 @@ describe('manifest expiry', () => {
     expect(expired(all, 2)).toEqual([])
   })
 
-  test('keeps a platform manifest during the grace period for pushing its index, or while an index is unreadable', () => {
+  test('keeps a platform manifest that an index may still need', () => {
     const waiting = held('amd64', 0, byDigest)
     expect(expired([waiting], 0, INDEX_GRACE_MS - 1)).toEqual([])
     expect(expired([waiting], 0, INDEX_GRACE_MS)).toEqual(['amd64'])
     expect(expired([waiting, held('index', 1, { isNeeded: true, content: undefined })], 0, INDEX_GRACE_MS)).toEqual([])
   })
 
-  test('keeps the newest index even if its OCI subject is also one of the manifests that it lists', () => {
+  test('keeps the newest index even if it lists its own OCI subject', () => {
     expect(expired([held('a', 1), held('index', 2, { lists: ['a'], subject: 'a' })], 1)).toEqual([])
   })
 })
@@ -87,7 +87,7 @@ describe('a registry that keeps one untagged image', () => {
     expect(node.pushes.resolve('shop', image.digest)!.body.at).toBeGreaterThan(at)
   })
 
-  test('keeps the newest untagged image, and images that are tagged, in use or were pushed to another node', async () => {
+  test('expires only old, untagged, unused images pushed to this node', async () => {
     const used = new Set<Digest>()
     world = await registryWorld(2, { copies: false, expiry: { keep: 1, inUse: async () => image => used.has(image) } })
     const [here, there] = world.nodes

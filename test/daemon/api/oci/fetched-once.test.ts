@@ -77,7 +77,7 @@ test('a pull takes over the chunk requests of a cancelled fetch', async () => {
   await Promise.all([expect(fetching).rejects.toThrow('cancelled'), pull('shop')])
 })
 
-test('fetching an image that no peer has does not block a fetch of another image with the same chunks', async () => {
+test('an unavailable image does not block other fetches of the same chunks', async () => {
   const image = await published('shop', [layer])
   const [digest] = image.manifest.blobs![0]!
   const orphan = await addOciImage(node.store, 'orphan', 'v1', [{ digest, refs: image.index }])

@@ -74,7 +74,7 @@ test('accepts an empty blob, and rejects a wrong digest or an unknown algorithm'
   expect((await ask(here, 'POST', '/v2/any/blobs/uploads/?digest-algorithm=md5')).code()).toBe('DIGEST_INVALID')
 })
 
-test('another node serves a manifest and layer by sha512 digest, and the layer is unpacked under that digest', async () => {
+test('serves and unpacks an image by sha512 digest', async () => {
   const { layer, manifest } = await pushBySha512('multi')
   const index = json({ manifests: [descriptor(manifest, OCI_MANIFEST)] })
   await putManifest(here, 'multi', 'v1', index, OCI_INDEX)
@@ -97,7 +97,7 @@ test('another node serves a manifest and layer by sha512 digest, and the layer i
   expect(await readFile(join(slot, 'blobs', ...sha512(layer).split(':')))).toEqual(layer)
 })
 
-test('reports the digest that each tag was pushed with, and deleting the sha512 digest removes every tag', async () => {
+test('deleting a manifest by sha512 digest removes all of its tags', async () => {
   const { manifest, digest, response } = await pushBySha512('tags', '?tag=a&tag=b')
   expect(response.headers['oci-tag']).toBe('a, b')
   await putManifest(here, 'tags', 'plain', manifest)

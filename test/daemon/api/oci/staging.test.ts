@@ -74,7 +74,7 @@ test('discards the bytes of an upload request whose body is shorter than its Con
   await expectServed(blob)
 })
 
-test('queues a second request for an upload while the first request waits for a disk write', async () => {
+test('serializes concurrent requests for the same upload', async () => {
   let resume: (() => void) | undefined
   node.store.guard(async () => {
     if (resume === undefined)
@@ -92,7 +92,7 @@ test('queues a second request for an upload while the first request waits for a 
   expect([(await first).status, (await second).status]).toEqual([202, 202])
 })
 
-test('protects uploaded chunks from garbage collection until the upload is cancelled or its image is stored', async () => {
+test("protects a pending upload's chunks from garbage collection", async () => {
   const location = await begin()
   await ask(node, 'PATCH', location, { body: randomBytes(600_000) })
   const dropped = stored()
@@ -115,7 +115,7 @@ test('an acknowledged blob is still served and safe from garbage collection afte
   await expectServed(blob)
 })
 
-test('treats a blob with a lost chunk or a truncated record as unknown until it is pushed again', async () => {
+test('treats a damaged blob as unknown until it is pushed again', async () => {
   const blob = randomBytes(600_000)
   await pushBlob(node, 'a', blob)
   await node.store.remove({ images: [], chunks: stored().slice(0, 1) })

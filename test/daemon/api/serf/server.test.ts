@@ -73,23 +73,20 @@ describe('handshake and authentication', () => {
   test.each([
     ['auth', { AuthKey: 'wrong' }],
     ['reboot', undefined],
-  ])(
-    'after a rejected "%s" command, ignores further commands and waits briefly for the client to disconnect',
-    async (command, body) => {
-      await rpc.close()
-      await serve('correct horse')
-      vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
-      onTestFinished(() => void vi.useRealTimers())
-      const one = await client()
-      await one.ask(command, 1, body)
-      const next = one.ask('auth', 2, { AuthKey: 'correct horse' })
-      // Check that the connection is still open. If the server had closed it, `next` would resolve before a second
-      // client could complete its handshake.
-      expect(await Promise.race([next, client().then(() => 'open')])).toBe('open')
-      vi.advanceTimersByTime(SERF_LIMITS.drainTimeoutMs)
-      expect(await next).toBeUndefined()
-    },
-  )
+  ])('ignores further commands after rejecting "%s"', async (command, body) => {
+    await rpc.close()
+    await serve('correct horse')
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const one = await client()
+    await one.ask(command, 1, body)
+    const next = one.ask('auth', 2, { AuthKey: 'correct horse' })
+    // Check that the connection is still open. If the server had closed it, `next` would resolve before a second
+    // client could complete its handshake.
+    expect(await Promise.race([next, client().then(() => 'open')])).toBe('open')
+    vi.advanceTimersByTime(SERF_LIMITS.drainTimeoutMs)
+    expect(await next).toBeUndefined()
+  })
 
   test('rejects an unknown command and closes the connection', async () => {
     const one = await client()

@@ -77,7 +77,7 @@ describeInBrowser('web UI in a browser', () => {
     })
   })
 
-  test('explains why access to logs and events is restricted, and shows the fleetctl command to use instead', async () => {
+  test('suggests a fleetctl command when logs and events are restricted', async () => {
     await page.route('**/access.json', route => route.fulfill({ json: { restriction: 'only root may' } }))
     onTestFinished(() => page.unrouteAll())
     for (const [hash, command] of [

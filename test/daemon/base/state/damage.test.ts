@@ -48,7 +48,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     })
   })
 
-  it('treats a damaged file with no usable spare copy as absent, and still reports the damage after a restart', async () => {
+  it('treats an unrecoverable file as absent and reports the damage', async () => {
     for (const file of ['state/time', 'state/pins', 'spare/state+pins']) damage(at(file))
     await visit(async dir => {
       for (const name of ['time', 'pins']) expect(await dir.readFile(name)).toBeUndefined()
@@ -56,7 +56,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     expect(await visit(found)).toMatchObject({ 'state/time': false, 'state/pins': false })
   })
 
-  it('keeps the node epoch increasing after repeated damage to the epoch file, even with the clock at 1970', async () => {
+  it('the node epoch keeps increasing despite a damaged epoch file', async () => {
     vi.spyOn(Date, 'now').mockReturnValue(0)
     let last = 1
     for (let round = 0; round < 2; round++) {
@@ -67,7 +67,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     }
   })
 
-  it('keeps the node key and the acceptsReleases default if the format and accepts-releases files are damaged', async () => {
+  it('recovers from damage to the format and accepts-releases files', async () => {
     const key = readFileSync(at('node.key'))
     for (const file of ['format', 'accepts-releases']) damage(at(file))
     expect(await visit(dir => dir.acceptsReleases)).toBe(true)

@@ -35,7 +35,7 @@ test('ignores a pid without a matching start time', async () => {
   expect(await readLivePid(dir)).toBeUndefined()
 })
 
-test('reads a pid file written by fleetd 0.1, and ignores a fleetd.start file left by a newer version', async () => {
+test('ignores a leftover fleetd.start when reading a 0.1 pid file', async () => {
   await writePidFile(dir)
   write('fleetd.pid', `${process.ppid} ${(await identify(process.ppid))!.startTime}\n`)
   expect(await readLivePid(dir)).toBe(process.ppid)

@@ -37,7 +37,7 @@ async function start(stored: [string, Uint8Array][] = [], takesDeltas = true) {
 
 const manyLogs = Array.from({ length: 99 }, (_, at): [string, Uint8Array] => [`node-${at}`, encode([[], []])])
 
-test("after logging a rollout step, sends the audit log's latest hash with the next health report", async () => {
+test("sends the audit log's latest hash with the next health report", async () => {
   const { witness, seen, grow } = await start(manyLogs)
   grow('activated')
   await vi.advanceTimersByTimeAsync(600_000)

@@ -39,7 +39,7 @@ test('rejects a malformed checkup reply', () => {
   expect(() => answerOf(new Uint8Array(4_096))).toThrow(FleetError)
 })
 
-test('probes the peer that requests a checkup only at its advertised addresses, at most once a second', async () => {
+test('rate-limits checkup probes and sends them only to advertised addresses', async () => {
   let time = 5_000
   const knocked: (readonly Address[])[] = []
   const answer = serveCheckup({

@@ -8,7 +8,7 @@ import { generateKeyPair, millis, nodeIdOf, seededRandom, sign } from '../../../
 import { fleet } from '../../../protocol/fleet.ts'
 import { bytes, quiet, soon } from '../../network/support.ts'
 
-test('waiting subscribers share one decoded event object, and a later subscriber gets an equal copy', async () => {
+test('decodes an event once for all waiting subscribers', async () => {
   const [key, { id, authority }] = [generateKeyPair(), fleet()]
   const now = () => millis(Date.now())
   const directory = await mkdtemp(join(tmpdir(), 'fleetd-events-'))

@@ -32,7 +32,7 @@ test('two new hosts with the same one-use token do not admit each other', async 
   expect(a.answer(credentialsOf(b), true)).toBe('invite-used')
 })
 
-test('only operators can revoke invites, and an ex-operator only those issued before the operator was removed', async () => {
+test('rejects invite revocations from unauthorized signers', async () => {
   const [member, successor, before] = [await host(), generateKeyPair(), token()]
   const submit = (bytes: Uint8Array) => member.invites.submit('revocation', bytes)
   await expect(submit(revocationOf(before, successor).bytes)).rejects.toEqual(refusal('unauthorized'))
@@ -80,7 +80,7 @@ test.each([
   expect(joiner.state.rejections).toEqual([told])
 })
 
-test('lists an invite that the registry lacks, using the certificates of the members that joined with it', async () => {
+test('lists an unregistered invite found in member certificates', async () => {
   const [member, old] = [await host(), token({ group: 'web' })]
   member.state.now = at(24 * 365 * HOUR)
   member.state.members = new Map([newcomer(old), newcomer(old)])

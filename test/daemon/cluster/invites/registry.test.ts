@@ -18,23 +18,20 @@ function fact(kind: InviteFact['kind'], serial: number, expires: number, host = 
 test.each([
   ['a day', 1, 32],
   ['twenty years', 2 * TEN_YEARS_DAYS, TEN_YEARS_DAYS],
-])(
-  'stays bounded in size and enforces revocations over ten years of one invite a day, each valid for %s',
-  (_, ttlDays, kept) => {
-    const registry = createInviteRegistry()
-    for (let day = 0; day < TEN_YEARS_DAYS; day++) {
-      const [now, expires] = [at(day * DAY), at((day + ttlDays) * DAY)]
-      expect(registry.add(fact('invite', day, expires), now)).toBe('added')
-      for (let host = 0; host < 4; host++) registry.add(fact('use', day, expires, host), now)
-      registry.add(fact('revocation', day, expires), now)
-      expect(registry.status(idOf(`${day}`), 'other' as NodeId)).toBe('revoked')
-      if (day % 7 === 0) registry.entries(now)
-    }
-    const entries = registry.entries(at((TEN_YEARS_DAYS - 1) * DAY))
-    expect(entries).toHaveLength(kept)
-    expect(entries.reduce((sum, { uses }) => sum + uses.size, 0)).toBe(Math.min(4 * kept, LIMITS.inviteUses))
-  },
-)
+])('stays bounded over ten years of daily invites valid for %s', (_, ttlDays, kept) => {
+  const registry = createInviteRegistry()
+  for (let day = 0; day < TEN_YEARS_DAYS; day++) {
+    const [now, expires] = [at(day * DAY), at((day + ttlDays) * DAY)]
+    expect(registry.add(fact('invite', day, expires), now)).toBe('added')
+    for (let host = 0; host < 4; host++) registry.add(fact('use', day, expires, host), now)
+    registry.add(fact('revocation', day, expires), now)
+    expect(registry.status(idOf(`${day}`), 'other' as NodeId)).toBe('revoked')
+    if (day % 7 === 0) registry.entries(now)
+  }
+  const entries = registry.entries(at((TEN_YEARS_DAYS - 1) * DAY))
+  expect(entries).toHaveLength(kept)
+  expect(entries.reduce((sum, { uses }) => sum + uses.size, 0)).toBe(Math.min(4 * kept, LIMITS.inviteUses))
+})
 
 test('rejects a statement about a long-expired invite as stale', () => {
   expect(createInviteRegistry().add(fact('revocation', 0, NOW), at(31 * DAY))).toBe('stale')
@@ -50,7 +47,7 @@ test('a full registry refuses another invite, but still enforces revocations and
   expect(['-1', '-2'].map(serial => registry.status(idOf(serial), 'other' as NodeId))).toEqual(['revoked', 'used'])
 })
 
-test('registries converge whatever order statements arrive in, even if an invite has more hosts than are stored', () => {
+test('registries converge regardless of statement order', () => {
   const facts = Array.from({ length: 100 }, (_, host) => [fact('use', 0, NOW, host), fact('revocation', 0, NOW, host)])
   const [a, b] = [1, 2].map(seed => {
     const registry = createInviteRegistry()

@@ -4,7 +4,7 @@ import { encode, generateKeyPair, type NodeId } from '../../../../protocol/index
 import { refusal } from '../../../protocol/fleet.ts'
 import { host, link, newcomer, revocationOf, token } from './support.ts'
 
-test('propagates an invite revocation and the use of a one-use invite to a member two hops away', async () => {
+test('invite revocations and uses reach a member two hops away', async () => {
   const [a, b, c] = [await host(), await host(), await host()]
   link(a, b)
   link(b, c)
@@ -15,7 +15,7 @@ test('propagates an invite revocation and the use of a one-use invite to a membe
   expect([leaked, once].map(each => c.answer(newcomer(each)))).toEqual(['invite-revoked', 'invite-used'])
 })
 
-test('delays and batches news of joins with a reusable invite, but sends it at once if the invite is revoked', async () => {
+test('batches join announcements for a reusable invite unless the invite is revoked', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const [a, b, shared] = [await host(), await host(), token()]
@@ -34,7 +34,7 @@ test('delays and batches news of joins with a reusable invite, but sends it at o
   expect([b.answer(last), b.answer(newcomer(shared))]).toEqual(['admitted', 'invite-revoked'])
 })
 
-test('a one-use invite admits one host on each side of a partition, and lists both once the partition heals', async () => {
+test('a one-use invite admits one host on each side of a partition', async () => {
   const [a, b, once] = [await host(), await host(), token({ once: true })]
   expect([a, b, a, b].map(side => side.answer(newcomer(once))).join()).toBe('admitted,admitted,invite-used,invite-used')
   link(a, b)

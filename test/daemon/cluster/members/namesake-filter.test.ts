@@ -25,13 +25,13 @@ test("does not report a member's failure after a new member with the same name h
   ])
 })
 
-test("reports a member's failure, but suppresses its reap event once a new member has taken its name", () => {
+test('suppresses the reap event of a member whose name was reused', () => {
   expect(reported('join web1', 'failed web1', 'join web2', 'reap web1')).toEqual([
     ...['join web1', 'failed web1', 'join web2'],
   ])
 })
 
-test('reports a join for the older of two members with the same name when the newer one leaves', () => {
+test('reports a join for the older member when its namesake leaves', () => {
   expect(reported('join web1', 'join web2', 'leave web2')).toEqual(['join web1', 'join web2', 'join web1'])
 })
 

@@ -21,7 +21,7 @@ const members = (statuses: Readonly<Record<string, string>>) => {
   return { all: () => all, find: (id: NodeId) => all.find(each => each.id === id) } as never
 }
 
-test('an abandoned replacement host frees the roster position it inherited, unless another host may hold it', () => {
+test('an abandoned replacement host frees its inherited roster position', () => {
   const gone = { first: 'left', second: 'left', third: 'failed' }
   expect(positionVacatedBy(third, [first], members(gone))).toBe(first)
   expect(positionVacatedBy(third, [first, third], members(gone)), 'it is named itself').toBeUndefined()

@@ -51,7 +51,7 @@ function pair(features = ['deltas']) {
   return { report, seen, receiver, relayed }
 }
 
-test('gossips a health report that lists 64 images as a delta under 300 bytes, from which the peer rebuilds it', () => {
+test('gossips a large health report as a small delta', () => {
   const { report, seen } = pair()
   report().deliver()
   const next = report()
@@ -65,7 +65,7 @@ test('gossips full health reports instead of deltas while any member runs fleetd
   expect([report().topic, report().topic]).toEqual(['members', 'members'])
 })
 
-test('fetches the full report, without penalizing the sender, if a delta builds on a missed report', () => {
+test("fetches the full report when a delta's base is missing", () => {
   const { report, seen } = pair()
   report().deliver()
   report()

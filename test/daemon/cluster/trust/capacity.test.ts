@@ -22,15 +22,10 @@ test.each([
   ['many', withChain(MAX_CHAIN.policies)],
   ['large', withChain(240, () => new Uint8Array(64_000))],
   ['varied', withChain(4, () => randomBytes(60_000))],
-])(
-  'once earlier policies are too %s to fit in an invite, accepts a new policy only if it removes keys',
-  async (_, authority) => {
-    await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(
-      /room only for policies that remove/,
-    )
-    await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
-  },
-)
+])('allows only key removals once policies are too %s for an invite', async (_, authority) => {
+  await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(/room only for policies that remove/)
+  await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
+})
 
 test('accepts the policy that brings the policy chain to its maximum length', async () => {
   await expect(assertRoomForPolicy(withChain(MAX_CHAIN.policies - 1), next([publisher]))).resolves.toBeUndefined()
