@@ -24,7 +24,7 @@ async function rollOut(host: Daemon, version: string): Promise<void> {
   expect(code, stderr).toBe(0)
 }
 
-test('a lone host recovers its ledger, and a new host accepts the recovery even after the operator is replaced', async () => {
+test('a new host accepts a ledger recovery after a change of operator', async () => {
   let [host] = (await box.fleet(1, () => ({ group: 'web', layers }))) as [Daemon]
   await rollOut(host, 'v1')
   const { targets } = await ledgerAt(host)

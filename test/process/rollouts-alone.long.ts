@@ -23,7 +23,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => at?.box.close())
 
-test('an online device applies a local plan, reports to the ledger and reverts when the rollout is undone', async () => {
+test('an online device applies a local plan and reverts on undo', async () => {
   for (const version of ['v1', 'v2']) {
     expect(await at.plan(version)).toMatchObject({ code: 0 })
     expect(await at.reaches(at.shore, 'done')).toMatchObject({ ok: 1, total: 1, permits: [] })

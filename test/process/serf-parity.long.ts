@@ -127,7 +127,7 @@ describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', { timeo
     await box?.close()
   })
 
-  test('runs the member-join handler for the node itself, with its tags in the environment and on stdin', async () => {
+  test("runs the member-join handler for the node's own join", async () => {
     const { env, stdin } = await same(side => ran(side, 'a', 'members', about('a', 'member-join')))
     expect(env).toMatchObject({ SERF_TAG_AWS_ZONE: 'eu-1a', SERF_TAG_K8S_IO_ROLE: 'node', SERF_SELF_ROLE: 'web' })
     expect(stdin).toBe('a\t127.0.0.1\tweb\taws:zone=eu-1a,k8s.io/role=node,note=tab\\there,role=web\n')

@@ -88,7 +88,7 @@ test('a restart of the daemon leaves the program running and runs no hook', asyn
   expect(journal()).toEqual([])
 }, 60_000)
 
-test('shutdown deregisters services, drains and stops the program; the next start restores them', async () => {
+test('a host drains on shutdown and returns to service on startup', async () => {
   set('hold')
   const done = shutDown()
   await untilWeight(0)
@@ -109,7 +109,7 @@ test('shutdown deregisters services, drains and stops the program; the next star
   expect(journal()).toEqual(['drain', 'stop', 'start', 'undrain'])
 }, 60_000)
 
-test('FleetLock allows a reboot once the host is drained, and refuses the reboot if the drain hook fails', async () => {
+test('FleetLock allows a reboot only after a successful drain', async () => {
   forget()
   set('no-drain')
   expect(await fleetLock('pre-reboot')).toMatchObject({ status: 409, text: expect.stringMatching(/drain: exit 1/) })
@@ -139,7 +139,7 @@ test('a host that an operator drained stays drained after a boot', async () => {
   await untilWeight(5)
 }, 60_000)
 
-test('a reboot during the soak does not count as a failure, but failing after the reboot does', async () => {
+test('the soak tolerates a reboot but still detects a later failure', async () => {
   const status = () => hosts[0].json<{ phase: string; failed: number }>('rollout', 'status')
   await rollOut('v2', '--strategy', 'at-once', '--analysis', '1h', '--detach')
   await eventually('the soak', async () => (await status()).phase === 'soaking')

@@ -50,7 +50,7 @@ const lines = (text: string): { done: number; total: number; reused: number }[] 
     .split('\n')
     .map(line => JSON.parse(line))
 
-test(`eight peers fetch ${MIB} MiB; the seed uploads at most two copies, and a killed peer refetches at most 2%`, async () => {
+test(`eight peers fetch ${MIB} MiB with little redundant traffic`, async () => {
   const [seed, ...receivers] = daemons as [Daemon, ...Daemon[]]
   const victim = receivers[3]!
   const fetches = receivers.filter(daemon => daemon !== victim).map(fetchImage)

@@ -54,7 +54,7 @@ test(
 )
 
 test(
-  'a new host finds an unused ledger after all other hosts have been replaced and then restarted',
+  'a new host finds an unused ledger whose original voters are all gone',
   async () => {
     let hosts = await box.fleet(3, () => QUICK)
     await votersBecome(hosts[0]!, hosts)
@@ -89,7 +89,7 @@ test(
 )
 
 test(
-  'status commands on a host that joins after quorum loss report the loss first, and show how to recover',
+  'a host that joins after quorum loss shows how to recover',
   async () => {
     const hosts = await box.fleet(3, () => HOST)
     await votersBecome(hosts[2]!, 3)
@@ -117,7 +117,7 @@ test(
 )
 
 test(
-  'a current daemon among fleetd 0.1 voters replaces a failed voter, and hands over its vote when it leaves',
+  'voter replacement and handover work alongside fleetd 0.1 voters',
   async () => {
     await buildOldRelease()
     const old = { ...HOST, program: OLD_FLEETD }

@@ -95,7 +95,7 @@ test.each<[StatementKind<unknown>, object, string]>([
   expect(thrown(() => reopened(kind, { ...body, [field]: 7 }))).toEqual(refusal('corrupt'))
 })
 
-test('asks for an upgrade for a newer statement version and rejects a different kind as corrupt', () => {
+test('distinguishes a newer statement version from a corrupt statement', () => {
   const as = (domain: string) => thrown(() => open(PLAN, home.id, signed({ ...PLAN, domain }, {})))
   expect(as('fleetd/plan/2')).toEqual(upgrade('the format fleetd/plan/2'))
   expect(as('fleetd/order/2')).toEqual(refusal('corrupt'))

@@ -66,7 +66,7 @@ describe('maintenance windows', () => {
     expect(open('30 2 * * */1h/Europe/Berlin', ...autumn)).toEqual([false, true, true, false])
   })
 
-  test('follows the clock across DST with several start times, as voters of earlier versions do', () => {
+  test('a window with several start times follows local time across DST', () => {
     const times = ['2027-03-28T01:00Z', '2027-10-31T00:30Z', '2027-10-31T01:30Z']
     expect(open('30 2,14 * * */10m/Europe/Berlin', ...times)).toEqual([false, true, true])
   })

@@ -39,7 +39,7 @@ test.each([
   })
 })
 
-test('a machine always boots a system that fleetd can manage, after a reset or daemon crash at any step', () => {
+test('a machine stays manageable after a reset or daemon crash at any step', () => {
   const schedules = [...atEveryStep()]
   expect(schedules.length).toBeGreaterThan(400)
   for (const schedule of schedules) {

@@ -21,7 +21,7 @@ test.each([
   120_000,
 )
 
-test("a restarted node that receives a pruned member's stale record eventually prunes it too", () => {
+test("a restarted node eventually drops a pruned member's stale record", () => {
   const world = fleet(10)
   const [witness, late, victim] = world.hosts.slice(2) as [Host, Host, Host]
   world.run(5_000)
@@ -62,18 +62,15 @@ test.each([10, 60])('the checker detects diverging views among %i members if som
   expect(() => agree(world)).toThrow(/seed 1: not of one view after/)
 })
 
-test.each([10, 60])(
-  'the checker detects a pruned member that reappears in a fleet of %i that accepts forged records',
-  nodes => {
-    const world = fleet(nodes, { fault: 'believes-forgeries', vitals: 'never' })
-    const [victim] = world.hosts.slice(5) as [Host]
-    world.crash(victim)
-    world.until('failed', everywhere(world, victim, 'failed'), 60_000)
-    world.dismiss(world.hosts[2]!, victim, true)
-    world.run(30_000)
-    expect(world.violations.some(sentence => sentence.startsWith('M3: '))).toBe(true)
-  },
-)
+test.each([10, 60])('the checker detects a pruned member that reappears (%i nodes)', nodes => {
+  const world = fleet(nodes, { fault: 'believes-forgeries', vitals: 'never' })
+  const [victim] = world.hosts.slice(5) as [Host]
+  world.crash(victim)
+  world.until('failed', everywhere(world, victim, 'failed'), 60_000)
+  world.dismiss(world.hosts[2]!, victim, true)
+  world.run(30_000)
+  expect(world.violations.some(sentence => sentence.startsWith('M3: '))).toBe(true)
+})
 
 test('the checker detects a lasting split if nodes never redial failed members', () => {
   const world = fleet(10, { fault: 'forgets-the-dead' })
@@ -108,7 +105,7 @@ const split = (world: World): void => {
   world.until('split', () => gone(sides[0], sides[1]) && gone(sides[1], sides[0]), 300_000)
 }
 
-test('after a partition heals, stale gossip makes no node mark a member from its own side as failed', () => {
+test('stale gossip from a healed partition does not fail members on the same side', () => {
   for (let seed = 1; seed <= 3; seed++) {
     const wronged: string[] = []
     let healed = false

@@ -61,7 +61,7 @@ describe('a node record', () => {
     expect(thrown(() => openRecord(home.authority, smuggled.bytes, NOW))).toEqual(unauthorized(/another fleet/))
   })
 
-  it('accepts a record despite clock skew, so that a node with a wrong clock can still refute a suspicion', () => {
+  it('accepts a record from a node with a wrong clock', () => {
     const home = fleet()
     const member = node(home)
     const signedAt = (ahead: number): Uint8Array => sign(RECORD, home.id, at(ahead), record(member), [member.key]).bytes

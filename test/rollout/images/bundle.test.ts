@@ -65,7 +65,7 @@ test('the error for a truncated bundle says how many bytes are present', async (
   await expect(parts.next()).rejects.toThrow('it has only 40 bytes, and the rest is missing')
 })
 
-test("rejects a truncated bundle, and does so before the first chunk if the bundle's size is known", async () => {
+test('rejects a truncated bundle, up front if the size is known', async () => {
   const bytes = written()
   const { before } = bundleOf(PARTS)
   await fc.assert(

@@ -124,7 +124,7 @@ test('evicts the least recently used images first, and only as many as needed', 
   expect(decideCollection(state({ images, chunks, free: 50, minFree: 100 })).images).toEqual([digestOf('older')])
 })
 
-test('keeps an image whose removal frees nothing, and frees shared chunks once no image uses them', () => {
+test('frees shared chunks only when no image uses them', () => {
   const images = [imageOf('twin', 10, 'a', 'b'), imageOf('root', 9, 'a', 'b'), imageOf('alone', 8, 'c')]
   const wanted = state({ images, chunks: of100('a', 'b', 'c'), roots: new Set([digestOf('root')]), quota: 250 })
   expect(decideCollection(wanted)).toEqual({ images: [digestOf('alone')], chunks: [digestOf('c')], bytes: 100 })

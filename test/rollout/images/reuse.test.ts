@@ -102,7 +102,7 @@ test('a hotfix does not modify another slot through hard links', async () => {
   expect(fs.statSync(join(old, 'etc/config')).mode & 0o777).toBe(0o444)
 })
 
-test("reuses a discarded slot's files by moving them, except hard-linked files and those behind a symlink", async () => {
+test("reuses a discarded slot's files when they are safe to move", async () => {
   const image = await imageWith({ 'lib/same': 'same', 'var/file': 'outside', twice: 'twice' })
   const old = await slotOf(image)
   await unseal(old)

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { sha256 } from '../../../protocol/index.ts'
 import { verifyRun } from '../../../rollout/index.ts'
 
-test('splits a batch into chunks, and names the first bad chunk of a corrupt, truncated or overlong batch', () => {
+test('verifies a batch and names the first bad chunk', () => {
   const contents = fc.array(fc.uint8Array({ minLength: 2 }), { minLength: 1 })
   fc.assert(
     fc.property(contents, fc.nat(), fc.nat(), (chunks, a, b) => {

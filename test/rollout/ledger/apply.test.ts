@@ -41,7 +41,7 @@ describe('reboot permits', () => {
   const over = plan({ roster: [a], maxUnavailable: 2 })
   const done = (of = over): LedgerValue => applied(first, start(of), grant(a), release(a, 1))
 
-  test("limits reboots to the last plan's budget, or to 1 if there is no plan or it was at-once", () => {
+  test("limits reboots to the last plan's budget, with a default of 1", () => {
     const fresh = attempt(first, reboot(a)) as LedgerValue
     expect(attempt(fresh, reboot(b))).toMatchObject({ refused: 'budget' })
     const two = applied(done(), reboot(b), reboot(c))
@@ -51,7 +51,7 @@ describe('reboot permits', () => {
     expect(refused(applied(done(all), reboot(b)), reboot(c))).toBe('budget')
   })
 
-  test('a reboot permit belongs to the client that requested it, and releasing it records no rollout result', () => {
+  test('a reboot permit belongs to the client that requested it', () => {
     const value = applied(done(), reboot(a))
     expect(refused(value, reboot(a))).toBe('unchanged')
     expect(refused(value, reboot(a, 'another'))).toBe('turn')
@@ -132,7 +132,7 @@ describe('drain permits', () => {
     expect(refused(applied(value, release(a, 2)), unwell)).toBe('allowed')
   })
 
-  test('a host that fails to catch up after a rollout gets no further permit, and the rollout stays done', () => {
+  test('a failed catch-up is not retried and leaves the rollout done', () => {
     const strict = plan({ roster, maxUnavailable: 2, maxFailed: 1, previous: image('v1') })
     const begun = applied(ledgerWith({ app: image('v1') }), start(strict))
     const one = applied(begun, drain(c), grant(a), release(a, 2), grant(b), release(b, 3), release(c, 1))
@@ -217,7 +217,7 @@ describe('reinstall permits', () => {
     }
   })
 
-  test("a rollout can start during a reinstall, and completes after the reinstall's permit is released", () => {
+  test('a rollout can start during a reinstall, but cannot complete', () => {
     const next = plan({ generation: 2, previous: p.body.image, image: image('v9') })
     let value = applied(applied(done, renew(a)), start(next))
     for (const node of NODES.slice(1, 5))
@@ -445,7 +445,7 @@ describe('operator commands', () => {
     expect(refused(fenced, start(none))).toBe('fenced')
   })
 
-  test("rejects a node's report that it already runs the image if the generation or image is wrong", () => {
+  test('rejects an already-updated report with the wrong generation or image', () => {
     const word = (generation: number, name: string): LedgerAction => ({
       ...{ type: 'already', node: a, generation, image: image(name), now: NOW },
     })

@@ -167,7 +167,7 @@ test('a retried batch omits the action of a cancelled caller', async () => {
   expect(holders(await third)).toEqual([0, 2])
 })
 
-test('splits a batch at once, instead of retrying it, if some of its actions need a plan that is missing', async () => {
+test('splits a batch without retrying when a required plan is missing', async () => {
   const { clientAt, rounds } = register(started())
   const client = clientAt(0, () => undefined)
   const done = new AbortController()
@@ -259,7 +259,7 @@ test.each([
   expect(noticeDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
 })
 
-test('delays a write to batch requests, until it has one request for every three permits in use', () => {
+test('waits for a larger batch when more permits are in use', () => {
   const waitOf = (requests: number, permits: number) =>
     lingerMs(Array(requests).fill({ action: grant(0) }), requests, withPermits(permits))
   expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])

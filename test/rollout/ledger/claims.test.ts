@@ -13,12 +13,9 @@ test.each([
   { members: 2, isNew: true, votersLive: true, isBelieved: true },
   { members: 2, isNew: false, votersLive: false, isBelieved: true },
   { members: 2, isNew: false, votersLive: true, isBelieved: false },
-])(
-  'trusts a reported voter set based on how many members report it and whether known voters are alive: %j',
-  ({ members, isNew, votersLive, isBelieved }) => {
-    const claims = NODES.slice(5, 5 + members).map(from => ({ from, value }))
-    const isAlive = (node: NodeId): boolean => votersLive || !voters.includes(node)
-    const believed = credibleClaim(claims, { voters, epoch: 2, isNew, isAlive, isComplete: true })
-    expect(believed).toBe(isBelieved ? value : undefined)
-  },
-)
+])('trusts a reported voter set only with enough confirmation: %j', ({ members, isNew, votersLive, isBelieved }) => {
+  const claims = NODES.slice(5, 5 + members).map(from => ({ from, value }))
+  const isAlive = (node: NodeId): boolean => votersLive || !voters.includes(node)
+  const believed = credibleClaim(claims, { voters, epoch: 2, isNew, isAlive, isComplete: true })
+  expect(believed).toBe(isBelieved ? value : undefined)
+})

@@ -26,7 +26,7 @@ test('only a voter may propose close-epoch', () => {
   expect(forbidden('web', action, {} as never)).toBe('only a voter may propose close-epoch')
 })
 
-test('fleetd 0.1 and 0.2 voters decode a request to close an epoch as a write without an action', () => {
+test('fleetd 0.1 and 0.2 decode a close-epoch request as an empty write', () => {
   const head = { type: 'accept', group: 'web', epoch: value.epoch, ballot: { round: 1, node: '' }, plan: null } as const
   const bytes = encodeRequest({ ...head, value: closed, change: { from: value, action } })
   expect(decode(bytes, LIMITS.rpcMessage)).toHaveProperty('change', null)

@@ -27,7 +27,7 @@ test('refuses to skip a host that holds a permit, and rejects a skip for an old 
   expect(ledger.attempt({ ...skip(c), generation: 1 })).toMatchObject({ refused: 'stale' })
 })
 
-test('the next host substitutes for a departed canary, and the rollout rolls back if that host fails', () => {
+test('the next host takes over as canary when the canary leaves', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1, maxFailed: 3 })
   expect(ledger.attempt(skip(a))).toMatchObject({ refused: 'unchanged' })
   expect([b, c, outsider].map(node => seatFor(ledger, node, [a]))).toEqual([a, undefined, undefined])
@@ -35,13 +35,13 @@ test('the next host substitutes for a departed canary, and the rollout rolls bac
   expect(view(ledger.step(b, 'rolledback', a).value).phase).toBe('rolled-back')
 })
 
-test('when all hosts of a plan are gone, a new member must try the image before the rollout completes', () => {
+test('a rollout whose hosts are all gone waits for a new member to try the image', () => {
   const ledger = group().roll('v1').start('v2')
   expect(seatFor(ledger, outsider, [a, b, c])).toBe(a)
   expect(view(ledger.step(outsider, 'ok', a).act(skip(b, c)).value).phase).toBe('done')
 })
 
-test('an unhealthy member gets a permit despite other unavailable members, unless permits use up the budget', () => {
+test("unavailable members do not block an unhealthy member's permit", () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 })
   const unavailable = [{ node: b, zone: 'z' }]
   expect(ledger.attempt(grant(a, { unavailable }))).toMatchObject({ refused: 'budget' })
@@ -49,7 +49,7 @@ test('an unhealthy member gets a permit despite other unavailable members, unles
   expect(ledger.attempt(grant(b, { failing: true }))).toMatchObject({ refused: 'budget' })
 })
 
-test('a host outside the roster gets a permit to catch up only after the rollout, and within the budget', () => {
+test('a host outside the roster catches up only after the rollout', () => {
   const ledger = group().roll('v1').start('v2')
   expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
   expect(ledger.order('pause').attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'phase' })

@@ -31,7 +31,7 @@ const draft: Recovery = draftRecovery(base, {
 })
 const first = recovered(draft)
 
-test('a recovery advances the epoch, generation and tokens, and gives each surviving member a permit', () => {
+test('a recovery starts a new epoch and gives each survivor a permit', () => {
   expect(recoverySchema.parse(draft)).toEqual(draft)
   expect(view(first)).toMatchObject({
     epoch: 9 * ERA,
@@ -47,7 +47,7 @@ test('a recovery advances the epoch, generation and tokens, and gives each survi
   expect(recovered(draft)).toEqual(first)
 })
 
-test('after a recovery, grants no new permit until enough survivors release theirs to free the budget', () => {
+test('recovery permits count against the budget until released', () => {
   const next = plan({ maxUnavailable: 2, roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const step = (value: LedgerValue, action: LedgerAction) => attempt(value, action)
   const ok = (value: LedgerValue, action: LedgerAction): LedgerValue => {
@@ -131,7 +131,7 @@ test("refuses to install a recovered epoch without the operator's signed recover
   expect(vote(null, after, context(5, higher)).reply).toEqual({ type: 'moved', first: higher })
 })
 
-test('a node releases the permit that it got from a ledger recovery, instead of updating under it', () => {
+test('a node releases its recovery permit without updating', () => {
   const next = plan({ roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const machine = createReplacement({
     ...{ node: NODES[3]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },

@@ -16,7 +16,7 @@ const release = (node: typeof old, token: number): LedgerAction => ({
 })
 const begun = applied(ledgerWith({ app: image('v1') }), { type: 'start', plan: p, now: NOW })
 
-test("a replacement host cannot take the old host's place in a rollout while the old host holds its permit", () => {
+test('a host cannot be replaced in a rollout while holding a permit', () => {
   const held = applied(begun, grant(old))
   const { generation } = held
   expect(attempt(held, grant(fresh, old))).toMatchObject({ refused: 'turn' })

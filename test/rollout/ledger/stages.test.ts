@@ -276,7 +276,7 @@ describe('stall detection', () => {
   })
 })
 
-test('any action sequence respects the budget, zone limit and wave order, and never forgets a failed host', () => {
+test('staged rollout invariants hold for any action sequence', () => {
   const zones = { cap: 1, names: ['a', 'b', 'c'], of: [0, 1, 2, 0, 1] }
   const shapes: Statement<Plan>[] = [
     plan({ ...WAVES, zones, maxUnavailable: 2 }),

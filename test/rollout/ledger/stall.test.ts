@@ -53,7 +53,7 @@ describe('a rollout that stalled while waiting for a host to request its permit'
     expect(ledger.step(a).app().phase).toBe('rolled-back')
   })
 
-  test('grants a repair permit to an unhealthy host outside the roster, since that host uses up the budget', () => {
+  test('grants a repair permit to an unhealthy host outside the roster', () => {
     expect(stalled().act(grant(d, { converge: 'app', failing: true })).value.permits).toMatchObject([{ node: d }])
   })
 

@@ -82,7 +82,7 @@ function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
   }
 }
 
-test('while many permits are held, writes only to the majority of voters that answered first', () => {
+test('a busy ledger writes only to the fastest majority of voters', () => {
   expect(busyLedger().write(grantTo(5))).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 
@@ -115,7 +115,7 @@ test("a write always includes the proposer's local voter, even if that voter ans
   expect(busyLedger({ self: VOTERS[4]! }).write(grantTo(5)).asked).toEqual([4, 0, 1])
 })
 
-test('while many permits are held, a ledger read contacts only the voters that accepted the last write', () => {
+test('a busy ledger reads only from the voters that accepted the last write', () => {
   expect(busyLedger().read()).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 

@@ -90,7 +90,7 @@ test('does not change the voters unless a majority of them is reachable', () => 
   expect(grow('web', one, all(1, 2, 3), [0])).toBeUndefined()
 })
 
-test('if all voters are reachable, picks only stable members, to grow the voter set or spread it over zones', () => {
+test('adds only stable members to a healthy voter set', () => {
   fc.assert(
     fc.property(
       fc.shuffledSubarray([1, 3, 5] as const, { minLength: 1, maxLength: 1 }),
@@ -133,7 +133,7 @@ test('the voter set shrinks when a voter is gone and no member can replace it', 
   expect(grow('web', THREE, all(0, 1), [2])).toEqual(one)
 })
 
-test("shrinking drops intermittent voters first, then other groups' voters, then those in the fullest zone", () => {
+test('shrinking drops the least suitable voters first', () => {
   expect(grow('web', THREE, [{ ...steady(0), intermittent: true }, steady(1, 'z', 'db')], [2])).toEqual(nodes(1))
   expect(grow('web', THREE, [steady(0, 'z', 'db'), steady(1)], [2])).toEqual(nodes(1))
   const zoned = [steady(0, 'a'), steady(1, 'a'), steady(2, 'b'), steady(3, 'c')]
@@ -146,14 +146,14 @@ test('replaces a departed voter even while another voter is unreachable', () => 
   expect(grow('web', FIVE, all(0, 1, 2), [4])).toEqual(THREE)
 })
 
-test('a failed voter is replaced after the delay, and sooner if one more failure would lose the majority', () => {
+test('replaces a failed voter sooner when the quorum is at risk', () => {
   const ofFive = (ms: number) => nextVoters(electorate(FIVE, all(0, 1, 2, 3, 5), [], { 4: ms }))
   expect([ofFive(DELAY_MS - 1), ofFive(DELAY_MS)]).toEqual([undefined, nodes(0, 1, 2, 3, 5)])
   const ofThree = (ms: number) => nextVoters(electorate(THREE, all(0, 1, 3), [], { 2: ms }))
   expect([ofThree(DELAY_MS / 4 - 1), ofThree(DELAY_MS / 4)]).toEqual([undefined, nodes(0, 1, 3)])
 })
 
-test('without a replacement, waits longer to remove a failed voter, and never removes an intermittent one', () => {
+test('waits longer to remove a failed voter that has no replacement', () => {
   const after = (ms: number, ...more: VoterCandidate[]) =>
     nextVoters(electorate(THREE, [...all(0, 1), ...more], [], { 2: ms }))
   expect([after(5 * DELAY_MS - 1), after(5 * DELAY_MS)]).toEqual([undefined, one])

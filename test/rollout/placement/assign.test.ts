@@ -57,7 +57,7 @@ const anyHosts = fc
   .map(all => all.map((each, at) => ({ ...each, node: `n${at}` as NodeId })))
 const anyCount = fc.integer({ min: 1, max: 6 })
 
-test('assigns as many replicas as it can, moves none without need, and ignores the order of the hosts', () => {
+test('assigns as many replicas as possible without needless moves', () => {
   fc.assert(
     fc.property(anyHosts, anyCount, fc.boolean(), (hosts, replicas, pinned) => {
       const current = hosts.filter(({ isAssigned }) => isAssigned).map(({ node }) => node)

@@ -16,7 +16,7 @@ test('a host that already runs the image reports itself as updated once it is he
   expect(waiting().step({ type: 'health', health: 'passing', reason: '' }, 5_000)).toEqual(['already'])
 })
 
-test('a host that stays unhealthy fails at the deadline, which ledger updates do not extend', () => {
+test("ledger updates do not extend an unhealthy host's deadline", () => {
   const { step, observe, ledger } = waiting()
   expect(observe(ledger.step(NODES[1]!), 9_999)).toEqual([])
   expect(step({ type: 'wake' }, 10_000)).toEqual(['already'])

@@ -77,7 +77,7 @@ test('cancels an update if consent ends during the drain, but rolls back without
   expect(ran(world)).toEqual([v1, v1, v1])
 })
 
-test('a slot tainted by an operator is reinstalled without consent, but one tainted by drift needs consent', () => {
+test("a reinstall needs consent for drift, but not for an operator's taint", () => {
   const world = guarded()
   for (const host of world.hosts) world.consent(host, until(world, 600))
   world.submit(planFor(world, { image: v2 }))

@@ -86,7 +86,7 @@ test.each([
   expect(ledger.app()).toMatchObject({ phase: 'rolling', denied: [], permits: [] })
 })
 
-test('denies an image that fails while the host is online, even if the previous attempt had an outage', () => {
+test('an earlier outage does not excuse an image that fails online', () => {
   const { ledger, attempt } = firstHost()
   attempt([FAILING, CUT_OFF, DEADLINE_MS])
   expect(attempt([FAILING, DEADLINE_MS, IN_CONTACT]).reason).toBe('not healthy within 40 s: no database')
@@ -120,7 +120,7 @@ test('an updated host waits one health deadline after a partition before reporti
   expect(observe().map(({ type }) => type)).toContain('unwell')
 })
 
-test('a host that cannot roll back keeps its permit until it has been online for a whole health deadline', () => {
+test('a host that cannot roll back keeps its permit through an outage', () => {
   const { step, flip, release } = firstHost()
   flip(false)
   expect(step(FAILING, CUT_OFF, DEADLINE_MS).map(({ type }) => type)).not.toContain('persist-intent')
@@ -197,7 +197,7 @@ describe('crash loop detection', () => {
     expect(flipped(terms).step(...inputs)).not.toContainEqual(CHECK)
   })
 
-  test('in an at-once rollout, reports a crash loop only ten seconds after every host has a permit', () => {
+  test('an at-once rollout allows a grace period before reporting a crash loop', () => {
     const { ledger, step, observe } = flipped({ strategy: 'at-once', maxUnavailable: 3 })
     step(...exits(6, 2_000))
     ledger.act(grant(NODES[1]!)).act(grant(NODES[2]!))
@@ -222,7 +222,7 @@ describe('crash loop detection', () => {
     expect(step(...exits(3, 200, { cause: 'bad-command' }))).not.toContainEqual(CHECK)
   })
 
-  test('keeps the image if the program recovers during the connectivity check, which repeats at the deadline', () => {
+  test('keeps the image if the program recovers during the connectivity check', () => {
     const { step } = flipped()
     expect(step(...exits(5, 2_000), PASSING, IN_CONTACT).map(({ type }) => type)).not.toContain('persist-intent')
     expect(step(FAILING, DEADLINE_MS)).toContainEqual(CHECK)

@@ -38,7 +38,7 @@ test('sends no second permit request while one is in flight, even if the target 
   expect(step({ type: 'wake' })).toContain('ask-permit')
 })
 
-test('a layer installs its first image without a permit, but needs one for an image deployed meanwhile', () => {
+test("an image deployed during a layer's first install needs a permit", () => {
   const { step, observe, prepare } = outsider(null)
   const ledger = group().roll('v1')
   observe(ledger)

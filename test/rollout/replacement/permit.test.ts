@@ -169,7 +169,7 @@ test('finishes verification under the original plan when a newer plan starts', (
   })
 })
 
-test('asks peers again to confirm that the host is healthy, with a backoff of up to one second', () => {
+test('retries health confirmation from peers with a capped backoff', () => {
   const waitAfter = (healthyForMs: number): number => {
     const machine = restarted('v2', { ...INTENT, minHealthy: millis(0) })
     machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })

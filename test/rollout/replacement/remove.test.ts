@@ -35,7 +35,7 @@ test.each([
   expect(machine.view()).toMatchObject({ stage: 'idle', current: null })
 })
 
-test('a failed release does not stop an earlier release that still runs after an aborted rollout', () => {
+test('a failed rollout does not stop a release left by an aborted rollout', () => {
   const aborted = group().start('v1').step(a).step(b, 'rolledback').order('abort')
   expect(stepper().observe(aborted.start('v2', { onFailure: 'stop' }).step(b, 'rolledback'))).toEqual([])
 })
@@ -44,7 +44,7 @@ test('keeps an app running until the plan that moves it to another host is done'
   expect(stepper().observe(group().roll('v1', placedOn(a)).start('v1', placedOn(b)))).toEqual([])
 })
 
-test('without a quorum, keeps the app, retries the ledger read and ignores a late reply to the first read', () => {
+test('keeps the app and retries the ledger read when there is no quorum', () => {
   const { step, observe } = stepper()
   observe(moved())
   expect(step(read(null))).toEqual([])
@@ -69,7 +69,7 @@ test('an outdated quorum read neither stops the app nor cancels its removal', ()
   expect(step({ type: 'reread', asked: later(60_000), value: movedAgain.value }, 60_000)).toEqual(['remove'])
 })
 
-test('removes an app that moved to another host while the restarted daemon was still reading the ledger', () => {
+test('removes an app that moved to another host during daemon startup', () => {
   const { step, observe } = stepper(true, { act: 'release', token: 1, outcome: 'ok', reason: '' })
   const before = group().roll('v1', placedOn(a))
   expect(observe(before)).toEqual(['reread'])
@@ -108,7 +108,7 @@ test('a host in a protected group waits for operator consent before removing an 
   expect(step({ type: 'consent', consent: { ...consent, until: later(1_000) } })).toEqual(['reread'])
 })
 
-test("a host that is assigned a replica installs the app, even if the app's plan selected other hosts", () => {
+test("a replica assignment overrides the plan's host selection", () => {
   const { step, observe } = stepper()
   step({ type: 'removed' })
   const ledger = group().roll('v1', { ...placedOn(b), select: [['rack', 'b']] })

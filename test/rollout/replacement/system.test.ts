@@ -48,7 +48,7 @@ const NO_QUORUM = { type: 'reread', asked: NOW, value: null } as const
 const releaseIn = effects => effects.find(({ type }) => type === 'release')
 const stored = effects => effects.findLast(({ type }) => type === 'persist-intent').intent
 
-test('resumes a system switch after a reboot without a quorum, and rolls back if it is not confirmed in time', () => {
+test('rolls back an unconfirmed system switch even without a quorum', () => {
   const { step } = hostWith('v1', { report: { token: 7, state: 'switching' } }, intentOf())
   expect(step(0, NO_QUORUM)).toContainEqual({ type: 'flip', image: image('v2'), actBy: null })
   step({ type: 'flipped', image: image('v2') }, PASSING, DEADLINE_MS)
@@ -90,7 +90,7 @@ test.each([
   ['one failure', { times: 1, failure: 'it fell back' }, false],
   ['three repairs', { times: 3, failure: null }, false],
   ['two repairs', { times: 2, failure: null }, true],
-])('stops booting an image after one failure or three attempts, until a new plan starts (%s)', (_, tried, boots) => {
+])('limits the attempts to boot an image under one plan (%s)', (_, tried, boots) => {
   const ledger = group('per-app').roll('v1').roll('v2')
   const attempts = { plan: ledger.plan().id, image: image('v2'), ...tried }
   const { step, observe } = hostWith('v1', { attempts })
@@ -121,7 +121,7 @@ test('undoing the first system rollout also reverts a host outside the roster', 
   expect(desiredImage({ ...input, current: INSTALLED_SYSTEM })).toMatchObject({ type: 'stay' })
 })
 
-test("if a device's failure may not be the image's fault, neither the device nor its group denies the image", () => {
+test('an inconclusive failure on a device does not deny the image', () => {
   const ledger = group('per-app').roll('v1')
   const plan = ledger.draft('v2', { coordination: 'local', strategy: 'at-once', maxUnavailable: 3 })
   ledger.act({ type: 'start', plan })
@@ -143,7 +143,7 @@ test("if a device's failure may not be the image's fault, neither the device nor
   expect([own.value, ledger.value].map(value => isDenied(value, image('v2')))).toEqual([false, false])
 })
 
-test('a new system is healthy only if each previously healthy app passes its checks or was removed', () => {
+test('a new system is unhealthy if it breaks a previously healthy app', () => {
   const intent = intentOf({ before: { healthy: ['shop'], hadPeers: true } })
   const healthWith = apps => systemHealth(PASSING, apps, intent).health
   expect(healthWith({ shop: PASSING, broken: FAILING })).toBe('passing')
@@ -180,7 +180,7 @@ test('undrains a previously updated host if the next trial boot cannot be set up
   expect(step(PERSISTED)).toContainEqual({ type: 'undrain' })
 })
 
-test('a host on a trial boot that holds no permit does not report itself as already updated', () => {
+test('a trial boot without a permit does not count as already updated', () => {
   const { observe, step } = hostWith('v2', { hasTrial: true, isOnTrial: true })
   step(PASSING)
   expect(observe(group('per-app').roll('v1').start('v2')).map(({ type }) => type)).not.toContain('already')

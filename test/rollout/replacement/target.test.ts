@@ -85,7 +85,7 @@ describe('a host that the plan does not list', () => {
 })
 
 describe('conditions that block convergence', () => {
-  test('a host that the last plan does not select updates only if an earlier plan for that image selected it', () => {
+  test('an unselected host updates only if an earlier plan gave it the same image', () => {
     expect(moveOf(group().roll('v1').roll('v2', RACK_B), 'v1')).toMatchObject(stays(/does not select this node/))
     expect(moveOf(group().roll('v1').roll('v2').roll('v2', RACK_B), 'v1')).toMatchObject(goesTo('v2'))
   })
@@ -141,7 +141,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(ledger.roll('v2', { force: true }), 'v1')).toMatchObject(goesTo('v2'))
   })
 
-  test('a returning host keeps its image if the host that took its place in the rollout failed', () => {
+  test('a returning host keeps its image if its substitute failed to update', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(OUTSIDER, 'rolledback', NODES[0]).finish()
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or its substitute/))
   })

@@ -29,7 +29,7 @@ function requestsAt(mbit: number): number[] {
 
 const mean = (values: number[]): number => values.reduce((sum, value) => sum + value) / values.length
 
-test('requests average more than five chunks at 32 Mbit/s, and fewer than four at 8 Mbit/s', () => {
+test('requests more chunks at a time on a faster link', () => {
   expect(mean(requestsAt(32))).toBeGreaterThan(5)
   expect(mean(requestsAt(8))).toBeLessThan(4)
 })

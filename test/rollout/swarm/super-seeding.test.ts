@@ -25,7 +25,7 @@ test('super-seeding gives each chunk to only one downloader, but always serves o
   )
 })
 
-test('a downloader stops super-seeding requests after one reply if all chunks went to an unreachable peer', () => {
+test('a downloader falls back to ordinary requests if an unreachable peer got every chunk', () => {
   const chunks = someChunks(1, 2 ** 24)
   const superSeeder = createSuperSeeder(chunks.length)
   superSeeder.join().ask([...chunks.keys()], true)

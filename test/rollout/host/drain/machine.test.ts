@@ -92,7 +92,7 @@ test('releases the permit after a timeout if the undrained host stays unhealthy'
   })
 })
 
-test('retries a busy drain hook; a failed hook undrains the host unless the drain had already completed', () => {
+test('retries a busy drain hook, and cancels an unfinished drain if the hook fails', () => {
   const { give, view, disk, later } = host()
   give(ORDER)
   give({ type: 'granted', permit: permit(7) })
@@ -131,7 +131,7 @@ test('never drains under a permit that is being released, even after a restart',
   expect(disk()!.act).toBe('release')
 })
 
-test('releases an unneeded drain permit, but a drained host keeps the permit that a ledger recovery gives it', () => {
+test('keeps a permit only while the drain needs one', () => {
   const forgotten = host()
   expect(forgotten.give(ledger(permit(7)))).toEqual(['release'])
   const out = host({ act: 'stay', token: 7, since: NOW, reason: '', by: '', failure: '' })
@@ -143,7 +143,7 @@ test('releases an unneeded drain permit, but a drained host keeps the permit tha
   expect(out.disk()!.token).toBe(900)
 })
 
-test('for any input order, saves its intent to disk before draining and runs one step at a time', () => {
+test('always saves its intent before draining and runs one step at a time', () => {
   const inputs = fc.constantFrom<DrainInput>(
     ORDER,
     { type: 'undrain' },

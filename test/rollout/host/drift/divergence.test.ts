@@ -52,7 +52,7 @@ describe('convergenceOf', () => {
     progress: { steps: [], problem, failure: null },
   })
 
-  test("reports a host that is making progress as converging, with the host's explanation as the reason", () => {
+  test('reports a host that is making progress as converging', () => {
     expect(convergence(DONE, v2)).toBeUndefined()
     expect(convergence(DONE, v1, { report: report(null) })).toEqual({ state: 'converging', reason: 'its word' })
     expect(convergence(DONE, null, { status: undefined })?.state).toBe('converging')
@@ -69,7 +69,7 @@ describe('convergenceOf', () => {
     })
   })
 
-  test('reports a host as held if the plan is from fleetd 0.1, its daemon is too old or it is written off', () => {
+  test('reports a host that cannot catch up as held', () => {
     expect(convergence(groupOf('done', { image: v1 }, { image: v2 }), v1)).toMatchObject({
       state: 'held',
       remedy: `fleetctl rollout start --group web --layer app --image ${v2}`,

@@ -25,7 +25,7 @@ test('keeps one taint per kind, with the latest details and the first timestamp'
   )
 })
 
-test('a tainted slot is due for reinstall at its deadline, but automatic taints wait for a hotfix to end', () => {
+test('a hotfix postpones a reinstall only for automatic taints', () => {
   fc.assert(
     fc.property(fc.array(mark, { maxLength: 6 }), fc.integer({ min: 0, max: 1_000 }).map(at), (given, now) => {
       const marks = given.reduce<SlotMark[]>(withMark, [])

@@ -266,7 +266,7 @@ const event = fc.oneof(
   fc.record({ type: fc.constant('crash' as const), away: fc.integer({ min: 1, max: HOUR }) }),
 )
 
-test('repairs are bounded, spaced, serial and never run while suspended, even across crashes', () => {
+test('repair limits hold across crashes', () => {
   fc.assert(
     fc.property(fc.array(event, { maxLength: 60 }), fc.integer({ min: 1, max: 20 * MINUTE }), (events, takes) => {
       const given: Given = { rules: { ...RULES, replace: true }, repair: { takes, helps: false } }

@@ -45,7 +45,7 @@ test('reports the same disk usage before and after reopening', async () => {
   }
 })
 
-test('keeps a chunk sent with a wrong checksum, never forwards that checksum, and detects later corruption', async () => {
+test("stores a valid chunk without trusting the sender's checksum", async () => {
   const { disk, packs } = await openOn(lossyDisk())
   const [moved, other, rotten] = CHUNKS.slice(0, 3).map(({ digest, bytes }) => verifyChunk(digest, bytes, 7)!) as [
     VerifiedChunk,

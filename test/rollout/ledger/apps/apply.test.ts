@@ -142,7 +142,7 @@ test('a host may reinstall layers that have had no rollout, one at a time', () =
   expect(refused(value, grant(b, { converge: 'base' }))).toBe('budget')
 })
 
-test("onFailure: stop aborts an app's failed first rollout, but later failed rollouts still roll back", () => {
+test("onFailure: stop applies only to an app's first rollout", () => {
   const ledger = group().start('v1', { onFailure: 'stop' }).step(a, 'rolledback')
   expect(ledger.app()).toMatchObject({ phase: 'aborted', stopped: true, target: null, denied: [image('v1')] })
   ledger.roll('v2').start('v3', { onFailure: 'stop' }).step(a, 'rolledback')
@@ -150,7 +150,7 @@ test("onFailure: stop aborts an app's failed first rollout, but later failed rol
 })
 
 describe('placement', () => {
-  test('applies a placement when its rollout completes, and keeps it if the next plan has none', () => {
+  test("a completed rollout's placement persists until a plan replaces it", () => {
     const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b))
     expect(ledger.app().assignment).toEqual([a])
     expect(
@@ -161,7 +161,7 @@ describe('placement', () => {
     ).toEqual([b])
   })
 
-  test("counts a replica's new host against the budget when it is drained, but not when it is unhealthy", () => {
+  test("draining a replica's new host counts against the budget", () => {
     const moving = () => group().roll('v1', placedOn(a)).start('v2', placedOn(b, c)).step(b)
     const drain = (node: NodeId) => grant(node, { drain: true, apps: ['app'] })
     const ledger = moving().act(drain(b))
@@ -185,7 +185,7 @@ describe('placement', () => {
     })
   })
 
-  test("restores an undeployed app's placement when an older fleetctl redeploys it with no placement", () => {
+  test("redeploying with an older fleetctl restores the app's placement", () => {
     const ledger = group().roll('v1', placedOn(a)).roll('app:undeployed').roll('v1')
     expect(ledger.app()).toMatchObject({ placement: { replicas: 1 }, assignment: [a] })
   })

@@ -23,7 +23,7 @@ test("an app's release stays in its history despite many restarts and deploys of
   expect(versions(ledger, 'app')).toEqual(['v1', ...Array(15).fill('v2')])
 })
 
-test('drops old undeployed apps from the ledger, but remembers their removal until they are redeployed', () => {
+test('remembers that an app was undeployed after its ledger entry is evicted', () => {
   const ledger = group()
   for (let at = 0; at <= LIMITS.apps; at++) for (const tag of ['1', 'undeployed']) deploy(ledger, `app-${at}`, tag)
   expect(appsOf(ledger.value)).toHaveLength(9)
@@ -32,7 +32,7 @@ test('drops old undeployed apps from the ledger, but remembers their removal unt
   expect(ledger.app('app-0')).toMatchObject({ isRemoved: false, phase: 'done' })
 })
 
-test('remembers the host of an undeployed pinned app while other apps are deployed and undeployed', () => {
+test("remembers an undeployed app's pinned host despite app churn", () => {
   const placement = { ...placedOn(node).placement!, failover: null }
   const ledger = group()
     .roll('v1', { ...placedOn(node), placement })

@@ -99,14 +99,14 @@ describe('scheduled jobs', () => {
     expect([NOW, NOW + 7 * MINUTE].map(due => runAt(ledger, due))).toEqual(['stale', 'ran'])
   })
 
-  test('marks a run on a failed host as lost only after the run times out or the host is written off', () => {
+  test('a run on a failed host is lost only after a timeout or write-off', () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
     expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'failed' }, ms))).toEqual([0, 1])
     ledger.act({ type: 'write-off', node: b, reason: '' })
     expect(lostAfter(ledger, { status: 'failed' }, 0)).toBe(1)
   })
 
-  test('marks a run as lost after its timeout if its host is alive but never reports a result', () => {
+  test('marks an unreported run on a live host as lost at the timeout', () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
     expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'alive' }, ms))).toEqual([0, 1])
   })

@@ -63,7 +63,7 @@ test('a voter that is missing an earlier plan starts the rollout without convert
   expect(isPerApp(ledger.act(action).value)).toBe(false)
 })
 
-test("a voter overrides the format conversion data and the permit limit in a member's proposal", () => {
+test("a voter overrides a proposal's conversion data and permit limit", () => {
   const ledger = group('legacy').roll('v1')
   const start = { ...startDb(ledger), convert: [] }
   const none: GroupRules = { cap: () => undefined, mayConvert: () => false }

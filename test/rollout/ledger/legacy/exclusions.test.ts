@@ -71,7 +71,7 @@ test("keeps the denied and fenced lists within fleetd 0.1's limits, and adds `ov
   expect(failRollout(applied(empty, writeOff(host(0))), image('bad'))).not.toHaveProperty('overflow')
 })
 
-test('the oldest denied image still needs force, and the oldest written-off host gets no permit', () => {
+test('still enforces the oldest image denial and host write-off', () => {
   const next = aged.generation + 1
   const run = (signed: ReturnType<typeof plan>) => attempt(aged, start(signed))
   expect(run(planOf(image('bad 0'), next))).toMatchObject({ refused: 'denied' })

@@ -107,7 +107,7 @@ test("the group's ledger grants no permit for a local plan", () => {
   expect(world.act({ type: 'grant', node: VOTER, zone: 'z', unavailable: [], now: NOW })).toBe(false)
 })
 
-test('a device that has missed plans for two apps starts both, and neither waits for the other', () => {
+test('a device starts missed plans for two apps independently', () => {
   const world = deviceAndGroup()
   world.start(true, 'v1')
   world.start(true, 'v2')
@@ -120,7 +120,7 @@ test('a device that has missed plans for two apps starts both, and neither waits
   expect(world.own()).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
 })
 
-test('a device starts a resumed plan even after it has started a newer plan for another app', () => {
+test("another app's newer plan does not block a resumed plan", () => {
   const world = perApp()
   world.start(true, 'v1')
   world.order('pause')
@@ -131,7 +131,7 @@ test('a device starts a resumed plan even after it has started a newer plan for 
   expect(world.began()).toEqual([2, 1])
 })
 
-test("a non-local plan moves only its own app back to the group's ledger, even after an offline restart", () => {
+test('a non-local plan ends local coordination for its own app only', () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, 'v1', name)
   connected(world)
@@ -172,7 +172,7 @@ test('a device keeps following a plan imported offline when other apps get new p
   expect(world.followed()).toEqual(['app'])
 })
 
-test("a layer without any plan borrows another app's local ledger, but only while the device is offline", () => {
+test('a layer with no plan borrows a local ledger only while offline', () => {
   const world = deviceAndGroup()
   world.start(true, 'v1', 'base')
   world.start(false, 'v1')
@@ -183,7 +183,7 @@ test("a layer without any plan borrows another app's local ledger, but only whil
   expect(layers.map(world.keyOf)).toEqual(['base', undefined, 'base'])
 })
 
-test("the local ledger saved for fleetd 0.1 and 0.2 has all apps' denied images and the next permit token", () => {
+test('the legacy copy of the local ledger covers every app', () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, name, name)
   connected(world)
@@ -211,7 +211,7 @@ test.each([
   },
 )
 
-test("a device finishes its plan, then follows the group's ledger if the next plan excludes it", () => {
+test("a device excluded from the next plan returns to the group's ledger", () => {
   const world = perApp()
   world.start(true, 'v1')
   world.start(true, 'v2', 'app', OTHERS_ONLY)
@@ -227,7 +227,7 @@ test("a device finishes its plan, then follows the group's ledger if the next pl
   expect([world.began(), world.followed()]).toEqual([[1, 3], ['app']])
 })
 
-test("a device outside the roster rolls back locally on undo, then returns to the group's ledger", () => {
+test('a device outside the roster rolls back locally on undo', () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { ...OTHERS_ONLY, select: [] })
   connected(world)
@@ -242,22 +242,19 @@ test("a device outside the roster rolls back locally on undo, then returns to th
 test.each([
   ['rolled-back', ['v1', 'v2']],
   ['paused', ['v2']],
-])(
-  'a rollout that fails while the device is offline stays %s, and is retried when the device reconnects',
-  (phase, versions) => {
-    const world = perApp()
-    for (const version of versions) world.start(true, version, 'app', { maxFailed: 1 })
-    connected(world)
-    world.replace('cut-off')
-    world.restartOffline()
-    expect(world.own()).toMatchObject({ phase, denied: [] })
-    world.connect()
-    expect([world.own().phase, world.app().phase, world.app().denied]).toEqual(['rolling', 'rolling', []])
-    world.replace(false)
-    world.connect()
-    expect(world.app().denied).toEqual([image('v2')])
-  },
-)
+])('a rollout that fails offline stays %s until the device reconnects', (phase, versions) => {
+  const world = perApp()
+  for (const version of versions) world.start(true, version, 'app', { maxFailed: 1 })
+  connected(world)
+  world.replace('cut-off')
+  world.restartOffline()
+  expect(world.own()).toMatchObject({ phase, denied: [] })
+  world.connect()
+  expect([world.own().phase, world.app().phase, world.app().denied]).toEqual(['rolling', 'rolling', []])
+  world.replace(false)
+  world.connect()
+  expect(world.app().denied).toEqual([image('v2')])
+})
 
 test('an offline device that fails during analysis rolls back, and retries after reconnecting', () => {
   const world = perApp()
@@ -288,26 +285,23 @@ test.each([
   [2, 10, 'rolling'],
   [3, 39, 'rolled-back'],
   [20, 24 * 60, 'rolling'],
-])(
-  'after %i retries that failed offline, a restart and a wait of %i minutes, the rollout is %s',
-  (count, minutes, phase) => {
-    const world = perApp()
-    for (const version of ['v1', 'v2']) world.start(true, version, 'app', { notAfter: later(30 * 86_400_000) })
-    connected(world)
-    world.replace('cut-off')
-    for (let retry = 0; retry < count; retry++) {
-      world.pass(86_400_000)
-      world.connect()
-      world.replace('cut-off')
-    }
-    world.restartOffline()
-    world.pass(minutes * 60_000)
+])('retry backoff survives a restart (%i retries, %i minutes later: %s)', (count, minutes, phase) => {
+  const world = perApp()
+  for (const version of ['v1', 'v2']) world.start(true, version, 'app', { notAfter: later(30 * 86_400_000) })
+  connected(world)
+  world.replace('cut-off')
+  for (let retry = 0; retry < count; retry++) {
+    world.pass(86_400_000)
     world.connect()
-    expect(world.own().phase).toBe(phase)
-  },
-)
+    world.replace('cut-off')
+  }
+  world.restartOffline()
+  world.pass(minutes * 60_000)
+  world.connect()
+  expect(world.own().phase).toBe(phase)
+})
 
-test("a device follows the group's ledger again after an undo is aborted and the next plan is undone", () => {
+test('an aborted undo does not leave a device stuck on its local ledger', () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { select: [] })
   connected(world)
