@@ -34,7 +34,7 @@ test('parses commands, hosts and files from Markdown code blocks, and ignores ot
   ])
 })
 
-test('reports a failing command or wrong output, and replaces TOKEN with the latest invite token', async () => {
+test("runs a page's commands and checks their results", async () => {
   const typed: string[] = []
   const alpha = {
     name: 'alpha',

@@ -8,16 +8,13 @@ test.each([
   [0, 1],
   [1, 1],
   [2, 0],
-])(
-  'an observer whose dial is refused after %i others have reported a refusal publishes %i suspicions',
-  (others, times) => {
-    const at = bench()
-    for (const node of [subject, ...observers]) at.hear({ kind: 'record', statement: record(node) })
-    at.give({ type: 'linkUp', peer: subject })
-    for (const observer of observers.slice(0, others))
-      at.hear({ kind: 'suspicion', statement: suspicion(subject, { evidence: 'refused' }), observer })
-    at.give({ type: 'linkDown', peer: subject })
-    const effects = at.give({ type: 'dialFailed', peer: subject, addresses: [], refused: true })
-    expect(effects.filter(effect => effect.type === 'publish')).toHaveLength(times)
-  },
-)
+])('with %i refusals already reported, a refused dial publishes %i suspicions', (others, times) => {
+  const at = bench()
+  for (const node of [subject, ...observers]) at.hear({ kind: 'record', statement: record(node) })
+  at.give({ type: 'linkUp', peer: subject })
+  for (const observer of observers.slice(0, others))
+    at.hear({ kind: 'suspicion', statement: suspicion(subject, { evidence: 'refused' }), observer })
+  at.give({ type: 'linkDown', peer: subject })
+  const effects = at.give({ type: 'dialFailed', peer: subject, addresses: [], refused: true })
+  expect(effects.filter(effect => effect.type === 'publish')).toHaveLength(times)
+})

@@ -24,7 +24,7 @@ test('syncs over a new link immediately, unless it must wait for a gossip storm 
   expect(sentTo(PEER, it.pass(1_500))).toEqual(['digest'])
 })
 
-test('syncs with a new peer before the connection is closed as unneeded, even under constant gossip load', () => {
+test('constant gossip does not prevent a sync with a new peer', () => {
   const it = bench()
   storm(it)
   const effects = it.give({ type: 'linkUp', peer: PEER })

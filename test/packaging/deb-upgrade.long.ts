@@ -110,7 +110,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { tim
     expect(debian.run('find', '/var/lib/fleetd', '-user', 'fleetd')).toBe('')
   })
 
-  test('installing the package keeps the unprivileged mode if 0.1 was removed but not purged', () => {
+  test('an install over an unpurged fleetd 0.1 stays unprivileged', () => {
     debian.run('dpkg', '-P', 'fleetd')
     installOld()
     debian.run('dpkg', '-r', 'fleetd')

@@ -46,29 +46,26 @@ test.skipIf(lacks('groff'))('groff renders the man pages without warnings', () =
   }
 })
 
-test.skipIf(lacks('systemd-analyze'))(
-  "the unit's systemd-analyze exposure score is below 3 with its hardening, and above 3 without it",
-  () => {
-    const dir = mkdtempSync(join(tmpdir(), 'fleetd-unit-'))
-    const exposure = (unit: string): number => {
-      writeFileSync(join(dir, 'fleetd.service'), unit)
-      const { stdout } = spawnSync('systemd-analyze', [
-        'security',
-        '--offline=true',
-        '--no-pager',
-        join(dir, 'fleetd.service'),
-      ])
-      return Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(String(stdout))?.[1])
-    }
-    try {
-      const unit = readFileSync(join(DEBIAN, 'fleetd.service'), 'utf8')
-      expect(exposure(unit)).toBeLessThan(3)
-      expect(exposure(unit.replaceAll(/^(Protect|Restrict|SystemCall|Capability|NoNew).*$/gm, ''))).toBeGreaterThan(3)
-    } finally {
-      rmSync(dir, { recursive: true, force: true })
-    }
-  },
-)
+test.skipIf(lacks('systemd-analyze'))("hardening brings the unit's systemd-analyze exposure score below 3", () => {
+  const dir = mkdtempSync(join(tmpdir(), 'fleetd-unit-'))
+  const exposure = (unit: string): number => {
+    writeFileSync(join(dir, 'fleetd.service'), unit)
+    const { stdout } = spawnSync('systemd-analyze', [
+      'security',
+      '--offline=true',
+      '--no-pager',
+      join(dir, 'fleetd.service'),
+    ])
+    return Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(String(stdout))?.[1])
+  }
+  try {
+    const unit = readFileSync(join(DEBIAN, 'fleetd.service'), 'utf8')
+    expect(exposure(unit)).toBeLessThan(3)
+    expect(exposure(unit.replaceAll(/^(Protect|Restrict|SystemCall|Capability|NoNew).*$/gm, ''))).toBeGreaterThan(3)
+  } finally {
+    rmSync(dir, { recursive: true, force: true })
+  }
+})
 
 test('the daemon bundle is pure ASCII, so V8 stores its source at one byte per character', () => {
   expect(readFileSync(FLEETD, 'utf8').match(/.{0,40}\P{ASCII}/u)?.[0]).toBeUndefined()

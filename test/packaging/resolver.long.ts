@@ -158,7 +158,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       await deployContainer('in-docker')
     })
 
-    test('resolves .fleet names through systemd-resolved and keeps its servers and resolv.conf', async () => {
+    test('adds .fleet names to systemd-resolved without changing other DNS settings', async () => {
       put(debian, 'etc/systemd/resolved.conf.d/site.conf', `[Resolve]\nDNS=${ROUTER}\nDomains=example.com\n`)
       installFromMirror(debian, 'systemd-resolved')
       // D-Bus does not know systemd-resolved's user until it is reloaded.

@@ -169,28 +169,24 @@ describe("damage to a voter's data directory", () => {
     expect(expected.split(' ').filter(start => !files.some(file => file.startsWith(start)))).toEqual([])
   })
 
-  test.each(WAYS)(
-    'recovers all local state when every file is %s, except the node key and the backup copies',
-    SLOW,
-    async (_, how) => {
-      const pid = await bodyAt(1, port, '/pid')
-      const pins = readFileSync(join(victim.dir, 'state/pins'))
-      let spared: string[] = []
-      await survives(() => {
-        spared = ofKind('spared')
-        damage(ofKind('spared', 'replaceable', 'disposable'), how)
-      })
-      await serves()
-      await votesAgain()
-      expect(await bodyAt(1, port, '/pid')).toBe(pid)
-      expect(readFileSync(join(victim.dir, 'state/pins'))).toEqual(pins)
-      const members = await run(victim, 'members')
-      expect(members).toMatch(/n1.*drained/)
-      expect(await run(victim, '--format', 'json', 'members')).toContain('blue')
-      for (const file of spared) expect(victim.log()).toMatch(new RegExp(`${file} was \\w+: the file was restored`))
-      expect(await doctor(victim)).toMatch(/restored\s+from\s+its\s+spare/)
-    },
-  )
+  test.each(WAYS)('restores local state when every recoverable file is %s', SLOW, async (_, how) => {
+    const pid = await bodyAt(1, port, '/pid')
+    const pins = readFileSync(join(victim.dir, 'state/pins'))
+    let spared: string[] = []
+    await survives(() => {
+      spared = ofKind('spared')
+      damage(ofKind('spared', 'replaceable', 'disposable'), how)
+    })
+    await serves()
+    await votesAgain()
+    expect(await bodyAt(1, port, '/pid')).toBe(pid)
+    expect(readFileSync(join(victim.dir, 'state/pins'))).toEqual(pins)
+    const members = await run(victim, 'members')
+    expect(members).toMatch(/n1.*drained/)
+    expect(await run(victim, '--format', 'json', 'members')).toContain('blue')
+    for (const file of spared) expect(victim.log()).toMatch(new RegExp(`${file} was \\w+: the file was restored`))
+    expect(await doctor(victim)).toMatch(/restored\s+from\s+its\s+spare/)
+  })
 
   test.each(WAYS)('starts when both the state files and their backup copies are %s', SLOW, async (_, how) => {
     // Keep `accepts-releases`. Without it, fleetd assumes a data directory from 0.1 and refuses releases.

@@ -32,7 +32,7 @@ afterAll(() => box?.close())
 const build = (path: string, version: string): string[] => ['image', 'build', path, '--name', 'a', '--version', version]
 const manifestFor = (fields: Partial<Manifest>): Manifest => manifestOf([], fields)
 
-test('an upload sends only missing chunks, and gives the same digest as a build from a path on the host', async () => {
+test('an upload sends only missing chunks and matches a local build', async () => {
   const dir = workspace('head -c 9000000 /dev/urandom > big; echo key > key; chmod 600 key')
   const built = await first.json<Built>(...build(dir, 'v1'))
   expect(built.newChunks).toBe(built.chunks)

@@ -170,7 +170,7 @@ describe('the audit log', () => {
     expect((await verify('n2')).logs[0]).toMatchObject({ name: 'n2', problems: [] })
   }, 60_000)
 
-  test('uses the signed log heads stored on peers to detect truncation, even after new entries are appended', async () => {
+  test('detects a truncated log using the log heads stored on peers', async () => {
     const n3 = daemons[3]!
     const last = (await audit(n3)).entries.at(-1)!.seq
     await eventually('others to keep its end', async () => (await keptHead('n3')) >= last)

@@ -114,7 +114,7 @@ test('a partitioned host cannot pause a rollout that has since progressed', asyn
   stop()
 })
 
-test('while there is no quorum, keeps proposing to mark a rollout as stalled, despite duplicate ledger updates', async () => {
+test('keeps trying to mark a rollout as stalled while there is no quorum', async () => {
   const { asked, observe, stop } = host()
   const value = rolling(Date.now())
   for (let at = 0; at < HOUR; at += 5_000) {
@@ -143,7 +143,7 @@ test('does not count fleet downtime towards the progress deadline', async () => 
   await asksAfter(15 * MINUTE, host(), rolling(Date.now() - 12 * HOUR))
 })
 
-test("extends a soak by at most the plan's health deadline while an updated host fails its checks", async () => {
+test('failing checks extend a soak by at most the health deadline', async () => {
   const value = withRollout(soaking(Date.now()), { ok: Uint8Array.of(1) })
   await asksAfter(body.soak + body.deadline, host(0, [{ layer: 'app', health: 'failing' }]), value)
 })

@@ -162,7 +162,7 @@ describe('indirect probes', () => {
     expect(of('unheard')).toEqual([])
   })
 
-  test('suspects a node, without lowering its own health, when every indirect probe returns a nack', () => {
+  test('nacks from all indirect probes raise a suspicion without lowering local health', () => {
     for (const relay of RELAYS) detector.relayed(serial, relay, false)
     pass(600)
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
@@ -376,7 +376,7 @@ describe('TCP probes', () => {
     }
   }
 
-  test('sends a TCP probe as soon as a subject is late, and reports "unreachable" if the probe gets no reply', () => {
+  test('reports a late subject as "unreachable" if a TCP probe gets no reply', () => {
     usually('open')
     silent()
     expect(of('probe')).toHaveLength(1)
@@ -416,7 +416,7 @@ describe('TCP probes', () => {
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'refused']])
   })
 
-  test('a silent node whose host recently accepted TCP counts as unreachable only after two failed TCP probes', () => {
+  test('needs two failed TCP probes to report a recently reachable host as unreachable', () => {
     usually('open')
     // No relays, so the local health score stays unchanged.
     world.relays = []
@@ -447,7 +447,7 @@ describe('TCP probes', () => {
   })
 
   test.each<TcpProbeResult>(['none', 'refused'])(
-    'ignores a failed TCP probe if TCP probes returned "%s" even while the node was alive',
+    'ignores a failed TCP probe if the node\'s usual result is "%s"',
     usual => {
       usually(usual)
       silent()
@@ -495,7 +495,7 @@ test('backs off when it repeatedly suspects the same subject', () => {
   expect(of('unheard').length).toBeGreaterThan(1)
 })
 
-test('reports a connection as dead if it stays silent while the peer accepts new TCP connections', () => {
+test('reports a silent connection to a reachable peer as dead', () => {
   world.heardAt = T0
   pass(20_000)
   detector.tcpProbed(millis(world.now), SUBJECT, 'open')

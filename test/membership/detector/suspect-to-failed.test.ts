@@ -126,7 +126,7 @@ describe('suspicions with "silence" evidence', () => {
     expect(failsAfter()).toBeCloseTo(times * lasts(1), -1)
   })
 
-  test("counts the timeout from the observer's timestamp if this node has only just learned of the member", () => {
+  test("starts a newly discovered member's timeout at the observer's timestamp", () => {
     doubt(A, 5_000, {}, true)
     expect(failsAfter()).toBe(lasts(1))
   })
@@ -144,7 +144,7 @@ describe('suspicions with "refused" evidence', () => {
     expect(failsAfter()).toBe(1_000 + profile.refusedGrace)
   })
 
-  test('uses the long timeout if the refusal is reported by a node not assigned to observe the subject', () => {
+  test('uses the long timeout if a non-observer reports the refused connection', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
     expect(timers.suspected(member)).toBe(false)
     expect(failsAfter()).toBe(Math.round(unassignedTimeout(profile, SIZE)))

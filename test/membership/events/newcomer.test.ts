@@ -72,7 +72,7 @@ function pair() {
 const seen = (kept: readonly Delivered[]): string[] =>
   kept.map(({ statement, told }) => `${statement.body.name} ${told}`)
 
-test('a new node gets events from before its first link as history, and later events as live', () => {
+test('a new node receives past events as history and new events as live', () => {
   const { meet, fire, run, delivered } = pair()
   fire('before')
   meet(member, newcomer)

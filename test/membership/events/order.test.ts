@@ -27,7 +27,7 @@ function ordered() {
 const at = (seconds: number) => millis(T0 + seconds * 1_000)
 const nobody = (): boolean => false
 
-test('accepts the missing event that the buffered events are waiting for, even when the buffer is full', () => {
+test('accepts a missing predecessor when the buffer is full', () => {
   const { order, delivered } = ordered()
   let seq = 2
   while (order.take(at(0), event(seq), peer)) seq += 1
@@ -53,7 +53,7 @@ test('declares missing events lost only once no neighbour is supplying them', ()
   expect(order.expiresAt()).toBe(Number.POSITIVE_INFINITY)
 })
 
-test('does not count the time that delivery is paused towards the timeout for missing events', () => {
+test('pausing delivery also pauses the timeout for missing events', () => {
   const { order, delivered, lost } = ordered()
   order.hold()
   order.take(at(0), event(2), peer)

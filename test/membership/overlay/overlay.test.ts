@@ -78,7 +78,7 @@ test('every node has an observer, and other nodes agree that this observer may m
     for (const subject of view.successors()) expect(views[0]!.mayObserve(all[index]!, subject)).toBe(true)
 })
 
-test("accepts a node as another's observer even if its member list differs slightly from the local one", () => {
+test('the observer check tolerates small differences between member lists', () => {
   const all = nodes(60)
   const observer = all[5]!
   const subject = overlayOf(observer, all).successors()[0]!
@@ -135,7 +135,7 @@ test('a node outside the overlay rings connects to three peers, and keeps the ot
   expect(after.slice(0, 2)).toEqual(before.slice(1))
 })
 
-test('reports an overlay change when neighbours or nearby failed nodes change, and rarely otherwise', () => {
+test('the overlay version tracks changes to nearby nodes', () => {
   const all = nodes(60)
   const overlay = createOverlay(all[0]!, createNodeIndex())
   const derived = (): string => [...overlay.neighbours(), '|', ...overlay.lostNearby()].sort().join()

@@ -78,7 +78,7 @@ test('redials a join address only while a known peer is missing', () => {
   expect(joined(true)).toBeGreaterThan(0)
 })
 
-test('keeps the member list if the host was suspended for hours, but clears it if suspended for ten days', () => {
+test('clears the member list after a long host suspend, but not a short one', () => {
   const one = bench()
   const [steady, device] = [nodeNumber(1), nodeNumber(2)]
   one.hear({ kind: 'record', statement: record(steady) })

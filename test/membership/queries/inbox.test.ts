@@ -121,7 +121,7 @@ test('advances the Lamport clock from received queries but caps the jump', () =>
   expect(inbox.ltime()).toBeLessThan(2 ** 21)
 })
 
-test('accepts new queries after a fast clock is corrected, but not those from before startup', () => {
+test('accepts only new queries after a fast clock is corrected', () => {
   const lead = 7_200_000
   const inbox = createInbox(millis(T0 + lead), () => lead)
   expect(inbox.hear(millis(T0 + lead + 2_000), query({}, T0 - 1))).toBe('late')

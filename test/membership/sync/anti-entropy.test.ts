@@ -182,7 +182,7 @@ test('requests a large backlog in batches, one batch at a time', () => {
   expect(puller.backlog()).toBe(0)
 })
 
-test('deduplicates and caps the items of a sync reply, and does not mark a truncated reply as complete', () => {
+test('deduplicates and caps the items of a sync reply', () => {
   const table = createTable(createNodeIndex())
   const ids = Array.from({ length: 20 }, (_, at) => {
     const bytes = new Uint8Array(256 * 1024).fill(at)

@@ -4,43 +4,37 @@ import { bench, nodeNumber, record, vitals } from '../support.ts'
 test.each([
   [16, 16],
   [20, 0],
-])(
-  'gossips synced records only if there are few, counting all parts of a split frame (%i in, %i gossiped)',
-  (count, gossiped) => {
-    const peer = nodeNumber(1)
-    const records = Array.from({ length: count }, (_, at) => record(nodeNumber(at + 1)))
-    const statementOf = (bytes: Uint8Array) => records.find(each => each.bytes === bytes)!
-    const node = bench({ open: (_kind, bytes) => ({ kind: 'record', statement: statementOf(bytes) }) })
-    node.give({ type: 'linkUp', peer })
-    const effects = records.flatMap(({ bytes }, at) =>
-      node.give({
-        type: 'frame',
-        peer,
-        frame: { type: 'items', items: [['record', bytes]], last: false, ...(at < count - 1 && { continues: true }) },
-      }),
-    )
-    expect(effects.filter(({ type }) => type === 'publish')).toHaveLength(gossiped)
-  },
-)
+])('gossips the records of a split sync frame only if they are few (%i in, %i gossiped)', (count, gossiped) => {
+  const peer = nodeNumber(1)
+  const records = Array.from({ length: count }, (_, at) => record(nodeNumber(at + 1)))
+  const statementOf = (bytes: Uint8Array) => records.find(each => each.bytes === bytes)!
+  const node = bench({ open: (_kind, bytes) => ({ kind: 'record', statement: statementOf(bytes) }) })
+  node.give({ type: 'linkUp', peer })
+  const effects = records.flatMap(({ bytes }, at) =>
+    node.give({
+      type: 'frame',
+      peer,
+      frame: { type: 'items', items: [['record', bytes]], last: false, ...(at < count - 1 && { continues: true }) },
+    }),
+  )
+  expect(effects.filter(({ type }) => type === 'publish')).toHaveLength(gossiped)
+})
 
 test.each([
   [{ seq: 2 }, true],
   [{ seq: 3 }, false],
   [{ epoch: 2, seq: 2 }, false],
-])(
-  'assumes that a synced health report is also being gossiped only if it directly follows the known one: %o',
-  (change, isNext) => {
-    const peer = nodeNumber(1)
-    const statement = vitals(peer, change)
-    const node = bench({ open: () => ({ kind: 'vitals', statement }) })
-    node.give({ type: 'linkUp', peer })
-    node.give({ type: 'gossip', heard: { kind: 'record', statement: record(peer) } })
-    node.give({ type: 'gossip', heard: { kind: 'vitals', statement: vitals(peer) } })
-    const effects = node.give({
-      type: 'frame',
-      peer,
-      frame: { type: 'items', items: [['vitals', statement.bytes]], last: true },
-    })
-    expect(effects.filter(each => each.type === 'publish').map(each => each.nextReportOf === peer)).toEqual([isNext])
-  },
-)
+])('detects whether a synced health report is the next in sequence: %o', (change, isNext) => {
+  const peer = nodeNumber(1)
+  const statement = vitals(peer, change)
+  const node = bench({ open: () => ({ kind: 'vitals', statement }) })
+  node.give({ type: 'linkUp', peer })
+  node.give({ type: 'gossip', heard: { kind: 'record', statement: record(peer) } })
+  node.give({ type: 'gossip', heard: { kind: 'vitals', statement: vitals(peer) } })
+  const effects = node.give({
+    type: 'frame',
+    peer,
+    frame: { type: 'items', items: [['vitals', statement.bytes]], last: true },
+  })
+  expect(effects.filter(each => each.type === 'publish').map(each => each.nextReportOf === peer)).toEqual([isNext])
+})

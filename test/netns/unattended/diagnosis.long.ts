@@ -88,7 +88,7 @@ describe.skipIf(lacks(...NEEDS))(
       await allServe('v2')
     })
 
-    test('reports a failed host that exhausts the budget, then an aborted rollout that keeps that host outdated', async () => {
+    test('reports a working remedy for a failed host and for an aborted rollout', async () => {
       const { live, release, allServe } = await fleetOnV1()
       const [here, waiting, victim] = live
       await cutOff(victim, here)

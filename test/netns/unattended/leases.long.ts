@@ -58,7 +58,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
   const release = async (daemon: Daemon, name: string, run: object, source = '.'): Promise<void> =>
     expectExit(await deploy(daemon, join(box.dir, name), { name, run, source }), 0)
 
-  test('restarts a program with the new address if a DHCP lease arrives late or changes while fleetd is down', async () => {
+  test('a late or changed DHCP lease restarts the program on the new address', async () => {
     const [host, client] = hostsOn(world, lan, 2) as [Host, Host]
     setLease(host, null)
     const daemon = await box.start({ ...on(host), init: true })
@@ -76,7 +76,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
     await untilHealthy(restarted)
   })
 
-  test('a program keeps its address while the link flaps, and moves to a new lease even without a quorum', async () => {
+  test("a program's address follows a new lease but ignores link flaps", async () => {
     const hosts = hostsOn(world, lan, 3)
     const [host, client] = hosts as [Host, Host]
     const [daemon, ...others] = (await fleetOn(box, hosts, { group: 'web', flags: [] })) as [Daemon, ...Daemon[]]
@@ -101,7 +101,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
     expect(await pageAt(client, NEW_LEASE)).toEqual([addressOf(0), addressOf(0), NEW_LEASE])
   })
 
-  test('waits for a permit before moving a program to a new address if its old address still works', async () => {
+  test('moving a program off a working address requires a permit', async () => {
     const hosts = hostsOn(world, lan, 3)
     const [host, client] = hosts as [Host, Host]
     const [daemon, ...others] = (await fleetOn(box, hosts, { group: 'web', flags: [] })) as [Daemon, ...Daemon[]]

@@ -30,7 +30,7 @@ describe.skipIf(lacks(...NAMESPACES))('hosts behind NAT in a fleet of mixed vers
     ['0.2', V0_2.fleetd],
     ['this version', FLEETD],
   ])(
-    'a current host and a fleetd 0.2 host connect through a relay that runs %s, even after it restarts',
+    'a current host and a fleetd 0.2 host connect through a relay that runs %s',
     async (_version, relayProgram) => {
       const wan = world.lan()
       const [publicHost] = hostsOn(world, wan, 1)

@@ -54,7 +54,7 @@ describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has le
     expect(await returned.json('ledger', 'show', 'db')).toMatchObject({ generation: 1 })
   }, 400_000)
 
-  test('a new group gets voters even after all but one of the original members left at the same time', async () => {
+  test('a new group gets voters after most original members leave at once', async () => {
     const hosts = hostsOn(world, world.lan(), 6)
     const first = await box.fleet(3, at => ({ ...on(hosts[at]!), group: 'web' }))
     await votersBecome(first[2]!, 3)
@@ -63,7 +63,7 @@ describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has le
     await votersBecome(db[0]!, db, 'db')
   }, 400_000)
 
-  test('a new group deploys after the founder and its successor are revoked and all hosts replaced', async () => {
+  test('a new group can deploy after all original hosts are replaced', async () => {
     const hosts = hostsOn(world, world.lan(), 5)
     const [founder, heir] = (await box.fleet(2, at => ({ ...on(hosts[at]!), group: 'web' }))) as [Daemon, Daemon]
     await allSeeAlive([founder, heir])

@@ -58,7 +58,7 @@ test("a bundle installs a device's first release, and a repeat export starts no 
   await runs(device, 'v1')
 })
 
-test('deploy --export updates online hosts first, and writes no bundle if the release fails on them', async () => {
+test('deploy --export writes no bundle if the release fails on online hosts', async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('cloud', 'intermittent')
   await accepted(...deployOf(box, 'nav', 'v1'))
   await kill(hosts[1])
@@ -89,7 +89,7 @@ test('rejects an export that would bypass the budget of an active rollout', asyn
   expect(await historyOf(shore)).toEqual(['nav:v2 canary', 'nav:v1 done'])
 })
 
-test('deploying again renews a local plan that has expired, and JSON output names the offline devices', async () => {
+test('deploying again renews an expired local plan', async () => {
   const { box, shore, hosts, accepted } = await fleet('intermittent')
   await kill(hosts[0])
   const release = (expires: string) => deployOf(box, 'nav', 'v1', { rollout: { coordination: 'local', expires } })
@@ -114,7 +114,7 @@ test('rejects an invalid export before deploying anything', async () => {
   expect(await historyOf(shore)).toEqual([])
 })
 
-test('a deploy reuses the current secret versions if all devices are offline, and its bundle has no secrets', async () => {
+test('a deploy reuses the current secret versions if all devices are offline', async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('intermittent', 'intermittent')
   await kill(hosts[1])
   writeFileSync(join(box.dir, 'token'), 'correct horse')

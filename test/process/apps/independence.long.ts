@@ -48,7 +48,7 @@ test('allows draining a host only if every app on it has disruption budget left'
   for (const name of ['n1', 'n3']) expectExit(await ctl('node', 'undrain', name), 0)
 })
 
-test('stops a first release that fails after deploy --detach, keeps its logs, and deploys a fixed release', async () => {
+test('stops a failed first release that was deployed with --detach', async () => {
   const broken = { script: 'echo no queue configured; exec sleep 3600', check: 'false', rollout: IMPATIENT }
   expectExit(await deploy('worker', 'v0', broken, '--detach'), 0)
   await expect.poll(() => rolloutOf('worker'), POLL).toMatchObject({ stopped: true, cause: { code: 'host-failed' } })
@@ -99,7 +99,7 @@ test('rolls back only the broken one of three concurrent deploys, without blocki
   for (const app of good) expect(running(hosts, app)).toEqual(everywhere('v3'))
 })
 
-test('retrying a failed first deploy resets the health deadline of a program that is still running', async () => {
+test('retrying a failed first deploy resets the health deadline', async () => {
   // As in etcd, an instance of this app is healthy only once a majority of instances run and have elected a leader.
   const members = join(box.dir, 'members')
   mkdirSync(members)

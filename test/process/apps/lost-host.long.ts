@@ -5,7 +5,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { gate, POLL } from './support.ts'
 
-test('deploy reports an unknown outcome if the host running preDeploy dies, and jobs shows the result later', async () => {
+test('deploy reports an unknown outcome if the host running preDeploy dies', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const hosts = await webFleet(box, 3)

@@ -162,9 +162,7 @@ test.concurrent('rejects unauthorized, expired, replayed and stolen run requests
   expect(readFileSync(join(host.dir, 'data/shop/replays'), 'utf8')).toBe('ran\n')
 })
 
-test('killing the daemon stops its commands, and a replayed run request is still rejected after a restart', async ({
-  expect,
-}) => {
+test("a killed daemon's commands stop and cannot be replayed", async ({ expect }) => {
   const child = start('sh', '-c', 'echo $$; exec sleep 3600')
   const [closed, errors] = [once(child, 'close'), text(child.stderr)]
   const pid = Number((await once(child.stdout, 'data'))[0])
@@ -179,7 +177,7 @@ test('killing the daemon stops its commands, and a replayed run request is still
   expect(again).toMatchObject({ code: 5, stderr: expect.stringContaining('cannot be replayed') })
 })
 
-test("a command in a protected group requires an operator's consent that no deploy has used up", async ({ expect }) => {
+test("a command in a protected group requires an operator's consent", async ({ expect }) => {
   const file = join(box.dir, 'protected.yaml')
   async function applyPolicy(groups: object): Promise<void> {
     writeFileSync(file, stringify({ ...parse((await host.ctl('policy', 'show', '--yaml')).stdout), groups }))

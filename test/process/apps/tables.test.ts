@@ -112,7 +112,7 @@ test("members --wide names each app and its version on the host's line", async (
   for (const app of APPS) expect(row).toContain(`${app}=2.1`)
 })
 
-test('status counts an updated host as on target and healthy during a rollout, and reports no problem', async () => {
+test('status shows an updated host as healthy during a rollout', async () => {
   const text = await ctl('status', 'storefront')
   expect(text).toMatch(new RegExp(`^storefront +${GROUP} +${NEW} +1/3 +3/3 `, 'm'))
   expect(text).not.toContain('storefront on ')

@@ -19,7 +19,7 @@ afterAll(() => box?.close())
 const ctl = (...args: string[]) => hosts[0].ctl(...args)
 const deploy = (app: string, version: string, options: ReleaseOptions) => ctl(...deployOf(box, app, version, options))
 
-test('a backup that is restored after a purge survives a restart of fleetd, a reinstall and a failed deploy', async () => {
+test('an earlier purge does not delete a restored backup', async () => {
   expectExit(await deploy('db', 'v1', { placement: { hosts: ['n1'] } }), 0)
   expectExit(await ctl('undeploy', 'db', '--purge'), 0)
   const backups = hosts.map(({ dir }) => join(writeFiles(join(dir, 'data/db'), { backup: 'rows' }), 'backup'))
@@ -37,7 +37,7 @@ test('a backup that is restored after a purge survives a restart of fleetd, a re
   expect(backups.filter(existsSync)).toEqual([])
 })
 
-test('can move or undeploy an app whose only host is down, and the host catches up when it returns', async () => {
+test('can move or undeploy an app whose only host is down', async () => {
   for (const app of ['queue', 'cache']) expectExit(await deploy(app, 'v1', { placement: { hosts: ['n2'] } }), 0)
   const [{ pid }] = startsOf(hosts[2]!, 'queue') as [{ pid: number; version: string }]
   hosts[2]!.kill('SIGKILL')
@@ -52,7 +52,7 @@ test('can move or undeploy an app whose only host is down, and the host catches 
   await expect.poll(() => hosts.map(host => running([host], 'cache')), POLL).toEqual([[], ['v1'], []])
 })
 
-test('a host that has just stopped answering does not stop a deploy, and catches up when it returns', async () => {
+test('a newly unresponsive host does not block a deploy', async () => {
   hosts[2]!.kill('SIGSTOP')
   const result = await deploy('shop', 'v1', {})
   expectExit(result, 0)

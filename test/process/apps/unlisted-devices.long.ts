@@ -78,7 +78,7 @@ test('keeps the old release and reports why if the device lacks a required secre
   expect(running([device], 'log')).toEqual(['v1'])
 })
 
-test('a device that comes online gets the latest release and its secret, and reverts an undone rollout', async () => {
+test('a device that comes online catches up on deploys and rollbacks', async () => {
   await kill(device)
   shore = await shore.restart()
   expectExit(await shore.ctl('rollout', 'undo', '--group', 'web', '--app', 'radio', '--detach'), 0)

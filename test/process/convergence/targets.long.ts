@@ -45,27 +45,21 @@ test("doctor does not flag hosts outside the rollout's selector", LONG, async ()
   await group.roll('v2')
 })
 
-test(
-  'doctor lists a canary as pending during the rollout, and as a warning with a remedy after an abort',
-  LONG,
-  async () => {
-    await group.roll('v3', '--canary', '1', '--soak', '1h', '--detach')
-    await group.untilPhase('soaking')
-    await untilPrinted('pending  targets: n0 does not run shop:v2', 'doctor')
-    expect((await targetsCheck()).findings).toEqual([])
+test('doctor warns about a canary only once the rollout is aborted', LONG, async () => {
+  await group.roll('v3', '--canary', '1', '--soak', '1h', '--detach')
+  await group.untilPhase('soaking')
+  await untilPrinted('pending  targets: n0 does not run shop:v2', 'doctor')
+  expect((await targetsCheck()).findings).toEqual([])
 
-    expectExit(await group.ctl('rollout', 'abort'), 0)
-    const { findings } = await targetsCheck()
-    expect(findings).toMatchObject([
-      { severity: 'warning', what: expect.stringMatching(/^n0 does not .* was aborted/) },
-    ])
-    expect(await group.ctl('divergence')).toMatchObject({ code: 1, stdout: expect.stringMatching(/n0 runs .*aborted/) })
-    expect((await group.ctl('status')).stdout).toMatch(/app on n0: it runs shop:v3: generation \d+ was aborted/)
-    expectExit(await group.ctl(...findings[0]!.run.split(' ').slice(1)), 0)
-    await group.untilRunning('v2', 'v2', 'v2')
-    await untilPrinted('targets: every live member runs its target', 'doctor')
-  },
-)
+  expectExit(await group.ctl('rollout', 'abort'), 0)
+  const { findings } = await targetsCheck()
+  expect(findings).toMatchObject([{ severity: 'warning', what: expect.stringMatching(/^n0 does not .* was aborted/) }])
+  expect(await group.ctl('divergence')).toMatchObject({ code: 1, stdout: expect.stringMatching(/n0 runs .*aborted/) })
+  expect((await group.ctl('status')).stdout).toMatch(/app on n0: it runs shop:v3: generation \d+ was aborted/)
+  expectExit(await group.ctl(...findings[0]!.run.split(' ').slice(1)), 0)
+  await group.untilRunning('v2', 'v2', 'v2')
+  await untilPrinted('targets: every live member runs its target', 'doctor')
+})
 
 test('reports a host that dies during a rollout, and then counts it as skipped', LONG, async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--max-unavailable', '2', '--deadline', '8s', '--detach')

@@ -24,23 +24,19 @@ test('rejects undo if every earlier rollout used the same image', LONG, async ()
   expect(undo.stderr).toContain('it rolled out shop:v1 again, and there is no previous image')
 })
 
-test(
-  'after two rollouts of v2, the API rejects a plain undo order, but fleetctl undo returns to v1',
-  LONG,
-  async () => {
-    await group.roll('v2')
-    await group.roll('v2')
-    await expect(sendUndoOrder(4)).rejects.toThrow(
-      'to go back to shop:v1, run "fleetctl rollout undo --group web --to 2"',
-    )
+test('fleetctl rollout undo returns to v1 after two rollouts of v2', LONG, async () => {
+  await group.roll('v2')
+  await group.roll('v2')
+  await expect(sendUndoOrder(4)).rejects.toThrow(
+    'to go back to shop:v1, run "fleetctl rollout undo --group web --to 2"',
+  )
 
-    const undo = await group.ctl('--format', 'json', 'rollout', 'undo')
-    expectExit(undo, 0)
-    expect(JSON.parse(undo.stdout)).toMatchObject({ generation: 5, image: { version: 'shop:v1' } })
-    await group.untilPhase('done')
-    await group.untilRunning('v1', 'v1')
-  },
-)
+  const undo = await group.ctl('--format', 'json', 'rollout', 'undo')
+  expectExit(undo, 0)
+  expect(JSON.parse(undo.stdout)).toMatchObject({ generation: 5, image: { version: 'shop:v1' } })
+  await group.untilPhase('done')
+  await group.untilRunning('v1', 'v1')
+})
 
 /** Sends an undo order directly to the API, as the web UI and older versions of fleetctl do. */
 async function sendUndoOrder(generation: number): Promise<unknown> {

@@ -105,29 +105,25 @@ test('a failed deploy prints its cause once and confirms that the previous relea
   expect(failed.stderr).toMatch(/was rolled back\nreported:v1 is back and healthy on 2 hosts\n$/)
 })
 
-test(
-  'reducing the number of replicas reports which replica stops, and does not restart the remaining one',
-  LONG,
-  async () => {
-    const app = await appNamed('scaled')
-    expectExit(await app.deploy('up'), 0)
-    const pid = await bodyAt(0, app.port, '/pid')
-    expect((await hosts[0].ctl('scale', 'scaled', '1', '--dry-run')).stdout).toMatch(/^stops on: n[01]$/m)
-    expectExit(await hosts[0].ctl('scale', 'scaled', '2'), 0)
-    expect((await hosts[0].ctl('scale', 'scaled', '2')).stdout).toContain('nothing to do')
+test('scaling down does not restart the remaining replica', LONG, async () => {
+  const app = await appNamed('scaled')
+  expectExit(await app.deploy('up'), 0)
+  const pid = await bodyAt(0, app.port, '/pid')
+  expect((await hosts[0].ctl('scale', 'scaled', '1', '--dry-run')).stdout).toMatch(/^stops on: n[01]$/m)
+  expectExit(await hosts[0].ctl('scale', 'scaled', '2'), 0)
+  expect((await hosts[0].ctl('scale', 'scaled', '2')).stdout).toContain('nothing to do')
 
-    const file = { placement: { replicas: 1, hosts: ['n0'] } }
-    expect((await app.deploy('up', file, '--dry-run')).stdout).toContain('stops on: n1')
-    const moved = await app.deploy('up', file)
-    expectExit(moved, 0)
-    expect(moved.stdout).toContain('placement: 1 replica among n0, failover after 1m\nscaled stops on n1 ')
-    await eventually('ps to list only n0', async () =>
-      /^APP.*\nscaled +web +n0 .*\n$/.test((await hosts[0].ctl('ps', 'scaled')).stdout),
-    )
-    expect((await app.deploy('up', file)).stdout).toContain('nothing to do')
-    expect(await bodyAt(0, app.port, '/pid')).toBe(pid)
-  },
-)
+  const file = { placement: { replicas: 1, hosts: ['n0'] } }
+  expect((await app.deploy('up', file, '--dry-run')).stdout).toContain('stops on: n1')
+  const moved = await app.deploy('up', file)
+  expectExit(moved, 0)
+  expect(moved.stdout).toContain('placement: 1 replica among n0, failover after 1m\nscaled stops on n1 ')
+  await eventually('ps to list only n0', async () =>
+    /^APP.*\nscaled +web +n0 .*\n$/.test((await hosts[0].ctl('ps', 'scaled')).stdout),
+  )
+  expect((await app.deploy('up', file)).stdout).toContain('nothing to do')
+  expect(await bodyAt(0, app.port, '/pid')).toBe(pid)
+})
 
 test('deploy, status and doctor warn that an app still runs on a host excluded by rollout.select', LONG, async () => {
   const app = await appNamed('narrowed')
@@ -252,7 +248,7 @@ test.skipIf(lacks('root')).each([
   expect(await state()).toEqual(before)
 })
 
-test('a host that joins later gets the releases that select it, and runs them again after a reboot', LONG, async () => {
+test('a host that joins later runs the releases that select it', LONG, async () => {
   const everywhere = await appNamed('everywhere')
   const selected = await appNamed('selected')
   expectExit(await everywhere.deploy('all'), 0)

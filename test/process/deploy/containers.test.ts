@@ -87,7 +87,7 @@ describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
     return port
   }
 
-  test('upgrades, rolls back, re-adopts, scales and undeploys a container from an oci-archive', async () => {
+  test('manages the whole lifecycle of a container from an oci-archive', async () => {
     const port = await deployUpgradeAndFail('archive', async version => {
       await writeFiles(join(box.dir, 'apps'), { 'image.tar': await tarOf(await imageOf(version)) })
       return 'oci-archive:image.tar'
@@ -133,7 +133,7 @@ describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
     expect(await answers(port)).toEqual(['v3', 'v3'])
   })
 
-  test('runs a pushed and signed image in a host-configured layer that mounts a file from the host', async () => {
+  test('runs a pushed image in a host-configured layer', async () => {
     const port = await freePort()
     const page = join(box.dir, 'page.html')
     await writeFile(page, 'from the host', { mode: 0o644 })

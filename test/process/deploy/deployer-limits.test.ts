@@ -242,7 +242,7 @@ describe("a deployer's signature", () => {
   })
 })
 
-test('a deployer can list and use its own secrets, but cannot get another secret by giving it an allowed name', async () => {
+test('a deployer can list and use only its own secrets', async () => {
   for (const name of ['SHOP_TOKEN', 'ROOT_TOKEN']) {
     writeFileSync(join(box.dir, name), `value of ${name}`)
     await daemon.json('secret', 'set', name, '--group', 'web', '--from-file', join(box.dir, name))

@@ -68,7 +68,7 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     await runsEverywhere('shop:1')
   }, 120_000)
 
-  test("reads the app's logs, which show that the deployed files came from the runner, not from the host", async () => {
+  test('reads the logs of the app deployed from the runner', async () => {
     const logs = await succeeds('logs', 'shop')
     expect(logs.match(/first from the runner/g)).toHaveLength(2)
     expect(logs).not.toContain('decoy')

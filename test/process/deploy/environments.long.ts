@@ -95,7 +95,7 @@ test('one version goes to staging and then to production, each with its own sett
   expect(await outputOf(productionPipeline('deploy', '--version', 'c1'))).toContain('nothing to do')
 })
 
-test('rejects reusing a version with different files, or with different settings in one group', async () => {
+test('rejects reusing a version for a different release', async () => {
   checkOut('two')
   await outputOf(operator('deploy', '--env', 'staging', '--version', 'c2'))
   checkOut('three')
@@ -110,7 +110,7 @@ test('rejects reusing a version with different files, or with different settings
   })
 })
 
-test("deploys a rotated secret without changing the app's version, and rolls each group back separately", async () => {
+test("deploys a rotated secret without changing the app's version", async () => {
   checkOut('one')
   const before = await targetIn('--group', 'web')
   await setToken('rotated-token')
@@ -124,7 +124,7 @@ test("deploys a rotated secret without changing the app's version, and rolls eac
   await expectRunning(STAGING, 'one debug test-token')
 })
 
-test("name:version resolves to the release of the rollout's group, and also works as a fleet:// source", async () => {
+test("name:version resolves to the release in the rollout's group", async () => {
   const [staging, production] = await Promise.all([targetIn('--env', 'staging'), targetIn('--group', 'web')])
   const plan = (group: string): Promise<string> =>
     outputOf(
@@ -149,7 +149,7 @@ test("name:version resolves to the release of the rollout's group, and also work
   expect(await outputOf(productionPipeline('deploy', '--version', 'c1'))).toContain('nothing to do')
 })
 
-test('an ambiguous image name requires a digest, and removing a release keeps files that other releases use', async () => {
+test('releases that share a name are exported and removed by digest', async () => {
   const bundle = join(box.dir, 'shop.bundle')
   expect(await operator('image', 'export', 'shop:c1', '--output', bundle)).toMatchObject({
     code: 6,

@@ -26,7 +26,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer under disk faults and garb
     await site?.close()
   })
 
-  test("a transfer completes after its only reachable source replaces a corrupt chunk with a peer's copy", async () => {
+  test('a transfer completes once its only source repairs a corrupt chunk', async () => {
     const image = await site.build(0, 'rotten', noise(4))
     expect((await fetchImage(site.daemons[1]!, image)).code).toBe(0)
     site.part([0], [2])

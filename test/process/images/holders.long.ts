@@ -12,7 +12,7 @@ beforeAll(async () => {
 }, 90_000)
 afterAll(() => box?.close())
 
-test('deploy --detach warns if only one member has the image, and the rollout waits while that member is down', async () => {
+test('deploy --detach warns if only one member has the image', async () => {
   const file = { name: 'blog', group: 'web', run: { command: ['sleep', '3600'] } }
   const deployed = await deploy(fleet.builder(), fleet.source('blog', 4_000_000), file, '--detach')
   expectExit(deployed, 0)

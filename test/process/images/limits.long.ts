@@ -83,7 +83,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer bandwidth limits', () => {
     expectWithin(rate, 400 * KIB + 40_000)
   }, 600_000)
 
-  test('stops cross-zone transfers once --zone-budget is used up, even across a restart, until it is raised', async () => {
+  test('stops cross-zone transfers while --zone-budget is used up', async () => {
     const image = await site.build(0, 'budget', noise(2))
     const budget = 1024 * KIB
     await configure(2, { zoneBudget: `${budget}/24h` })

@@ -11,7 +11,7 @@ const APP_UID = '1234'
 const SOURCE = 'oci-archive:image.tar'
 
 test.skipIf(lacks('root', ...PODMAN_NEEDS))(
-  "deploy warns if a program shares a container's uid and can read its secrets or redirect its volumes",
+  'deploy warns if a shared uid exposes a container to another program',
   async () => {
     const closePodman = await privatePodman({ hasNetwork: false })
     const box = await sandbox()

@@ -76,7 +76,7 @@ test('doctor reports a single-use invite that two partitioned members both accep
 }, 240_000)
 
 test(
-  'lists and revokes invites from fleetd 0.1, and warns about 0.1 daemons without disrupting them',
+  'lists and revokes invites from fleetd 0.1',
   async () => {
     await buildOldRelease()
     const box = await newSandbox()

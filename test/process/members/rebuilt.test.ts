@@ -5,7 +5,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { findings, invite, lists, stop } from './support.ts'
 
-test("commands resolve a rebuilt host's name to its new ID, and its old ID fires no failure events", async () => {
+test("a rebuilt host's new ID takes over its name without failure events", async () => {
   const box = await sandbox()
   onTestFinished(box.close)
   const file = join(box.dir, 'events')

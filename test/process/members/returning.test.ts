@@ -5,7 +5,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { expiryOf, invite, lists, stop } from './support.ts'
 
-test('a member that left can rejoin after its invite has expired, even through members that never met it', async () => {
+test('a former member can rejoin even though its invite has expired', async () => {
   const box = await sandbox()
   onTestFinished(box.close)
   let a = await box.start({ name: 'a', init: true, flags: ['--reap-after', '1s'] })

@@ -156,13 +156,13 @@ test("a host that changes its group stops the old group's app, keeps its data an
   expect(dataOn(2)).toBe('row\n')
 })
 
-test("--purge deletes the data that a moved replica left behind, but only on hosts in the app's group", async () => {
+test("--purge deletes a moved replica's old data only within the app's group", async () => {
   await ctl('undeploy', 'database', '--purge')
   expect(() => dataOn(1)).toThrow(/ENOENT/)
   expect(dataOn(2)).toBe('row\n')
 })
 
-test('a leaving host serves until its replica has moved, or leaves at once if the replica cannot move', async () => {
+test('a leaving host waits for its replica to move, if a move is possible', async () => {
   expectExit(await worker.deploy({ placement: { replicas: 1, hosts: ['n1', 'n3'] } }), 0)
   const [from] = (await worker.settlesOn(1)) as [number]
   const to = from === 1 ? 3 : 1

@@ -28,7 +28,7 @@ test("requires two peers to confirm a node's health, not counting unreachable pe
   expect(await asks([], false)).toBe(true)
 })
 
-test('a host with no peers and no quorum counts as confirmed healthy only under a local plan', async () => {
+test('an isolated host is confirmed healthy only under a local plan', async () => {
   expect(await asks([], false, false)).toBe(false)
   expect(await asks([], true, false)).toBe(true)
 })

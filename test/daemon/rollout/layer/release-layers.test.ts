@@ -5,7 +5,7 @@ import { labels } from '../../../rollout/ledger/formats.ts'
 import { group, placedOn } from '../../../rollout/ledger/group.ts'
 import { quiet } from '../../network/support.ts'
 
-test("a host that is assigned a replica sets up the app even if the release's selector excludes that host", async () => {
+test("a replica assignment overrides the release's host selector", async () => {
   const node = NODES[0]!
   const create = vi.fn(async () => undefined)
   const layers = createReleaseLayers({

@@ -51,7 +51,7 @@ test('reports an unhealthy host outside the roster that uses up the budget', () 
   expect(rollout({ 3: FAILING }).message).toContain('the budget of 1 is used up: n3 fails its checks')
 })
 
-test('reports a failed permit holder as a blocker if it uses up the budget or is the last host to update', () => {
+test('reports a failed permit holder that blocks the rollout', () => {
   expect(rollout({ 0: FAILED }, [grant(0)]).message).toContain('n0 is down and holds permit 1')
   expect(rollout({ 0: FAILED }, [grant(0)], { roster: [NODES[0]!], maxUnavailable: 2 }).message).toContain(
     'the rollout is waiting for hosts that are out of service: n0 is down and holds permit 1',
@@ -68,7 +68,7 @@ test("reports a failed host that uses up its zone's budget", () => {
   expect(rollout({ 3: FAILED }, [], { maxUnavailable: 2, zones }).message).toContain('1 per zone is used up: n3')
 })
 
-test("the suggested write-off command uses the node id if a live host has the failed permit holder's name", () => {
+test('suggests a write-off by node id when the host name is ambiguous', () => {
   expect(rollout({ 0: FAILED, 3: { name: 'n0' } }, [grant(0)]).message).toContain(`write-off ${NODES[0]} `)
 })
 

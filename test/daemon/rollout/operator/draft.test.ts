@@ -14,7 +14,7 @@ test('lists the irreversible image of an aborted rollout', async () => {
   expect(draft.abortedIrreversible).toEqual([image('v2')])
 })
 
-test('reports an aborted irreversible image to a plan that goes back past it, also after a later rollout', async () => {
+test('detects a rollback past an aborted irreversible rollout', async () => {
   const ledger = group().roll('v1').start('v2', { reversible: false }).step(NODES[0]!).order('abort').roll('v3')
   ledger.start('v4').order('abort').roll('v5')
   expect((await draftFor(ledger, 'v1')).goesBackPast).toBe('v2')

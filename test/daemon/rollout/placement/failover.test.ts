@@ -6,7 +6,7 @@ import { NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
 import { group } from '../../../rollout/ledger/group.ts'
 import { quiet } from '../../network/support.ts'
 
-test('clearing the tag pattern cache during a failover check does not move a correctly placed replica', async () => {
+test('clearing the tag pattern cache does not cause a failover', async () => {
   const [first, second] = [NODES[0]!, NODES[1]!]
   const placed = (disk: string) => ({
     placement: { replicas: 1, tags: [['disk', disk]] as [string, string][], hosts: [], failover: null },

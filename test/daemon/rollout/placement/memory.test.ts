@@ -80,7 +80,7 @@ test('skips the memory check for a host that is down or does not report its memo
   await expect(deploy(ledger, 600, null, { a: { status: 'failed' } })).resolves.toBeDefined()
 })
 
-test('moves a replica whose new release needs more memory than its host has free, unless the replica has data', async () => {
+test("moves a replica that outgrows its host's memory, unless the replica has data", async () => {
   const ledger = withDatabase(placedOn(A)).roll('app-300', placedOn(A))
   expect((await deploy(ledger, 400, replicas(1))).change).toEqual({})
   expect((await deploy(ledger, 600, replicas(1))).change.assignment).toEqual([B])
