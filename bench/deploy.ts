@@ -1,6 +1,7 @@
-// Times `fleetctl deploy` of this project's node_modules to a second host, and compares it with rsync plus sync.
-// Also times updates of a small app, with a short and a long check interval.
-// `--rows small,first,changed,large` chooses the rows; `large` takes minutes. Only a run of all rows is recorded.
+// Times `fleetctl deploy` of this project's node_modules to a second host, compared with `rsync` followed by `sync`.
+// Also times updates of a small app, with a short and a long health check interval.
+// `--rows small,first,changed,large` selects the measurements, each a row of the report. `large` takes minutes. Results
+// are saved only if all rows are selected.
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -35,7 +36,7 @@ if (ROWS.every(row => rows.includes(row))) report('deploy', figures)
 else for (const { what, value, unit, held } of figures) console.log(what, value.toFixed(2), unit, held ?? '')
 
 async function treeDeploys(): Promise<void> {
-  // Always run the first deploy: the `changed` row updates its release, and the `large` row is compared with its time.
+  // Always run the first deploy. The `changed` row updates that release, and `large` uses its duration as a baseline.
   const firstSeconds = await withTree(1, async (pair, dir) => {
     const seconds = await firstDeploy('first deploy', pair, dir, MAX_FIRST_RATIO)
     if (rows.includes('changed')) await changedDeploy('one file changed', pair, dir)

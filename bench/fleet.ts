@@ -1,4 +1,4 @@
-// Many real daemons on one machine form one fleet and complete one `fleetctl deploy`, for each of several sizes:
+// For each of several fleet sizes, starts that many real daemons on one machine and measures one `fleetctl deploy`:
 // `npm run bench -- fleet [--count 10,100] [--profile lan] [--rest 65]`.
 import { cpus } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -16,7 +16,10 @@ const { values } = parseArgs({
   options: {
     count: { type: 'string', default: DEFAULT_COUNTS },
     profile: { type: 'string' },
-    /** Seconds to wait after the last join. Members need a minute to close spare links and gossip audit log heads. */
+    /**
+     * How long to wait after the last join, in seconds. Members need a minute to close their unused connections and to
+     * gossip the heads of their audit logs.
+     */
     rest: { type: 'string', default: '65' },
   },
 })

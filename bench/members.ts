@@ -24,7 +24,7 @@ const FLAGS = ['--profile', 'lan', '--log-level', 'info']
 
 type Statuses = ReadonlyMap<string, string>
 
-/** One build's daemons, and what was measured on them. Deliveries are in milliseconds, the rest in seconds. */
+/** One build's daemons and their measurements. Event delivery times are in milliseconds, other times in seconds. */
 interface Fleet {
   startLast(): Promise<Daemon>
   readonly daemons: Daemon[]
@@ -72,7 +72,7 @@ function withinTarget(_released: number, value: number): Pick<Figure, 'target' |
   return { target: `within ${TARGET_SECONDS}`, held: value <= TARGET_SECONDS }
 }
 
-/** Starts all daemons but the last. Polling them also warms up their APIs, so that loading time is not measured. */
+/** Starts all daemons but the last. Polling them also loads their API code, which keeps that out of the timings. */
 async function startFleet({ fleetd }: Build, box: Sandbox): Promise<Fleet> {
   const options = { program: fleetd, flags: FLAGS }
   const daemons = await box.fleet(COUNT - 1, () => options)
@@ -117,7 +117,7 @@ async function refute(daemons: readonly Daemon[]): Promise<number> {
   return since(continued)
 }
 
-/** Subscribes to every daemon's events. The returned function sends an event and gives each daemon's latency. */
+/** Subscribes to all daemons' events. Returns a function that sends an event and times its arrival at each daemon. */
 function eventSender(daemons: readonly Daemon[]): (serial: number) => Promise<number[]> {
   const arrivals = new Map<string, number[]>()
   const follow = async (daemon: Daemon): Promise<void> => {

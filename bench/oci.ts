@@ -76,8 +76,8 @@ function atMost(limit: number, value: number): Pick<Figure, 'target' | 'held'> {
 interface Push {
   readonly seconds: number
   /**
-   * The slowest response to `GET /v2/` during the push. fleetd's probes run on the same event loop as its registry, so
-   * they can be delayed as long.
+   * The slowest response to `GET /v2/` during the push. fleetd's probes share an event loop with its registry, so they
+   * may suffer the same delay.
    */
   readonly waitMs: number
 }

@@ -20,7 +20,7 @@ const { values } = parseArgs({
   options: {
     count: { type: 'string', default: '50' },
     budget: { type: 'string', default: '5' },
-    /** In seconds. The default matches that of `fleetctl rollout start`. */
+    /** The minimum healthy period, in seconds. The default is the same as in `fleetctl rollout start`. */
     'min-healthy': { type: 'string', default: '30' },
     /** Runs only one variant: fleetd, ansible, simulated or largest. */
     only: { type: 'string' },
@@ -53,6 +53,6 @@ if (wanted('ansible')) {
     }
   }
 }
-// The budgets are 5% of 1,000 hosts, and 25% of the 4,096 hosts that a plan can name at most.
+// The budgets are 5% of 1,000 hosts and 25% of 4,096 hosts, which is the maximum size of a plan.
 if (wanted('simulated')) report('rollout-simulated', simulate({ ...setting, count: 1_000, budget: 50 }, TARGET))
 if (wanted('largest')) report('rollout-largest', simulate({ ...setting, count: 4_096, budget: 1_024 }, TARGET))

@@ -1,4 +1,4 @@
-// Measures how long one real daemon blocks its event loop with thousands of mock members, 10% of them failed:
+// Measures the event loop stalls of one real daemon in a fleet of thousands of mock members, 10% of which have failed:
 // `npm run bench -- scale [--members 16,4096] [--rollout-seconds 90] [--profiles DIR]`.
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'

@@ -33,7 +33,7 @@ const { values } = parseArgs({
 const results = join(import.meta.dirname, 'results')
 // Write the bundle inside node_modules, so that its external imports resolve.
 const bundle = join(import.meta.dirname, `../node_modules/.bench-sim-${process.pid}.mjs`)
-// Bundle instead of using tsx, whose wrappers that preserve function names double the simulator's run time.
+// Bundle instead of using tsx. tsx wraps functions to preserve their names, which doubles the simulator's run time.
 await build({
   entryPoints: [join(import.meta.dirname, 'sim/run.ts')],
   bundle: true,

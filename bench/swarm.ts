@@ -18,8 +18,8 @@ interface Setting {
   readonly mbit: number
   readonly contenders: readonly string[]
   /**
-   * The target: fleetd's median time is at most the median of `rival`, and at most the theoretical minimum T*
-   * multiplied by `times`.
+   * The performance target. fleetd's median time must exceed neither the median time of `rival` nor the theoretical
+   * minimum T* multiplied by `times`.
    */
   readonly aim: { readonly rival: string; readonly times?: number }
 }

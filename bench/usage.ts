@@ -6,13 +6,13 @@ import { cpus } from 'node:os'
 const TICKS_PER_SECOND = 100
 
 /**
- * How long a new fleet needs to become idle. Spare connections close after 30 s, and garbage is first collected after
- * 60 s. The last startup work is gossiping network coordinates: in a fleet of up to ten members, every member has sent
- * its first two within two minutes.
+ * How long a new fleet needs to become idle. Unused connections close after 30 s, and garbage is first collected after
+ * 60 s. Network coordinates take longest: in a fleet of up to ten members, each member gossips its first two coordinate
+ * updates within two minutes.
  */
 export const SETTLE_SECONDS = 125
 
-/** User and system time of these processes together: fields 14 and 15 of /proc/PID/stat, see proc(5). */
+/** Returns the total user and system CPU time of the processes, from fields 14 and 15 of /proc/PID/stat (proc(5)). */
 export function cpuSeconds(...pids: readonly number[]): number {
   return sum(
     pids.map(pid => {
@@ -22,7 +22,7 @@ export function cpuSeconds(...pids: readonly number[]): number {
   )
 }
 
-/** Like `cpuSeconds`, but with the nanosecond precision that idle processes need. Excludes exited threads. */
+/** Like `cpuSeconds`, but with nanosecond precision, for measuring idle processes. Excludes exited threads. */
 export function liveCpuSeconds(...pids: readonly number[]): number {
   const threads = pids.flatMap(pid => readdirSync(`/proc/${pid}/task`).map(id => `/proc/${pid}/task/${id}`))
   return sum(threads.map(thread => Number.parseInt(readFileSync(`${thread}/schedstat`, 'utf8'), 10))) / 1e9

@@ -35,7 +35,7 @@ export interface Context {
   readonly live: boolean
   /** The terminal's width in columns. Undefined if output should not be wrapped. */
   readonly width: number | undefined
-  /** The key's path, or `KEY_IN_VARIABLE`. Safe to print. */
+  /** The path of the user's key file, or the placeholder `KEY_IN_VARIABLE`. It is safe to print. */
   readonly keyFile: string
   /** Aborts on Ctrl-C, or when an explicit --timeout expires. */
   readonly signal: AbortSignal

@@ -16,7 +16,7 @@ export const forApp =
 export interface Flag {
   readonly flags: string
   readonly help: string
-  /** Parses the value. A repeated flag also gets its previous result. Throws `InvalidArgumentError`. */
+  /** Parses the value, or throws `InvalidArgumentError`. For a repeated flag, `before` is the previous result. */
   readonly parse?: (text: string, before?: never) => unknown
   readonly required?: true
   /** The heading under which --help lists this flag. Defaults to "Options". */

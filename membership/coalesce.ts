@@ -11,7 +11,7 @@ export interface CoalescePeriods {
 /** The defaults of Serf's agent (command/agent/config.go, QuiescentPeriod and CoalescePeriod). */
 export const COALESCE: CoalescePeriods = { quiescent: 1_000, period: 3_000 }
 
-/** The maximum number of pending keys. Adding another key flushes all pending items. */
+/** The maximum number of pending keys. Adding a key beyond this limit flushes all pending items. */
 const MAX_KEYS = 4_096
 
 /**

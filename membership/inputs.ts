@@ -114,7 +114,7 @@ export function createInputHandler(components: Components): (now: Millis, input:
         neighbourhood.invalidate()
         localNode.leave(now)
         author.publishOwn(now)
-        // Gossip may wait for its next heartbeat, so also send the leave record directly to the neighbours.
+        // Gossip may be delayed until the next gossip heartbeat, so also send the leave record directly to neighbours.
         const goodbye: Item = ['record', table.entries.get(self)!.record.bytes]
         for (const peer of redial.links().keys()) output.send(peer, { type: 'items', items: [goodbye], last: false })
         return

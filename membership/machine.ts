@@ -26,16 +26,15 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   const { book, redial, neighbours, version } = components.neighbourhood
   const handle = createInputHandler(components)
 
-  /** Handles a pause of this process. It could hear nothing meanwhile, so the silence counts against no member. */
+  /** Handles the end of a pause of this process. Members are not suspected for being silent during the pause. */
   const resume = (now: Millis, paused: number): void => {
     detector.forget(now)
     timers.postpone(now, paused + profile.probeInterval)
     absence.paused(now, paused)
   }
   /**
-   * Returns the earliest wake time of the detector, the indirect probes and the sync scheduler. For a gossip input the
-   * cached result is reused, unless the overlay changed or a member failed. Gossip cannot otherwise bring the time
-   * forward.
+   * Returns the earliest wake time of the detector, the indirect probes and the sync scheduler. A gossip input can make
+   * that time earlier only by changing the overlay or failing a member, so other gossip reuses the cached result.
    */
   const watchedAt = (input: MembershipInput): number => {
     if (input.type !== 'gossip' || watched?.version !== version())
@@ -76,7 +75,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       else if (input.type === 'heard' && !isSuspected(tracker.members.get(input.peer))) {
         // Fast path: all traffic from a peer lands here, and changes no status.
         tracker.heard(now, input.peer)
-        // Once all of a round's heartbeats have arrived, none can become overdue, so postpone the wake timer.
+        // If this was the last heartbeat expected in the round, none can become overdue, so postpone the wake timer.
         const isPostponed = now < askedToWake && watched?.at === askedToWake && detector.nextAt() > askedToWake
         return isPostponed ? arm(now, input, effects) : effects
       }

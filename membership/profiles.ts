@@ -19,9 +19,9 @@ export interface Profile {
    */
   readonly relays: number
   /**
-   * Timeout of a TCP probe, which checks the host of a silent daemon. Several connections are attempted within it, so
-   * that one lost packet does not decide. Too short mistakes a lossy path for a dead host; longer detects dead hosts
-   * later.
+   * The timeout of a TCP probe, which checks the host of a silent daemon. A probe attempts several connections, so that
+   * one lost packet cannot fail it. If the timeout is too short, a lossy path looks like a dead host. A longer one
+   * detects dead hosts later.
    */
   readonly tcpProbeTimeout: number
   /**
@@ -58,19 +58,19 @@ export interface Profile {
   readonly redialFirst: number
   readonly redialLast: number
   /**
-   * How long to keep a link that the overlay no longer wants, so that a brief change causes no reconnect. Longer keeps
-   * more sockets open under churn.
+   * How long to keep a link that the overlay no longer wants, so that a brief change causes no reconnect. A longer
+   * period keeps more sockets open under churn.
    */
   readonly unwantedGrace: number
   /**
-   * Minimum interval between this node's health reports; the last of a burst is always sent. A shorter interval shows
-   * progress and health sooner, but each report is gossiped to every member. An intermittent node reports a new image
-   * without waiting, and every node does so when it withdraws or restores a service.
+   * The minimum interval between this node's health reports; the last of a burst is always sent. A shorter interval
+   * shows progress and health sooner, but each report is gossiped to every member. The interval does not apply when a
+   * node withdraws or restores a service, or when an intermittent node runs a new image.
    */
   readonly vitalsInterval: number
   /**
-   * How often an intermittent member announces itself. It is `away` after twice this long in silence. Shorter detects
-   * absence sooner, but each announcement goes to every member and wakes the node's radio.
+   * How often an intermittent member announces itself. It becomes `away` after two intervals of silence. A shorter
+   * interval detects absence sooner, but each announcement goes to every member and wakes the node's radio.
    */
   readonly announceInterval: number
   /** How long failed and left members stay listed. A failed member counts against its apps' budgets until then. */

@@ -3,7 +3,7 @@
 export interface Elf {
   /** The target architecture, from the ELF header's e_machine field. */
   readonly machine: number
-  /** The shared libraries that it loads, such as `libc.so.6`. */
+  /** The shared libraries that the file loads, such as `libc.so.6`. */
   readonly libraries: readonly string[]
   /** The symbol versions that the file needs from its libraries, such as `GLIBC_2.28`. */
   readonly versions: readonly string[]
@@ -12,7 +12,7 @@ export interface Elf {
 interface Section {
   readonly type: number
   readonly bytes: Buffer
-  /** The index of its string table. */
+  /** The index of the section that holds this section's string table. */
   readonly link: number
 }
 

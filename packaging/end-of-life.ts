@@ -7,7 +7,8 @@ const LAST_DAYS: Readonly<Record<number, string>> = {
 }
 
 /**
- * Returns a Node version's end-of-life date. From 26 on, Node N is released in April 20N and supported for three years.
+ * Returns a Node version's end-of-life date. From Node 26 on, version N is released in April of the year 2000 + N and
+ * is supported for three years.
  */
 const lastDayOf = (major: number): string => LAST_DAYS[major] ?? `${2003 + major}-04-30`
 

@@ -22,7 +22,7 @@ const SHIPPED = [
 const USED = [...SHIPPED, 'CC-BY-3.0', 'CC-BY-4.0', 'MPL-2.0']
 
 export interface Part {
-  /** Its path, such as `node_modules/zod`. */
+  /** The package's path, such as `node_modules/zod`. */
   readonly path: string
   readonly version: string
   /** The package's licence as an SPDX expression, or undefined if it declares none. */

@@ -1,7 +1,10 @@
 import { resolve } from 'node:path'
 import { ROOT } from './project.ts'
 
-/** Debian's architectures, and classic-level's native modules for each. Raspberry Pi OS's Node is built for ARMv6. */
+/**
+ * Maps each Debian architecture to classic-level's native modules for it. armhf includes the ARMv6 module, because Node
+ * on Raspberry Pi OS is built for ARMv6.
+ */
 export const ARCHITECTURES = {
   amd64: ['prebuilds/linux-x64/classic-level.node'],
   arm64: ['prebuilds/linux-arm64/classic-level.armv8.node'],

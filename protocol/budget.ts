@@ -1,6 +1,9 @@
 import type { Policy } from './statements/policy.ts'
 
-/** Resolves a count or a percentage of `of`, rounded down. At least 1, so that a rollout can make progress. */
+/**
+ * Converts a count, or a percentage of the total `of`, to a whole number, rounding down. The result is at least 1, so
+ * that a rollout can make progress.
+ */
 export function amountOf(amount: number | string, of: number): number {
   return Math.max(1, typeof amount === 'number' ? amount : Math.floor((Number.parseInt(amount, 10) * of) / 100))
 }

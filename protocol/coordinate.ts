@@ -7,7 +7,7 @@ import * as z from 'zod'
 export interface Coordinate {
   /** The node's position in eight dimensions, each within +-10 seconds. */
   readonly vector: readonly number[]
-  /** The relative error of its estimates: 0 is exact, 1.5 means no measurements yet. */
+  /** The relative error of this coordinate's estimates: 0 is exact, and 1.5 means no measurements yet. */
   readonly error: number
   /** An offset added to every estimate that involves this node (Ledlie et al., NSDI 2007). Within +-10. */
   readonly adjustment: number

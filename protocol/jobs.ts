@@ -11,7 +11,7 @@ export const RUN_OUTCOMES = ['exited', 'timeout', 'out-of-memory', 'stopped', 'n
 
 export interface RunResult {
   readonly outcome: (typeof RUN_OUTCOMES)[number]
-  /** The exit code, or 128 plus the number of the signal that killed it. Null if there is none. */
+  /** The exit code, or 128 plus the number of the signal that killed the process. Null if there is neither. */
   readonly code: number | null
 }
 

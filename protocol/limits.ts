@@ -7,8 +7,8 @@ export const LIMITS = {
   /** The maximum size of a frame on a bulk channel, which carries about 1 MiB of chunks plus framing. */
   channelFrame: 2 * 1024 * 1024,
   /**
-   * The lowest allowed rate limit for chunk transfers, in bytes per second. Below it, even the smallest amount that the
-   * rate limiter releases would exceed its 10% tolerance. The transfer timeouts also assume at least this rate.
+   * The lowest allowed rate limit for chunk transfers, in bytes per second. With a lower limit, even the rate limiter's
+   * smallest burst would overshoot by more than the allowed 10%. The transfer timeouts also assume at least this rate.
    */
   lowestRate: 10_000,
   /** The maximum size of a gossiped message. */
@@ -26,14 +26,14 @@ export const LIMITS = {
   invite: 2 * 1024,
   inviteRevocation: 6 * 1024,
   /**
-   * The maximum recorded invites, and how long each is kept after it expires. The limit is doubled when recording a
-   * revocation or the use of a single-use invite.
+   * The maximum number of recorded invites, and how long each is kept after it expires. Twice as many are allowed when
+   * recording a revocation or the use of a single-use invite.
    */
   invites: 4096,
   inviteHistory: 30 * 24 * 60 * 60_000,
   /**
-   * The maximum recorded joins per invite and in total. Beyond that, an invite's hosts are found from the members' own
-   * certificates.
+   * The maximum number of recorded joins, per invite and in total. Beyond that, the hosts that joined with an invite
+   * are found from the members' own certificates.
    */
   usesPerInvite: 64,
   inviteUses: 8192,
@@ -47,7 +47,7 @@ export const LIMITS = {
   runOrder: 32 * 1024,
   /** The maximum size of a ledger value, which holds the permits and each app's state and history. */
   ledgerValue: 240 * 1024,
-  /** The maximum apps per group, and replicas per app. */
+  /** The maximum number of apps per group, and of replicas per app. */
   apps: 256,
   replicas: 256,
   revocation: 2 * 1024,
@@ -57,17 +57,23 @@ export const LIMITS = {
   auditHead: 1024,
   /** The maximum size of an evidence bundle. */
   evidence: 256 * 1024,
-  /** The maximum signed checkpoints stored for each node's audit log: the newest, the oldest and some in between. */
+  /**
+   * The maximum number of signed checkpoints stored for each node's audit log. The newest, the oldest and some in
+   * between are kept.
+   */
   auditHeads: 16,
   /** The maximum size of a user event, which allows for the largest payload and the longest `after` list. */
   event: 68 * 1024,
   eventPayload: 64 * 1024,
-  /** The maximum characters in an event name. */
+  /** The maximum number of characters in an event name. */
   eventName: 128,
-  /** The maximum causal predecessors listed in an event. Ordering is exact for up to this many concurrent events. */
+  /**
+   * The maximum number of causal predecessors listed in an event. Ordering is exact for up to this many concurrent
+   * events.
+   */
   eventAfter: 16,
   manifest: 64 * 1024,
-  /** The maximum blobs in an `oci` image. Each takes about 72 bytes of the manifest. */
+  /** The maximum number of blobs in an `oci` image. Each takes about 72 bytes of the manifest. */
   blobs: 512,
   /** The maximum size of a registry push statement: two references, four digests and a certificate. */
   push: 8 * 1024,
@@ -77,9 +83,12 @@ export const LIMITS = {
   /** The maximum size of a chunk index. At under 40 bytes per chunk, it allows an image of about 170 GiB. */
   chunkIndex: 128 * 1024 * 1024,
   roster: 4096,
-  /** The maximum members in a ledger recovery. Each starts with a permit, and all must fit in the ledger value. */
+  /**
+   * The maximum number of members in a ledger recovery. Each starts with a permit, and all those permits must fit in
+   * the ledger value.
+   */
   recoveredMembers: 400,
-  /** The maximum waves, windows, zones and earlier images in one plan. */
+  /** The maximum numbers of waves, windows, zones and earlier images in one plan. */
   waves: 32,
   windows: 8,
   zones: 256,
@@ -92,11 +101,11 @@ export const LIMITS = {
   queryNodes: 512,
   queryLabels: 64,
   queryTimeout: 10 * 60_000,
-  /** The maximum tag patterns in a query, and characters in each pattern. */
+  /** The maximum number of tag patterns in a query, and of characters in each pattern. */
   tagPatterns: 8,
   tagPattern: 256,
   name: 128,
-  /** The maximum characters in the reason given for an action. */
+  /** The maximum number of characters in the reason given for an action. */
   reason: 1024,
   tags: 64,
   tagKey: 64,
@@ -108,31 +117,31 @@ export const LIMITS = {
   tagBytes: 7.5 * 1024,
   addresses: 16,
   layers: 16,
-  /** The maximum slots per layer. They are named a to i. */
+  /** The maximum number of slots per layer. They are named `a` to `i`. */
   slots: 9,
-  /** The maximum secrets per release, and bytes per secret value. */
+  /** The maximum number of secrets per release, and the maximum size of a secret's value. */
   releaseSecrets: 64,
   secretValue: 64 * 1024,
-  /** The maximum size of a secret's statement, and the most extra hosts and older versions that it may list. */
+  /** The maximum size of a secret's statement, and how many extra hosts and older versions it may list. */
   secret: 24 * 1024,
   secretHosts: 256,
   secretVersions: 96,
   /** The maximum number and total size of the secret versions and removals that one host stores. */
   storedSecrets: 4096,
   storedSecretBytes: 16 * 1024 * 1024,
-  /** The maximum services per node. */
+  /** The maximum number of services per node. */
   services: 16,
-  /** The maximum scheduled jobs per app. */
+  /** The maximum number of scheduled jobs per app. */
   jobs: 16,
-  /** The maximum host promises per node. */
+  /** The maximum number of host promises per node. */
   promises: 16,
   images: 64,
-  /** The maximum image replicas named in a health report, and missing replicas listed in a node's inventory. */
+  /** The maximum number of image replicas named in a health report, and of missing replicas in a node's inventory. */
   namedCopies: 32,
   lackingCopies: 8,
   /** The highest replica count for one image. */
   copies: 64,
-  /** How far ahead of ours a signer's clock may be before its statement is refused. */
+  /** How far a signer's clock may be ahead of this host's before the statement is refused. */
   clockSkew: 5 * 60_000,
   /**
    * How long a connection may stay open without presenting a certificate. When a whole fleet dials one small host, the
@@ -140,8 +149,8 @@ export const LIMITS = {
    */
   admission: 15_000,
   /**
-   * The maximum pending connections in each stage: nothing received yet, in handshake, and awaiting admission. Each
-   * stage must have room for all the connections that the previous stage lets through.
+   * The maximum number of pending connections in each stage: nothing received yet, in handshake, and awaiting
+   * admission. Each stage must have room for all the connections that the previous stage lets through.
    */
   arriving: 384,
 } as const

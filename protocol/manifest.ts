@@ -31,7 +31,10 @@ export const imageVersion = z.union([label, tag])
 /** One object of an image of kind `oci`, as its SHA-256 and its size in bytes. */
 export const blobSchema = z.tuple([digest, z.number().int().nonnegative().max(Number.MAX_SAFE_INTEGER)])
 
-/** Describes an image. The image's digest is the manifest's SHA-256. It has no time or signature; see Endorsement. */
+/**
+ * Describes an image, whose digest is the SHA-256 of this manifest. A manifest has no timestamp or signature:
+ * publishers sign a separate Endorsement.
+ */
 export const manifestSchema = z.object({
   /**
    * 2 for a release and 1 for any other image, so that old daemons reject a release instead of ignoring its run
@@ -49,7 +52,7 @@ export const manifestSchema = z.object({
    * same chunks in every image. The first is the pushed manifest or index.
    */
   blobs: z.array(blobSchema).min(1).max(LIMITS.blobs).optional(),
-  /** Bytes of the content: of the tar, of the file, or of all blobs. */
+  /** The size in bytes of the content: the tar, the file, or all the blobs. */
   size: z.number().int().nonnegative().max(Number.MAX_SAFE_INTEGER),
   chunks: z.number().int().nonnegative(),
   /** Digest of the chunk index. */
@@ -226,7 +229,7 @@ export function indexBytes(manifest: Manifest): number {
   return bytes
 }
 
-/** Throws `corrupt` unless these bytes are the index that the manifest names, and add up to its size. */
+/** Throws `corrupt` unless the index matches the manifest's digest, and its chunks add up to the manifest's size. */
 export function assertIndex(bytes: Uint8Array, manifest: Manifest): void {
   if (sha256(bytes) !== manifest.index)
     throw new FleetError('corrupt', `the chunk index of ${manifest.name}:${manifest.version} does not match its digest`)

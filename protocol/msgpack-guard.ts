@@ -3,11 +3,12 @@ import { FleetError } from './errors.ts'
 /** The deepest nesting accepted. fleetd's own messages use at most 8 levels. */
 const MAX_DEPTH = 16
 /**
- * The default limit on elements, keys and values. Each takes as little as one byte on the wire but about 60 ns and 20
- * bytes to decode. The largest real message, 2,048 anti-entropy keys, has up to 160,000.
+ * The default limit on the total number of array elements, map keys and map values. Each can be one byte on the wire,
+ * but takes about 60 ns and 20 bytes to decode. The largest real message, with 2,048 anti-entropy keys, has up to
+ * 160,000.
  */
 const MAX_VALUES = 256 * 1024
-/** The limit on entries across all maps. Each costs a microsecond or two, because its key is interned. */
+/** The maximum number of entries across all maps. Each takes 1 to 2 µs to decode, because its key is interned. */
 const MAX_ENTRIES = 32 * 1024
 
 /**

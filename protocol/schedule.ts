@@ -14,7 +14,10 @@ const MIN_INTERVAL_MS = 5_000
 const SAMPLES = 16
 const MAX_CACHED = 256
 
-/** By default, the library adjusts only a single time of day for daylight saving, and no list or range of times. */
+/**
+ * `fixedTimeRule` makes the cron library adjust lists and ranges of times for daylight saving. By default it adjusts
+ * only schedules with a single time of day.
+ */
 const CRON_OPTIONS = { paused: true, fixedTimeRule: 'no-wildcard' } as const
 
 const parsed = new Map<string, Cron>()
@@ -30,9 +33,9 @@ function cronOf({ schedule, timezone }: Schedule): Cron {
 }
 
 /**
- * Returns the first scheduled time after `after`. A time that daylight saving skips fires when the gap ends, and a
- * repeated time fires once. A time of day with a wildcard or a step is an interval, which just follows the clock.
- * Returns undefined if there is no such time, or if this host does not know the zone.
+ * Returns the first scheduled time after `after`, or undefined if there is none or this host does not know the zone. A
+ * time that daylight saving skips fires when the gap ends, and a time that it repeats fires once. A schedule with a
+ * wildcard or a step in its time of day is not adjusted, so it also fires during the repeated hour.
  */
 export function nextTime(schedule: Schedule, after: number): Millis | undefined {
   try {

@@ -6,7 +6,7 @@ import type { ChunkRef } from './manifest.ts'
  * prefix collision makes that check fail, the full index is fetched.
  */
 
-/** Bytes per digest prefix. With ten million known chunks, one lookup in 28 million collides. */
+/** The length of a digest prefix in bytes. With ten million known chunks, one lookup in 28 million collides. */
 export const SHORT_NAME_BYTES = 6
 
 /** The concatenated digest prefixes of the chunks in [from, to). */

@@ -5,8 +5,9 @@ import { parseDuration } from './input/duration.ts'
 import type { MaintenanceWindow } from './statements/rollout.ts'
 
 /**
- * Parses `CRON/DURATION/ZONE`, such as `0 2 * * MON-FRI/3h/Europe/Berlin`. The zone defaults to UTC. Cron and zone may
- * contain slashes too, so the duration is the last part that is a number with a unit. Throws `bad-input`.
+ * Parses `CRON/DURATION/ZONE`, such as `0 2 * * MON-FRI/3h/Europe/Berlin`. The zone defaults to UTC. The cron
+ * expression and the zone may contain slashes too, so the last part that is a number with a unit is taken as the
+ * duration. Throws `bad-input`.
  */
 export function parseWindow(text: string): MaintenanceWindow {
   const parts = text.split('/')
@@ -51,8 +52,9 @@ export type WindowState =
  * opens when the gap ends. If the time repeats, the window opens only the first time. The duration is elapsed time, so
  * a three-hour window lasts three hours even when the clocks change.
  *
- * Unlike a job, a window with several times of day just follows the clock: it loses a skipped time, and opens again at
- * a repeated one. The ledger's reducers call this through `stalled`, so every version must give the same answer.
+ * Unlike a job, a window with several opening times per day gets no such adjustment: it does not open for a skipped
+ * time, and opens twice for a repeated time. The ledger's reducers call this function through `stalled`, so every
+ * fleetd version must give the same answer.
  */
 export function windowsAt(windows: readonly MaintenanceWindow[], now: Millis): WindowState {
   if (windows.length === 0) return { open: true, closes: null }

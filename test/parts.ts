@@ -23,7 +23,7 @@ const PARTS: Readonly<Record<string, RegExp>> = {
 
 /**
  * The .long.ts files that CI runs, in start order. The first builds the Debian image and the old release for later
- * files to reuse. The next two need neither, so they can run meanwhile.
+ * files to reuse. The next two files need neither build, so they can run alongside the first.
  */
 const LONG_IN_CI = [
   'packaging/deb-upgrade',

@@ -28,7 +28,7 @@ export async function containerOf(tree: string, dir: string): Promise<string> {
   return tarOf(folder, `${folder}.tar`)
 }
 
-/** Stores a signed release as `fleetctl deploy` does, without the rollout: these containers have nothing to run. */
+/** Stores a signed release as `fleetctl deploy` does. Skips the rollout, because these images have nothing to run. */
 export async function storeContainer(daemon: Daemon, archive: string, name: string, version: string): Promise<string> {
   const options = { api: `unix:${daemon.socket}`, format: 'json', color: false } as const
   const context = createContext(options, process, new AbortController().signal)

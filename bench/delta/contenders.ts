@@ -103,7 +103,10 @@ export function zstdBytes({ before, after }: Pair, dir: string): number {
     .length
 }
 
-/** Updates a copy of the old version from an rsync daemon. Uses checksums, as npm gives all files one mtime. */
+/**
+ * Updates a copy of the old version from an rsync daemon. Compares files by checksum, because all files in npm packages
+ * have the same mtime.
+ */
 export function rsync({ seed, receivers }: Hosts): Contender {
   let server: ChildProcess | undefined
   return {

@@ -23,14 +23,14 @@ export interface Timing {
 export interface Pair {
   /** Writes the deploy file, with this `run` section. */
   configure(run: object): void
-  /** Deploys the directory `tree` of the sandbox, and resolves when the second host runs it. */
+  /** Deploys the sandbox's `tree` directory, and resolves when the second host runs the release. */
   deploy(): Promise<Timing>
   /** Times `deploy --dry-run`, in seconds. It builds the image with a separate cache and skips the upload. */
   build(): Promise<number>
   peakMb(): Record<string, number>
-  /** How often either daemon has listed a member as suspect or failed. */
+  /** Returns the number of times that either daemon has listed a member as suspect or failed. */
   suspicions(): number
-  /** The longest time that either daemon took to list its members. A probe could have been delayed as long. */
+  /** Returns either daemon's slowest response to a member list request. Probes may suffer the same delay. */
   slowestAnswerMs(): number
   stop(): void
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 
 const DATA_BYTES = 1024 * 1024
 
-/** Writes a new version of a web server with 1 MiB of data, and returns its `run` section. */
+/** Writes a new version of a small app (a web server plus 1 MiB of data), and returns its `run` section. */
 export function writeSmallApp(tree: string, port: number, checkInterval: string): object {
   mkdirSync(tree, { recursive: true })
   writeFileSync(join(tree, 'data'), randomBytes(DATA_BYTES))

@@ -6,12 +6,12 @@ import { promisify } from 'node:util'
 const NODE_MODULES = resolve(import.meta.dirname, '../../node_modules')
 /** The file that the second version changes, in the middle of the tree. */
 const CHANGED = 'copy0/pino/pino.js'
-/** The spacing of the markers that make each copy unique. It is below the minimum chunk size. */
+/** The distance between the bytes that are altered to make each copy unique. It is below the minimum chunk size. */
 const MARK_EVERY_BYTES = 8 * 1024
 
 export const run = promisify(execFile)
 
-/** Copies this project's node_modules `copies` times. The copies share no chunk, so each costs as much as the first. */
+/** Makes `copies` copies of this project's node_modules. They share no chunk, so none is cheaper to deploy. */
 export async function writeTree(tree: string, copies: number): Promise<{ files: number; bytes: number }> {
   mkdirSync(tree, { recursive: true })
   const total = { files: 0, bytes: 0 }

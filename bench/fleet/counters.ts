@@ -14,7 +14,7 @@ export async function scrape({ socket }: Daemon): Promise<Samples> {
   return new Map(samples.map(([, series, value]) => [series!, Number(value)]))
 }
 
-/** How much each counter has grown. */
+/** Returns the increase of each counter between two scrapes. */
 export const growth = (before: Samples, after: Samples): Samples =>
   new Map([...after].map(([series, value]) => [series, value - (before.get(series) ?? 0)]))
 

@@ -10,15 +10,15 @@ import type { Daemon, Sandbox } from '../../test/support/daemons.ts'
 import { eventually } from '../../test/support/wait.ts'
 import { stopwatch } from '../usage.ts'
 
-/** Below the ephemeral port range, to avoid collisions with the daemons' thousands of outgoing connections. */
+/** This port is below the ephemeral range, to avoid collisions with the daemons' thousands of outgoing connections. */
 const DAEMON_PORT = 20_000
 const APP_PORT = 20_001
 const PAYLOAD_BYTES = 2 ** 20
 const ROLLOUT = { maxUnavailable: '25%', minHealthy: '2s', deadline: '10m' }
 const PATIENCE_SECONDS = 3_600
 /**
- * How many of the first hosts to start keep normal CPU priority. They include the seed and the voters, which do the
- * most work and would have their own CPUs in a real fleet.
+ * The number of hosts that keep normal CPU priority. These hosts start first and include the seed and the voters, which
+ * do the most work and would have their own CPUs in a real fleet.
  */
 const FAVOURED = 5
 
@@ -30,7 +30,7 @@ export interface FleetSetting {
   readonly signal: AbortSignal
 }
 
-/** Each host has a loopback address of its own, so that all can use the same ports. */
+/** Returns a distinct loopback address for each host, so that all hosts can use the same ports. */
 const addressOf = (index: number): string => `127.31.${Math.floor(index / 250)}.${(index % 250) + 1}`
 
 export const say = (text: string): void => void process.stderr.write(`${new Date().toISOString()} ${text}\n`)
@@ -39,7 +39,10 @@ export const say = (text: string): void => void process.stderr.write(`${new Date
 export class LoopbackFleet {
   readonly hosts: Daemon[] = []
   outsider: Daemon | undefined
-  /** How often the first daemon saw a member become suspect or failed. Suspicions are gossiped, so it sees them all. */
+  /**
+   * The number of times that a member became suspect or failed. They are counted on the first daemon, which learns of
+   * every suspicion through gossip.
+   */
   readonly seen = { suspect: 0, failed: 0 }
   readonly #box: Sandbox
   readonly #setting: FleetSetting

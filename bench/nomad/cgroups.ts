@@ -1,4 +1,4 @@
-// Processor time is read from cgroups, which count nanoseconds and include threads and helpers that have exited.
+// Reads CPU time from cgroups, which count in nanoseconds and include threads and child processes that have exited.
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { eventually } from '../../test/support/wait.ts'

@@ -25,7 +25,10 @@ export function nobody(): { readonly uid: number; readonly gid: number } {
   return { uid: id('-u'), gid: id('-g') }
 }
 
-/** The command line that runs Nomad as `nobody` with a clean environment. Throws if this process has a network. */
+/**
+ * Builds the command line that runs Nomad as `nobody` with a clean environment. Throws if this process can use any
+ * network interface other than loopback.
+ */
 export function confined(program: string, home: string, args: readonly string[]): string[] {
   const others = Object.keys(networkInterfaces()).filter(name => name !== 'lo')
   if (others.length > 0)

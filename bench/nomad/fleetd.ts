@@ -9,7 +9,7 @@ import { appCommand, type Contender, programOf, type Setting } from './setting.t
 const DAEMON_PORT = 7946
 const APP_PORT = 8080
 
-/** Each host has a loopback address of its own, so that all can use the same ports. */
+/** Returns a distinct loopback address for each host, so that all hosts can use the same ports. */
 const addressOf = (index: number): string => `127.31.0.${index + 1}`
 
 export async function startFleetd(box: Sandbox, cgroups: string, setting: Setting): Promise<Contender> {

@@ -10,7 +10,7 @@ import { mean, type Rolled, type Setting, writeVersion } from './setting.ts'
 
 /** The maximum number of daemons that start concurrently. It is low because all share one machine's CPUs. */
 const AT_ONCE = 2
-/** Below ip_local_port_range, to avoid collisions with the daemons' thousands of outgoing connections. */
+/** This port is below ip_local_port_range, to avoid collisions with the daemons' thousands of outgoing connections. */
 const FIRST_PORT = 20_000
 
 interface Member {

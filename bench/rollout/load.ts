@@ -1,6 +1,6 @@
 import { get } from 'node:http'
 
-/** Requests per second. This gives each host about a hundred per rollout, with little load on two cores. */
+/** The number of requests per second. Each host gets about 100 per rollout, a light load for a two-core machine. */
 const RATE = 20
 const TIMEOUT = 2_000
 

@@ -9,9 +9,9 @@ import { boundOf, mean, type Setting } from './setting.ts'
 import { LedgerTraffic } from './traffic.ts'
 
 /**
- * Returns each simulated host's ledger read interval in milliseconds. It is 5 s up to 50 hosts, and then grows so that
- * the voters' load stays constant. Real daemons limit that load differently: in a large group, most hosts poll a
- * neighbour instead of the voters.
+ * Returns how often each simulated host reads the ledger, in milliseconds. The interval is 5 s for up to 50 hosts, and
+ * then grows so that the voters' load stays constant. Real daemons limit that load differently: in a large group, most
+ * hosts poll a neighbour instead of the voters.
  */
 const readEvery = (hosts: number): number => 5_000 * Math.max(1, hosts / 50)
 const VOTERS = 5
@@ -59,7 +59,7 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
   const order: NodeId[] = []
   const traffic = new LedgerTraffic(count, plan.bytes.byteLength)
   let announced = { value: begun, at: Number.NEGATIVE_INFINITY }
-  /** Gossips the newest value when it is due, as daemon/ledger/notice-publisher.ts does. */
+  /** Gossips the newest ledger value, with the same rate limit as daemon/ledger/notice-publisher.ts. */
   const announce = (value: LedgerValue): void => {
     if (value !== world.watch.newest()) return
     const due = announced.at + noticeDelayMs(announced.value, value)

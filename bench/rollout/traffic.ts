@@ -5,7 +5,10 @@ import { encodeProposal, encodeReply, encodeRequest, encodeValue, type LedgerVal
 import type { LedgerMessage } from '../../test/sim/ledger/types.ts'
 import { type Figure, median } from '../report.ts'
 
-/** The maximum number of copies of a gossip message that a host forwards: one to each other unchoked mesh peer. */
+/**
+ * The maximum number of copies of a gossip message that a host forwards. Each unchoked mesh peer gets one copy, except
+ * the peer that sent the message.
+ */
 const GOSSIP_COPIES = 4
 /**
  * Message sizes of real daemons: a ledger announcement without its delta, and a delta-encoded health report including
@@ -14,7 +17,10 @@ const GOSSIP_COPIES = 4
 const ANNOUNCEMENT_BYTES = 420
 const REPORT_BYTES = 600
 
-/** The bytes that hosts send in a simulated rollout, without the image. Ledger messages are in their real encoding. */
+/**
+ * Counts the bytes that hosts send in a simulated rollout, excluding the image. Ledger messages are measured in their
+ * real wire encoding.
+ */
 export class LedgerTraffic {
   readonly #hosts: number
   readonly #sent = new Map<NodeId, number>()

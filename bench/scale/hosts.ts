@@ -1,4 +1,4 @@
-// The hosts of `bench scale`. They have keys and sign real statements, but no daemons.
+// The mock hosts of `bench scale`. They have keys and sign real statements, but run no daemons.
 import { randomBytes } from 'node:crypto'
 import { wallClock } from '../../daemon/base/clock.ts'
 import {
@@ -48,7 +48,7 @@ export class MockHost {
   readonly #token: InviteToken
   #seq = 0
 
-  /** Every tenth host has failed. */
+  /** Creates the mock host with the given index. Every tenth host simulates a failed member. */
   constructor(token: InviteToken, index: number) {
     this.#token = token
     this.name = `web-${index}`

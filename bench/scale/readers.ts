@@ -10,7 +10,10 @@ const PAUSE_MS = 250
 const dnsPath = (name: string): string =>
   `/v1/dns?transport=tcp&query=${encode({ type: 'query', questions: [{ type: 'A', name }] }).toString('base64url')}`
 
-/** One list of routes per concurrent reader. The second is slow: its routes query mock hosts that never answer. */
+/**
+ * The routes that each concurrent reader requests. The second reader is slow, because its routes query mock hosts,
+ * which never answer.
+ */
 const READERS: readonly (readonly string[])[] = [
   [
     ...['/v1/members', '/v1/services', '/v1/sd/prometheus', '/v1/promises', '/metrics', '/v1/info', '/v1/rollouts'],
@@ -22,7 +25,7 @@ const READERS: readonly (readonly string[])[] = [
   [`/v1/rollouts/${GROUP}/watch`],
 ]
 
-/** Reads one route to its end, and discards the answer. */
+/** Requests one route, reads the whole response and discards it. */
 export function read(socketPath: string, path: string, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     get({ socketPath, path, ...(signal && { signal }) }, response => {

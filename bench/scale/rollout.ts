@@ -11,10 +11,10 @@ import type { MockPeer } from './peer.ts'
 const HOUR_MS = 3_600_000
 const PROPOSE_TIMEOUT_MS = 60_000
 const RETRY_MS = 250
-/** The number of concurrent ledger requests. It fills a batch, so that the voter does not wait for more requests. */
+/** The number of concurrent ledger requests. They make up a full batch, so the voter does not wait for more. */
 const AT_ONCE = MAX_BATCH
 
-/** Builds a plan that updates the daemon and all hosts, 25% at a time. Unlike `draft`, it includes failed hosts. */
+/** Builds a plan that updates the daemon and all mock hosts, 25% at a time. Unlike `draft`, it lists failed hosts. */
 export function planFor(draft: RolloutDraft, daemon: NodeId, hosts: readonly MockHost[]): Plan {
   const { generation, previous, select, image } = draft
   const roster = [daemon, ...hosts.map(({ node }) => node)]

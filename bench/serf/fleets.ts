@@ -135,7 +135,7 @@ export function processorSeconds({ process: { pid } }: Agent): number {
   return (Number(fields[11]) + Number(fields[12])) / 100
 }
 
-/** Bytes that the agent's host has sent so far: the ninth column of its interface, see proc_pid_net(5). */
+/** Returns the number of bytes that the agent's host has sent: the ninth counter of eth0, see proc_pid_net(5). */
 export function bytesSent({ process: { pid } }: Agent): number {
   const line = /eth0:(.*)/.exec(readFileSync(`/proc/${pid}/net/dev`, 'utf8'))![1]!
   return Number(line.trim().split(/\s+/)[8])

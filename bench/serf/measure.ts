@@ -40,15 +40,18 @@ export interface Settings extends Where {
   readonly lossSeconds: number
 }
 
-/** The member list polling interval in untimed phases, in milliseconds. It is long to save the agents' shared CPUs. */
+/** How often to poll member lists in untimed phases, in milliseconds. Polling is slow to spare the shared CPUs. */
 const LOOK_EVERY = 500
 /** The member list polling interval for the agent whose join is being timed, in milliseconds. */
 const LOOK_AT_ONE_EVERY = 30
 /** Milliseconds to wait before measuring idle use, while connections and garbage from the joins are cleaned up. */
 const SETTLE = 75_000
-/** Milliseconds between events. The rate is low, so that 50 agents on two cores show latency and not throughput. */
+/**
+ * The interval between events, in milliseconds. It is long enough that 50 agents do not saturate two cores, which would
+ * measure throughput instead of latency.
+ */
 const EVENT_EVERY = 1_000
-/** Milliseconds between injected faults, so that all agents recover from the previous fault. */
+/** The delay between injected faults, in milliseconds. It lets all agents recover from the previous fault. */
 const BETWEEN = 8_000
 
 export async function measure(system: System, settings: Settings): Promise<Measured> {

@@ -3,8 +3,8 @@ import { seededRandom } from '../../protocol/index.ts'
 import { createWorld, type Host, type World, type WorldOptions } from '../../test/sim/membership/index.ts'
 
 // Each experiment simulates its own fleet in virtual time, with the lan profile and 1 to 4 ms of latency per frame.
-// Health reports are disabled: they do not affect failure detection, and 10,000 nodes would need 100 million
-// deliveries. The `load` experiment separately measures the cost of gossiping one statement.
+// Health reports are disabled: they do not affect failure detection, and gossiping them among 10,000 nodes would take
+// 100 million deliveries. The `load` experiment separately measures the cost of gossiping one statement.
 
 export interface Measured {
   readonly what: string
@@ -109,7 +109,10 @@ const load: Experiment = nodes => {
   ]
 }
 
-/** Stops the victims and runs until all survivors detect it. Returns the seconds to the first and last detection. */
+/**
+ * Stops the victims, and runs the simulation until all survivors have marked them as failed. Returns the times until
+ * the first and the last detection, in seconds.
+ */
 function end(fleetOf: Fleet, victims: readonly Host[], how: 'crash' | 'powerOff', within: number): number[] {
   const { world, right, gone } = fleetOf
   const began = world.now

@@ -1,5 +1,5 @@
-// One end of a plain transfer between two processes, run as a child of bench/stream.ts: node limit.js ROLE KIND PORT BYTES.
-// gcm: raw TCP with AES-256-GCM over records of 64 KiB. https: node:https, a GET of a body of that length.
+// One end of a baseline transfer. bench/stream.ts runs it as a child process: `node limit.js ROLE KIND PORT BYTES`.
+// KIND is `gcm` (raw TCP with AES-256-GCM in 64 KiB records) or `https` (one GET of BYTES bytes, using node:https).
 import { execFileSync } from 'node:child_process'
 import { createCipheriv, createDecipheriv, randomFillSync } from 'node:crypto'
 import { once } from 'node:events'

@@ -18,7 +18,7 @@ export interface Contender {
 
 export interface Started {
   fetch(receiver: Node, index: number): Promise<unknown>
-  /** The processes that move the file, whose processor time is reported. */
+  /** Returns the ids of the processes that transfer the file, so that their CPU time can be reported. */
   pids?(): number[]
   close(): Promise<void>
 }
@@ -26,7 +26,7 @@ export interface Started {
 const run = promisify(execFile)
 const LONG = { timeout: 900_000 }
 
-/** One daemon on each host; a receiver asks its own daemon for the image. */
+/** Runs a fleetd daemon on each host. Each receiver tells its own daemon to fetch the image. */
 export const daemonsOf = (build: Build): Contender => ({
   name: build.name,
   async start({ seed, receivers }, file) {
@@ -82,8 +82,8 @@ export const aria2: Contender = {
       (await get(receivers[0]!, `http://${seed.address}:8080/peers`)).includes(seed.address),
     )
     return {
-      // aria2 keeps seeding after its download, as fleetd does, so a hook reports when the file is complete and
-      // verified.
+      // Use a hook to learn when the file is complete and verified. aria2 does not exit at that point, because it keeps
+      // seeding, as fleetd does.
       async fetch(node, index) {
         const folder = join(dir, `aria2-${index}`)
         const done = join(dir, `aria2-${index}.done`)

@@ -13,8 +13,8 @@ export const areDevicesWithSomeOffline = (hosts: readonly Host[]): boolean =>
   areDevices(hosts) && hosts.some(({ leftOut }) => leftOut === 'down' || leftOut === 'out-of-range')
 
 /**
- * Returns the generation of an unfinished device rollout that should be aborted, so that the next plan need not wait
- * for it. A rollout that was paused by an operator or by a failure is never aborted.
+ * Returns the generation of a rollout that still waits for offline devices, so that the caller can abort it and start
+ * the next plan. Never returns a rollout that was paused by an operator or by a failure.
  */
 export async function rolloutToSupersede(
   context: Context,

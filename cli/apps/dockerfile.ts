@@ -108,7 +108,7 @@ function* instructionsOf(text: string): Iterable<string[]> {
   }
 }
 
-/** A warning if `COPY . .` would put the context's .env into the image. */
+/** Returns a warning if `COPY . .` would put the build context's .env file into the image. */
 export async function contextWarning(context: string): Promise<string | undefined> {
   const file = join(context, '.env')
   if (!(await stat(file).catch(() => undefined))?.isFile()) return undefined

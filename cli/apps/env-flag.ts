@@ -1,5 +1,5 @@
-// The `--env` flag of commands that need only the environment's group. `deploy` has its own, which applies all of the
-// environment's settings.
+// The `--env` flag for commands that only need the environment's group. `deploy` has a separate `--env` flag, which
+// applies all of the environment's settings.
 import { FleetError } from '../../protocol/errors.ts'
 import { warnOfIgnored } from '../input/flag-warnings.ts'
 import type { CommandAction, Flag } from '../spec.ts'

@@ -94,7 +94,10 @@ function nullsIn(value: unknown, path: Path): { path: Path; isWritten: boolean }
   return isRecord(value) ? Object.entries(value).flatMap(([key, item]) => nullsIn(item, [...path, key])) : []
 }
 
-/** Reports a `null` for a key that the base lacks. Such a typo would otherwise leave the intended key in effect. */
+/**
+ * Reports a `null` override of a key that the base settings lack. The key is probably misspelt, which would leave the
+ * intended key in effect.
+ */
 function removalProblem(base: unknown, path: Path): string | undefined {
   if (valueAt(base, path) !== undefined) return undefined
   const parent = valueAt(base, path.slice(0, -1))
@@ -125,8 +128,9 @@ function without(value: unknown, [key, ...rest]: Path): unknown {
 }
 
 /**
- * Replaces a schema error with an earlier finding for the same key. An error for a list item is also replaced by a
- * finding for one of the item's keys, because the schema rejects items such as long-form ports as a whole.
+ * Returns the earlier finding for the same key as a schema error, or the error itself if there is none. If the error is
+ * about a list item, a finding for any of the item's keys matches too, because the schema rejects items such as
+ * long-form ports as a whole.
  */
 const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Finding =>
   [...problems, ...literals].find(({ path }) =>

@@ -1,4 +1,4 @@
-// `deploy --export`: a bundle with the release and a plan that an offline device can follow without the voters.
+// `deploy --export` writes a bundle of the release and a plan, which an offline device can follow without the voters.
 import { access, constants, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
 import { type AppView, type Digest, FleetError } from '../../protocol/index.ts'

@@ -182,7 +182,7 @@ function writtenOf({ value, templates }: Resolved): Record<string, unknown> {
   return { ...written, env: only(false), envTemplates: only(true) }
 }
 
-/** Throws if `run` exceeds the manifest size limit. This fails early, since reading the source can take minutes. */
+/** Throws if `run` exceeds the manifest size limit. Called before the source is read, which can take minutes. */
 function assertFitsManifest(yaml: YamlFile, variant: Resolved): void {
   if (encode(writtenOf(variant)).byteLength > LIMITS.manifest)
     throw new FleetError(

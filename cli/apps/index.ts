@@ -1,5 +1,5 @@
-// Apps: their releases, status, logs and secrets. This index has the commands that sign and roll out releases. They
-// need the schemas and archive formats, so they are loaded on demand.
+// Commands for apps and their releases, status, logs and secrets. This index exports only the commands that sign and
+// roll out releases. They are loaded on demand, because they import the schemas and archive libraries.
 export { deploy } from './deploy.ts'
 export { restart, rollback, undeploy } from './operate.ts'
 export { scale } from './scale.ts'

@@ -1,4 +1,4 @@
-// Describes apps that run on more or fewer hosts than they should. Every command loads this file, through `status`.
+// Describes apps that run on too many or too few hosts. `status` imports this file, so it loads with every command.
 
 import type { AppView, Release } from '../../protocol/index.ts'
 import { LIMITS } from '../../protocol/limits.ts'
@@ -8,7 +8,7 @@ import { listed } from './preflight.ts'
 
 export const USE_PLACEMENT = 'use "placement" instead of "rollout.select" in deploy.yaml'
 
-/** Names the hosts that still run an app although its release's `rollout.select` leaves them out. */
+/** Names the hosts that still run an app although the release's `rollout.select` excludes them. */
 export async function leftRunning(
   { client, signal }: Pick<Context, 'client' | 'signal'>,
   { app, hosts }: AppView,

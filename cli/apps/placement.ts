@@ -57,13 +57,13 @@ export function placementLine(placement: Placement | null, release: Release): st
   return `placement: ${describePlacement(placement)}${note}`
 }
 
-/** Whether the app has the wanted placement and a host for each replica. A write-off can leave too few hosts. */
+/** Whether the app has the wanted placement and a host for each replica. Writing off a host can leave too few. */
 export const isPlacedAs = ({ placement, hosts }: AppView, wanted: Placement | null | undefined): boolean =>
   isDeepStrictEqual(placement ?? null, wanted ?? null) && hosts.length >= (wanted?.replicas ?? 0)
 
 /**
- * Adapts a placement to the daemon's version. fleetd 0.2 has no placements, so for it this returns undefined instead of
- * null, and throws if a placement is set.
+ * Returns the placement to send to the daemon. If the daemon runs fleetd 0.2, which does not support placements,
+ * converts null to undefined and throws if a placement is set.
  */
 export async function placementToSend(
   context: Context,

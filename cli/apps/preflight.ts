@@ -51,8 +51,8 @@ export function takingPart(hosts: readonly Host[]): readonly Host[] {
 }
 
 /**
- * Returns an explicit host list for the plan if some devices are out of range, in order to exclude them. Otherwise
- * returns undefined, because the daemon excludes other absent hosts by itself.
+ * If some devices are out of range, returns an explicit roster that excludes them. Otherwise returns undefined, because
+ * the daemon excludes other absent hosts by itself.
  */
 export const rosterOf = (hosts: readonly Host[]): NodeId[] | undefined =>
   hosts.some(({ leftOut }) => leftOut === 'out-of-range') ? takingPart(hosts).map(({ node }) => node) : undefined

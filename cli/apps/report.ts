@@ -1,4 +1,4 @@
-// The progress and outcome of a rollout, in terms of the app and its hosts.
+// Reports a rollout's progress and outcome in terms of the app and its hosts.
 
 import { isUndeployment, type RolloutStatusView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
@@ -68,7 +68,7 @@ export function appReport(context: Context, app: string, action: Action): Report
   }
 }
 
-/** The failure that ended the rollout, with the program's output, and the names of the other hosts that failed. */
+/** Describes the failure that ended the rollout, including the program's output, and names any other failed hosts. */
 function failureOf({ cause, reason }: RolloutStatusView, failures: readonly Failure[]): string[] {
   const name = (cause?.code === 'host-failed' ? cause.name : undefined) ?? failures[0]?.name
   if (name === undefined) return cause?.code === 'no-host' || cause?.code === 'hosts-lost' ? [plain(reason)] : []

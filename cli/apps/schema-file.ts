@@ -26,7 +26,7 @@ export async function refreshSchema(context: Context, place: string): Promise<nu
   return 0
 }
 
-/** Writes or replaces the schema in `directory`, and keeps it out of the images of `builds`. */
+/** Writes or replaces the schema file in `directory`, and adds it to the ignore files of each build in `builds`. */
 export async function writeSchema(directory: string, builds: readonly BuildPaths[]): Promise<WrittenSchema> {
   const { default: content } = await import('../../protocol/schemas/fleetd-deploy.schema.json')
   const schema = join(directory, DEPLOY_SCHEMA)
@@ -48,8 +48,8 @@ export const describeSchema = ({ schema, ignoredIn }: WrittenSchema): string =>
   `wrote ${schema} for your editor${ignoredIn.length === 0 ? '' : `, and listed it in ${ignoredIn.join(' and ')}`}`
 
 /**
- * Adds the schema to the build's ignore files, and returns the changed files. Otherwise, with `COPY . .`, every schema
- * update would change the image.
+ * Adds the schema file to the build's ignore files, so that `COPY . .` does not change the image on every schema
+ * update. Returns the ignore files that were changed.
  */
 async function keepOutOfBuild(
   directory: string,

@@ -2,9 +2,9 @@ import type { Context } from '../context.ts'
 import type { Deployment } from './candidate.ts'
 
 /**
- * Whether `deploy` can start the plan without waiting for a second copy of the image. True for a first deploy whose
- * only target is a host other than the connected daemon's: that host downloads the image at once, which creates the
- * copy. Starting the plan first also lets the host unpack as it downloads.
+ * Whether `deploy` can start the plan without waiting for a second host to store the image. True for a first deploy to
+ * a single host, unless fleetctl is connected to that host. The target downloads the image at once, and so becomes the
+ * second copy. Starting the plan first also lets the target unpack as it downloads.
  */
 export async function makesItsOwnCopy({ client }: Context, { candidate, hosts, pace }: Deployment): Promise<boolean> {
   const [host, ...others] = hosts

@@ -37,7 +37,7 @@ const isImageName = async ({ path, source }: DeployFile): Promise<boolean> =>
 export const isTree = async (file: DeployFile): Promise<boolean> =>
   file.build === undefined && !isInFleet(file.source) && !isContainerSource(file.source) && !(await isImageName(file))
 
-/** Reads and hashes the source of a deploy file, and lets `use` upload it before its temporary files are removed. */
+/** Reads and hashes a deploy file's source, calls `use` to upload it, and then removes the temporary files. */
 export async function withSource<T>(
   context: Context,
   file: DeployFile,

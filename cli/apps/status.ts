@@ -9,7 +9,7 @@ import { leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from 
 import { byText } from './preflight.ts'
 import { STATUS_COLUMNS } from './status-table.ts'
 
-/** The maximum number of host problems, and of warnings, listed per app. `fleetctl status APP` has no limit. */
+/** The maximum number of host problems listed per app. Warnings have the same limit. `status APP` lists them all. */
 const MAX_LISTED = 10
 
 export async function status(

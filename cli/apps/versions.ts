@@ -50,7 +50,8 @@ const readableManifest = (context: Context, digest: Digest): Promise<Manifest | 
 export function assertVersionFree({ manifest, group }: Candidate, namesakes: readonly Namesake[]): void {
   const same = namesakes.find(({ digest }) => digest === digestOf(manifest))
   if (same?.isOwn === true) return
-  // An image that already exists adds no conflict between groups, but may still conflict with this group's releases.
+  // If this exact image already exists, deploying it creates no new conflict with other groups, so compare it only with
+  // this group's releases.
   for (const other of namesakes.filter(({ isOwn }) => same === undefined || isOwn)) {
     const difference = differenceTo(manifest, other, group)
     if (difference !== undefined)

@@ -77,7 +77,7 @@ export function wantedBy(program: Command, line: readonly string[]): CompletionR
 
 interface Before {
   readonly command: Command
-  /** The arguments so far. */
+  /** The positional arguments that have been typed so far. */
   readonly positional: readonly string[]
   /** The option whose value comes next. */
   readonly awaiting: Option | undefined

@@ -10,7 +10,10 @@ import { eventsOf } from './server-events.ts'
 import type { SshOptions, Tunnel } from './ssh/index.ts'
 import type { TlsTarget } from './tls.ts'
 
-/** The daemon's API. Every failure is a `FleetError`: the daemon's own, `unavailable` or `timeout`. */
+/**
+ * A client for the daemon's API. It always fails with a `FleetError`: either the error that the daemon returned, or one
+ * with the code `unavailable` or `timeout`.
+ */
 export interface ApiClient {
   readonly address: string
   call<N extends PlainName>(name: N, ...input: CallArgs<N>): Promise<Result<N>>
@@ -36,7 +39,7 @@ interface Parts {
   readonly body?: unknown
 }
 
-/** A daemon's address, with what client and daemon need to authenticate each other. */
+/** A daemon's address, and the credentials with which the client and the daemon authenticate each other. */
 export interface ApiEndpoint {
   /** `unix:PATH`, `HOST:PORT`, `https://HOST:PORT` or `ssh://USER@HOST`. */
   readonly address: string
@@ -50,7 +53,10 @@ export type Prover = (socket: TLSSocket) => string
 
 export interface ClientInit {
   readonly endpoint: ApiEndpoint
-  /** Loads the key-based authenticator for TLS without a token file. Resolves to undefined if the user has no key. */
+  /**
+   * Loads a prover that authenticates with the user's key. Used for TLS connections if there is no token file. Resolves
+   * to undefined if the user has no key.
+   */
   readonly prover?: () => Promise<Prover | undefined>
   /** Time limit for one response, in milliseconds. */
   readonly timeout: number
@@ -125,7 +131,7 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
       const socket = await dial(stop)
       return await new Promise((done, fail) => {
         const request = startRequest({
-          // One connection per request and no agent, since most commands make only one or two requests.
+          // Use one connection per request, without an HTTP agent, since most commands make only one or two requests.
           createConnection: () => socket,
           method,
           path: fill(path, parts),

@@ -3,7 +3,7 @@ import { type Check, names } from './types.ts'
 
 const shellQuoted = (text: string): string => (/^[\w/.-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
 
-/** Reports damaged or missing files in the data directory. Files whose loss has the same effect share a finding. */
+/** Reports damaged or missing files in the data directory, grouped into one finding per consequence. */
 export const DAMAGE: Check = {
   name: 'damage',
   inspect({ info, checkup: { damagedFiles = [], disk } }) {

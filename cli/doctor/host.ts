@@ -74,8 +74,8 @@ const CLOCKS: Check = {
         on: info.name,
         run: 'timedatectl status',
       })
-    // `trusted` is missing, so the daemon is fleetd 0.1. That version's signing clock never moves backwards while it
-    // runs, so only a restart corrects it.
+    // `trusted` is missing, so the daemon runs fleetd 0.1. In that version, the clock used for signing never moves
+    // backwards until the daemon restarts.
     else
       found.push({
         severity: severity(drift),

@@ -27,7 +27,7 @@ export async function run(context: Context): Promise<number> {
   return checked.some(({ findings }) => findings.some(({ severity }) => severity === 'problem')) ? 1 : 0
 }
 
-/** The only finding if no daemon listens on the local socket. */
+/** Builds the sole finding for the case in which no daemon listens on the local socket. */
 const absent = ({ message }: FleetError): Finding => ({
   severity: 'problem',
   what: message,

@@ -68,7 +68,7 @@ export const INVITES: Check = {
         { severity: 'warning', what, mend: "Check the daemon's log.", on: info.name, run: 'fleetctl invites list' },
       ]
     }
-    // Skip long-expired invites, so that an operator who keeps the extra hosts is not warned forever.
+    // Skip long-expired invites. Otherwise an operator who keeps a misused invite's hosts would be warned forever.
     const recent = invites.filter(({ expires }) => checkup.at - expires <= LIMITS.inviteHistory)
     return [
       ...recent.flatMap(invite => [...overused(invite, facts), ...usedAfterRevocation(invite, facts)]),

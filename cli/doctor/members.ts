@@ -5,9 +5,9 @@ import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
-/** Older reports of a duplicate node key are ignored. A duplicate that still runs is detected every few seconds. */
+/** How long a duplicate node key stays reported. While the duplicate runs, it is detected every few seconds. */
 const DUPLICATE_GONE_MS = 10 * 60_000
-/** Older join refusals are ignored. A host that is still being refused retries about once a minute. */
+/** How long a refused join stays reported. A host that is still being refused retries about once a minute. */
 const REFUSAL_STALE_MS = 5 * 60_000
 const SEPARATE_COPIES =
   'Stop the daemon that uses the copied key, empty its data directory and rejoin it with a new invite. If both daemons have run for a while, revoke the node and rejoin both hosts.'
@@ -88,7 +88,7 @@ export function diagnoseMember(
 
 function oldIdentities({ info, members }: Facts): Finding[] {
   const current = new Set(withoutSuperseded(members))
-  // The budget ignores a failed member while a reachable member of its group has its name.
+  // A failed member does not count against the budget while a reachable member of its group has the same name.
   const isReplaced = (name: string, group: string): boolean =>
     members.some(other => other.name === name && other.group === group && isReachable(other))
   return members

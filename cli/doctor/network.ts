@@ -192,7 +192,7 @@ const MEMBERS: Check = {
     report(of('refused'), ': the host is up, but fleetd is not running')
     report(of('open'), ': its port is open, but fleetd does not answer')
     report(of('none'), ': the host does not answer')
-    // Report the remaining failed members without a cause, because the daemon probes only a sample.
+    // The daemon probes only a sample of the failed members, so report the rest without a cause.
     report(of(undefined), '')
     const overdue = withoutSuperseded(members).filter(({ status }) => status === 'overdue')
     if (overdue.length > 0)

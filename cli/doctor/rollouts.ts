@@ -9,7 +9,7 @@ import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 import { fleetctlMismatch, tooOldForLedger, upgradesNeeded } from './upgrades.ts'
 import { QUORUM } from './voters.ts'
 
-/** Returns the rollout's app name if it is needed to tell the rollout from other apps' rollouts in the group. */
+/** Returns the rollout's app name if another app has a rollout in the same group, so that the two can be told apart. */
 const appAmong = (all: readonly RolloutStatusView[], { group, app }: RolloutStatusView): string | undefined =>
   all.some(other => other.group === group && other.app !== app) ? app : undefined
 

@@ -8,7 +8,7 @@ import { type Check, type Facts, type Finding, names } from './types.ts'
 
 const ENDED = ['done', 'rolled-back', 'aborted']
 
-/** Fetches how hosts differ from their target images. Never throws, so the other checks still run in a broken fleet. */
+/** Fetches how hosts differ from their target images. Never throws, so that a failure cannot stop the other checks. */
 export const gatherTargets = (client: Context['client']): Promise<NonNullable<Facts['targets']>> =>
   client.call('GET /v1/divergence').catch((error: unknown) => ({ error: toFleetError(error).message }))
 

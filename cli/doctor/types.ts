@@ -20,7 +20,7 @@ export interface Facts {
   readonly info: Info
   /** The daemon's own measurements of its host and its connectivity. */
   readonly checkup: CheckupResult
-  /** This and the following lists are empty if the daemon belongs to no fleet. */
+  /** This list and the following ones are empty if the daemon belongs to no fleet. */
   readonly members: readonly MemberView[]
   readonly rollouts: readonly RolloutStatusView[]
   readonly ledgers: readonly LedgerFact[]
@@ -53,10 +53,13 @@ export interface Facts {
 export interface ReleaseFact {
   readonly app: string
   readonly group: string
-  /** Problem descriptions, set if the app runs on hosts that it no longer selects, or on too few hosts. */
+  /**
+   * `leftRunning` describes hosts that still run the app although it no longer selects them. `missingReplicas`
+   * describes a shortage of replicas. Each is set only if the problem exists.
+   */
   readonly leftRunning?: string | undefined
   readonly missingReplicas?: string | undefined
-  /** A problem description, set if this app runs on a host whose apps declare more memory than the host has. */
+  /** A description of the problem if, on one of this app's hosts, the apps declare more memory than the host has. */
   readonly overcommitted?: string | undefined
   readonly isContainer: boolean
   readonly runsOn: readonly MemberView['id'][]

@@ -6,7 +6,7 @@ export interface Heading {
 
 const under = (heading: string, names: string): Heading => ({ heading, names: names.split(' ') })
 
-/** The sections of `fleetctl --help`. Every command and group is in exactly one, and none has more than 15. */
+/** The sections of `fleetctl --help`. Each command or command group is in exactly one. A section lists at most 15. */
 export const HEADINGS: readonly Heading[] = [
   under('Everyday commands', 'deploy status ps logs rollback secret members doctor'),
   under('Apps and rollouts', 'restart scale run jobs services undeploy rollout image ledger'),

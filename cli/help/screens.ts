@@ -1,4 +1,4 @@
-// The text of --help, for fleetctl, a group of commands and one command.
+// Renders --help at three levels: fleetctl as a whole, a command group, and a single command.
 
 import { block, fitted, unbroken } from '../output/fit.ts'
 import { type Flag, type Group, nameOf, type Section, type Spec } from '../spec.ts'
@@ -66,7 +66,7 @@ function flagLists(flags: readonly Flag[], width: number): string[] {
   )
 }
 
-/** Formats a command's example. Wraps the indented explanations, but not command lines, so that they can be copied. */
+/** Formats a command's example. Wraps the indented explanations, but leaves command lines whole for copying. */
 function exampleOf({ example }: Spec, width: number): string {
   const lines = `  ${example}`
     .split('\n')

@@ -123,7 +123,8 @@ async function survey({ packages, options }: Job, host: Host): Promise<Candidate
     if (deb === undefined) throw noPackage(host.architecture, options.package)
     return { host, info: undefined }
   }
-  // Start the daemon to learn its fleet. Ignore a failure if the host never joined and a new package may fix it.
+  // Start the daemon to learn which fleet it belongs to. Ignore a failure to start if the host has never joined a fleet
+  // and is about to get another package version, which may fix the failure.
   const info = await host.start().catch((error: unknown) => {
     if (host.hasJoined || deb === undefined || deb.version === host.installed) throw error
     return undefined

@@ -1,4 +1,4 @@
-// Waiting for dpkg's lock, which unattended-upgrades holds for minutes on a host that has just booted.
+// Waits for dpkg's lock, which unattended-upgrades holds for minutes on a host that has just booted.
 import { span } from '../output/text.ts'
 
 export const LOCK_TIMEOUT_S = 15 * 60

@@ -44,7 +44,10 @@ export async function memberAmong(
   return best !== undefined && best.alive >= minAlive ? { id, client: best.client } : undefined
 }
 
-/** The fleet that an earlier run with the same --new-fleet created. Throws `conflict` if another fleet has the name. */
+/**
+ * Finds the fleet that an earlier run created with the same --new-fleet name. Throws `conflict` if that name belongs to
+ * the saved context of another fleet.
+ */
 export async function resumedFleet(
   { terminal }: Context,
   hosts: readonly Surveyed[],
@@ -69,7 +72,8 @@ export async function selectedFleet(context: Context, hosts: readonly Surveyed[]
   try {
     return await fleetAt(client, selection, expected)
   } catch (error) {
-    // The context's host is down or was rebuilt, so look for a member of its fleet among the hosts being added.
+    // The daemon in the saved context is down or was reinstalled. Try to reach the same fleet through one of the hosts
+    // being added.
     const listed = expected === undefined ? undefined : await memberAmong(hosts, expected, 2)
     if (listed === undefined) throw error
     return listed

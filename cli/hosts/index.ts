@@ -1,4 +1,4 @@
-// Installs fleetd on hosts, and upgrades it (upgrade/). This index is `fleetctl host add`, loaded on demand. host.ts
-// works on one host, packages.ts finds what to install, fleet.ts decides which fleet the hosts join, and add.ts runs
-// the steps. The operator's key never leaves this process.
+// Installs fleetd on hosts, and upgrades it (upgrade/). This index exports `fleetctl host add`, and is loaded on
+// demand. host.ts operates on a single host, packages.ts finds the packages to install, fleet.ts decides which fleet
+// the hosts join, and add.ts runs the steps. The operator's key never leaves this process.
 export { add } from './add.ts'

@@ -15,7 +15,7 @@ export interface Labels {
   readonly tags?: Readonly<Record<string, string>>
 }
 
-/** The invite's lifetime. It is used immediately, but must stay valid on a host whose clock is ahead. */
+/** The invite's lifetime. The invite is used immediately, but must be valid even on a host whose clock is ahead. */
 const INVITE_TTL_MS = 60 * 60_000
 const JOIN_TIMEOUT_MS = 60_000
 const POLL_MS = 200

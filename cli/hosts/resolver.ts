@@ -8,7 +8,7 @@ const SET_RESOLVER = '/usr/share/fleetd/set-resolver'
 /** A script that enables the .fleet DNS resolver. It does nothing with older packages, which have no resolver. */
 export const ENABLE_RESOLVER = `[ ! -x ${SET_RESOLVER} ] || ${SET_RESOLVER} on`
 
-/** Makes fleet names resolve on a host. A failure is only a warning, since the host can be a member without them. */
+/** Enables .fleet DNS names on a host. A failure only prints a warning, since membership does not need DNS. */
 export async function enableResolver(
   context: Context,
   host: { readonly name: string; enableResolver(): Promise<void> },

@@ -97,7 +97,7 @@ async function build(context: Context, path: string, kind: Options['kind'], desc
   }
 }
 
-/** A warning if the daemon has other images with this name and version. */
+/** Returns a warning if the daemon has other images with this name and version. */
 async function ambiguityOf({ client }: Context, { digest, name, version }: Built): Promise<string[]> {
   const { images } = await client.call('GET /v1/images')
   const others = images.filter(image => image.name === name && image.version === version && image.digest !== digest)

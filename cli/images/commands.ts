@@ -114,7 +114,7 @@ export const IMAGE: Group = {
     },
     {
       usage: 'replicate <image>',
-      summary: 'Keep replicas of an image on several members, and wait until they are complete',
+      summary: 'Keep copies of an image on several members, and wait until they are complete',
       flags: [
         {
           flags: '--copies <n>',

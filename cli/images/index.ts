@@ -1,5 +1,5 @@
-// Images: building, signing and replicating them, and the daemon's store. This index has the commands that sign, and is
-// loaded on demand. store.ts loads with every command, so it may use no schema or codec.
+// Commands that build, sign and replicate images, and manage the daemon's store. This index exports those that sign,
+// and is loaded on demand. store.ts loads with every command, so it must not import schemas or codecs.
 export { imageBuild } from './build-image.ts'
 export { imageReplicate } from './replicate.ts'
 export { imageSign } from './sign.ts'

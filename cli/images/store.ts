@@ -214,7 +214,7 @@ const peerColumns = (copies: ImagePeers['copies']): readonly TableColumn<Peer>[]
   { head: 'BANNED', cell: peer => (peer.banned ? { text: 'sent bad bytes', tint: 'red' } : '') },
 ]
 
-/** Summarizes which members hold a replica, this one included, and whether each is complete. */
+/** Summarizes which members hold a replica, including the connected daemon, and whether each replica is complete. */
 function replicaSummary({ wanted, keepers }: NonNullable<ImagePeers['copies']>): string {
   const named = keepers.map(({ name, zone, whole }) => `${name} (zone ${zone}${whole ? '' : ', incomplete'})`)
   const whole = keepers.filter(replica => replica.whole).length

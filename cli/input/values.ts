@@ -107,7 +107,10 @@ export function someOf(...choices: readonly string[]): ChoiceParser<[before?: re
 
 const TIMESTAMP = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:?\d\d)?)?$/i
 
-/** Parses a duration before now, a timestamp (local unless it has a zone) or Unix seconds into Unix milliseconds. */
+/**
+ * Parses a point in time into Unix milliseconds. Accepts a duration (meaning that long ago), a timestamp (in local time
+ * unless it has a zone), or Unix seconds.
+ */
 export function sinceTime(given: string): number {
   const text = given.trim()
   const agoMs = parseDuration(text.replaceAll(/^-| ago$/g, ''))

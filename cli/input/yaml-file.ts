@@ -11,7 +11,7 @@ import { printWarnings } from '../output/warnings.ts'
 import { readUpTo } from './read-input.ts'
 
 const MAX_PROBLEMS = 20
-/** The maximum number of problems to examine, because looking up line numbers and similar keys is slow. */
+/** The maximum number of problems to examine. Finding each one's line number and similar keys is slow. */
 const MAX_PLACED = 200
 /** The maximum size of a YAML file. The settings themselves are limited to 64 KiB; the rest allows for comments. */
 const MAX_FILE_BYTES = 1024 * 1024
@@ -35,13 +35,13 @@ export interface YamlFile {
   check<S extends z.ZodType>(schema: S, value?: unknown): z.output<S>
   /** Like `check`, but returns the problems instead of throwing. `locate` maps a key of `value` to its YAML path. */
   attempt<S extends z.ZodType>(schema: S, value: unknown, locate?: Locate): { data?: z.output<S>; problems: Finding[] }
-  /** The `bad-input` error that lists problems in the order of their lines. */
+  /** Builds a `bad-input` error that lists the problems, sorted by line number. */
   refusal(problems: readonly Finding[]): FleetError
   /** Formats warnings for values that `check` rounded or dropped in `result`, plus the findings in `more`. */
   warningsFor(result: unknown, more?: readonly Finding[]): string[]
 }
 
-/** Reads and parses a YAML file, or throws `bad-input`. `named`, such as "--file ", prefixes read errors. */
+/** Reads and parses a YAML file, or throws `bad-input`. `named` is a prefix for read errors, such as "--file ". */
 export async function openYaml(file: string, named = ''): Promise<YamlFile> {
   const bytes = await readUpTo(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError(
@@ -101,7 +101,7 @@ export async function readYaml<S extends z.ZodType>(
   return result
 }
 
-/** Finds the durations that were rounded, and the items of `[KEY=VALUE]` lists that a later one replaced. */
+/** Finds the durations that were rounded, and the `[KEY=VALUE]` list items overridden by a later item with that key. */
 function lossesIn(given: unknown, result: unknown, path: PropertyKey[]): Finding[] {
   const rounding = typeof given === 'string' && typeof result === 'number' ? durationRounding(given) : undefined
   if (rounding !== undefined) return [{ path, text: rounding }]
@@ -119,7 +119,10 @@ function lossesIn(given: unknown, result: unknown, path: PropertyKey[]): Finding
   )
 }
 
-/** Customizes zod's messages. For an unknown key it returns the valid keys, which only an error map can access. */
+/**
+ * Customizes zod's error messages. For an unknown key, the message is the list of valid keys, because zod exposes that
+ * list only to an error map such as this one.
+ */
 const describe: z.core.$ZodErrorMap = issue => {
   if (issue.code === 'unrecognized_keys') return Object.keys((issue.inst as z.ZodObject).shape).join(', ')
   if (issue.code !== 'invalid_type') return undefined

@@ -4,8 +4,8 @@ import { membersCalled } from '../../protocol/namesakes.ts'
 import type { Context } from '../context.ts'
 
 /**
- * Finds a member by name, id or a prefix of either. Of several with one name, a live one is chosen. Throws `not-found`,
- * or `conflict` if several match.
+ * Finds a member by name, id, or a prefix of either. If members share a name, a live one is preferred. Throws
+ * `not-found`, or `conflict` if the match is still ambiguous.
  */
 export async function findNode({ client }: Context, text: string): Promise<MemberView> {
   const { members } = await client.call('GET /v1/members')

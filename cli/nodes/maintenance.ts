@@ -10,7 +10,7 @@ import { findNode } from './find.ts'
 import { sendNodeOrder } from './orders.ts'
 import { findTargetNode } from './target-node.ts'
 
-/** How often to poll the node, and how long it may stay unreachable. It may restart while it carries out the order. */
+/** The poll interval, and how long the node may be unreachable, since it may restart while carrying out the order. */
 const POLL_MS = 500
 const MAX_UNREACHABLE_MS = 60_000
 
@@ -74,7 +74,7 @@ function progressReporter(context: Context, { id, name, group }: MemberView): (k
   return async kept => {
     const reason = await context.client
       .call('GET /v1/rollouts/:group/explain/:node', { params: { group, node: id } })
-      // During a drain, show only the explanation's first part, its progress. The rest suggests undraining.
+      // During a drain, show only the first part, which gives the drain's progress. The rest suggests undraining.
       .then(({ reason, parts }) => (kept.drain && parts?.[0]?.text) || reason)
       .catch(() => last)
     if (reason === last) return

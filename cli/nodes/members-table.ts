@@ -16,7 +16,7 @@ const STATUS_TINTS: Readonly<Record<MemberView['status'], Tint>> = {
 }
 const HEALTH_TINTS: Readonly<Record<MemberView['health'], Tint>> = { passing: 'green', failing: 'red', unknown: 'dim' }
 
-/** Draining does not change a member's status, so both are shown. */
+/** Formats a member's status, adding "drained" if it applies, because draining does not change the status itself. */
 const status = ({ status, drained }: MemberView): TableCell =>
   drained === null ? { text: status, tint: STATUS_TINTS[status] } : { text: `${status}, drained`, tint: 'yellow' }
 
@@ -28,7 +28,10 @@ function healthCell(member: MemberView): TableCell {
   return { text: health, tint: HEALTH_TINTS[health] }
 }
 
-/** Whether a layer fails its checks. Older daemons only report host health, which is used if there is one layer. */
+/**
+ * Whether a layer fails its checks. Older daemons only report the health of the whole host, so that is used instead if
+ * the host has only one layer.
+ */
 const isFailing = ({ layers, health }: MemberView, each: Layer): boolean =>
   each.digest !== null && (each.health ?? (layers.length === 1 ? health : undefined)) === 'failing'
 

@@ -235,7 +235,7 @@ export async function version(context: Context): Promise<undefined> {
  */
 export async function shutdown(context: Context): Promise<number> {
   const { client } = context
-  // Make a request with a timeout first. The shutdown stream has none, so a hung daemon would block a reboot.
+  // First check that the daemon responds. The shutdown stream has no timeout, so a hung daemon would block a reboot.
   const { version } = await client.call('GET /v1/version')
   const result = await client
     .stream('POST /v1/shutdown', {}, ({ step }) => context.hint(plain(step)))

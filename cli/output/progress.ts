@@ -4,13 +4,13 @@ import { size } from './text.ts'
 const LOG_MS = 10_000
 const ELAPSED_MS = 1_000
 
-/** The part of a command's context that progress needs. */
+/** The parts of a command's context that are needed to show progress. */
 interface Output {
   readonly json: boolean
   readonly terminal: { readonly stderr: NodeJS.WriteStream }
 }
 
-/** A progress line on standard error: redrawn in place on a terminal, and otherwise written now and then. */
+/** A progress line on standard error. It is redrawn in place on a terminal, and otherwise printed periodically. */
 export interface ProgressLine {
   draw(text: string): void
   clear(): void
@@ -34,7 +34,7 @@ export function progressLine({ json, terminal: { stderr } }: Output): ProgressLi
   }
 }
 
-/** Shows how long an activity has lasted, for work that reports no progress. Returns the function that ends it. */
+/** Shows the elapsed time of an activity that reports no progress. Returns a function that stops the display. */
 export function showElapsed(output: Output, activity: string): () => void {
   const line = progressLine(output)
   const began = performance.now()

@@ -29,7 +29,7 @@ const EMPTY_CELL = '-'
 /** Returns the maximum width of tables and lists. Undefined with --wide or in a pipe, where rows are not wrapped. */
 const listWidth = ({ options, width }: Context): number | undefined => (options.wide === true ? undefined : width)
 
-/** A command's table, with the columns and the width that the user asked for. */
+/** Formats a table for the terminal's width. With --wide, includes the extra columns and does not wrap rows. */
 export function tableFor<T>(context: Context, columns: readonly TableColumn<T>[], rows: readonly T[]): string {
   const shown = columns.filter(({ wide }) => wide !== true || context.options.wide === true)
   return table(shown, rows, context.paint, listWidth(context))
@@ -88,7 +88,7 @@ export function table<T>(columns: readonly TableColumn<T>[], rows: readonly T[],
   return [head, ...cells.flatMap(row => [line(row), ...details(row)])].join('\n')
 }
 
-/** The indexes of the columns that fit in `width`. The first is always shown, and spare ones are considered last. */
+/** Returns the indexes of the columns that fit in `width`. Always keeps the first, and tries `spare` columns last. */
 function fittingColumns<T>(columns: readonly TableColumn<T>[], widths: number[], width: number): number[] {
   widths[0] = Math.min(widths[0]!, width)
   const found = [0]

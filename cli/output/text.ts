@@ -1,8 +1,8 @@
 export { span } from '../../protocol/input/duration.ts'
 
 /**
- * Makes untrusted text safe to print. Another node could put escape sequences or bidirectional overrides into a reason,
- * and the terminal would act on them.
+ * Makes untrusted text safe to print. Text from another node, such as a failure reason, could contain escape sequences
+ * or bidirectional overrides that the terminal would act on.
  */
 export const plain = (text: string): string => text.replaceAll(/[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, ' ')
 

@@ -51,7 +51,7 @@ export function countSigned(authority: Authority, plan: Statement<Plan>): { sign
 export const submitPlan = ({ client }: Context, plan: Statement<Plan>): Promise<RolloutStatusView> =>
   client.call('POST /v1/rollouts', { body: { statement: toDocument(plan.bytes) } })
 
-/** Follows a submitted plan until it ends, unless `detach`. Returns the exit code. */
+/** Follows a submitted plan until it ends, unless `detach` is set. Returns the exit code. */
 export async function followPlan(
   context: Context,
   { group, layer, generation }: Plan,

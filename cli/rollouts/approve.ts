@@ -10,7 +10,7 @@ interface Options extends SpareCopyOptions {
   readonly dryRun?: true
 }
 
-/** Adds a signature to a plan saved by another operator. The last required signature submits it. */
+/** Adds a signature to a plan saved by another operator, and submits the plan once it has enough signatures. */
 export async function approve(context: Context, file: string, options: Options): Promise<number | undefined> {
   const [authority, { members }] = await Promise.all([readAuthority(context), context.client.call('GET /v1/members')])
   const plan = await readStatement(file, PLAN, { fleet: authority.fleet, what: 'plan' })

@@ -41,7 +41,7 @@ export const phaseTint = (phase: RolloutPhase): Tint => {
   }
 }
 
-/** How a command words a rollout's progress. JSON output is the same for all commands. */
+/** A command's own text output for a rollout's progress. JSON output is the same for all commands. */
 export interface Report extends View {
   readonly wording: StageWording
   /** Reports a rollout that has started and that the command does not wait for (--detach). */
@@ -165,7 +165,10 @@ interface View {
   note(line: string): void
 }
 
-/** A terminal redraws the status in place. A file or pipe gets one line per change, and each reason once. */
+/**
+ * Creates the status display. On a terminal, it redraws the status in place. For a file or pipe, it prints one line per
+ * change, and does not repeat a reason.
+ */
 function createView(context: Context): View {
   if (context.json) return { show: context.emit, note: () => undefined }
   if (!context.live) {
@@ -208,7 +211,7 @@ export function oneLine(status: RolloutStatusView): string {
   )
 }
 
-/** A rollout's status as lines that fit the terminal. The live view counts them to move the cursor back up. */
+/** Formats a rollout's status as lines. Each must fit the terminal, as the live view counts them to move the cursor. */
 export function draw(status: RolloutStatusView, { paint, width }: Context): string[] {
   const { group, generation, phase, image, total, ok, failed, pending, permits, waves } = status
   const reason = reasonsOf(status)

@@ -5,8 +5,8 @@ import { plain } from '../output/text.ts'
 
 const POLL_MS = 500
 /**
- * A status poll that takes longer than this is slow. Each poll makes the daemon query dozens of hosts, which can delay
- * the rollout. After a slow poll, fleetctl therefore pauses for PAUSE_FACTOR * (duration - SLOW_POLL_MS).
+ * The duration above which a status poll counts as slow. Each poll makes the daemon query dozens of hosts, which can
+ * delay the rollout. After a slow poll, fleetctl therefore pauses for PAUSE_FACTOR * (duration - SLOW_POLL_MS).
  */
 const SLOW_POLL_MS = 250
 const PAUSE_FACTOR = 8

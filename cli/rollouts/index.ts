@@ -1,5 +1,6 @@
-// Rollouts and their ledgers: composing, signing, steering and following a plan. This index has the commands that sign,
-// and is loaded on demand. status.ts and what it imports load with every command, so they may use no schema or codec.
+// Commands that compose, sign, control and follow rollouts, and manage their ledgers. This index exports those that
+// sign, and is loaded on demand. status.ts and its imports load with every command, so they must not import schemas or
+// codecs.
 export { approve } from './approve.ts'
 export { ledgerRecover } from './ledger/recover.ts'
 export { orders } from './order.ts'

@@ -1,4 +1,4 @@
-// Tells a user who starts or follows a rollout that its group has no quorum, instead of leaving them to a timeout.
+// Tells a user who starts or follows a rollout that the group has no quorum, instead of letting the command time out.
 import type { GroupVoters, RolloutStatusView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
@@ -34,7 +34,8 @@ function stateOf(lost: GroupVoters | undefined, permits: RolloutStatusView['perm
 
 export interface QuorumWatch {
   /**
-   * Records a status and returns it for display. Removes its warning about missing voters if they are only rebooting.
+   * Records a rollout status and returns it for display, without the warning about missing voters if those voters are
+   * only rebooting.
    */
   update(status: RolloutStatusView): Promise<RolloutStatusView>
 }

@@ -1,4 +1,4 @@
-// How commands report a group that has lost the majority of its voters, or may lose it.
+// Reports that a group has lost its quorum (a majority of its voters), or is at risk of losing it.
 import type { GroupVoters, Result } from '../../protocol/api/index.ts'
 import { distinctLosses, quorumLoss, quorumRemedy } from '../../protocol/diagnosis.ts'
 import { FleetError } from '../../protocol/errors.ts'
@@ -15,7 +15,7 @@ export const lostQuorums = ({ client }: Context, group: string | undefined): Pro
     () => [],
   )
 
-/** The command that re-signs the ledger recoveries of removed operators, by applying the policy unchanged. */
+/** The command that re-signs the ledger recoveries that former operators signed. It applies the policy unchanged. */
 export const RENEW_RECOVERIES = 'fleetctl policy show --yaml > policy.yaml && fleetctl policy apply policy.yaml'
 
 /** Formats a quorum loss and its remedy, with the suggested command on its own line. */
@@ -25,7 +25,7 @@ function quorumLines(lost: GroupVoters): string[] {
   return [quorumLoss(lost), advice, `  ${command}`].map(plain)
 }
 
-/** Like `context.show`, but begins with the groups that have lost their quorum. In JSON they are `lostQuorums`. */
+/** Like `context.show`, but first lists the groups without a quorum. JSON output has them under `lostQuorums`. */
 export function showAfterQuorumLoss(
   context: Context,
   lost: readonly GroupVoters[],

@@ -9,7 +9,7 @@ type Orders = Pick<RolloutStatusView, 'group' | 'app' | 'alternatives'>
 export const reasonsOf = (status: Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>): string =>
   [status.reason, obstaclesOf(status)].filter(Boolean).join('; ')
 
-/** Describes what is delaying a rollout. Omits the operator's note and host failures, which are already known. */
+/** Describes what is delaying a rollout. Omits what the user already knows: the operator's note and host failures. */
 export function delayOf(status: RolloutStatusView): string {
   const { phase, cause, missingImage } = status
   if (hasEnded(status) || phase === 'paused') return ''

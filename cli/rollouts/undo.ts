@@ -46,7 +46,10 @@ export async function undo(context: Context, { app, to, ...flags }: Options): Pr
   )
 }
 
-/** Drafts the way back from a completed rollout, if it leads past an aborted one, whose image may be irreversible. */
+/**
+ * Drafts a rollback of a completed rollout, but only if another rollout was aborted since the previous completed one.
+ * The caller uses the draft to check whether the aborted rollout's image is irreversible.
+ */
 async function draftPastAbort(
   context: Context,
   { group, generation, phase }: RolloutStatusView,
@@ -62,7 +65,7 @@ async function draftPastAbort(
     return undefined
   const query = { layer: to.layer, image: to.image.digest, select: [] }
   return context.client.call('GET /v1/rollouts/:group/draft', { params: { group }, query }).catch(error => {
-    // Hosts can go back to an image that this daemon cannot find.
+    // Ignore `not-found`: hosts can roll back to their previous image even if this daemon cannot find that image.
     if (toFleetError(error).code !== 'not-found') throw error
     return undefined
   })

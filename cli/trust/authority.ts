@@ -62,7 +62,7 @@ export function assertMayDeploy({ policy }: Authority, key: PublicKey, use: Requ
   )
 }
 
-/** Signs an image. Throws `refused` unless the key is a publisher's, or that of a deployer of this release. */
+/** Signs an image. Throws `refused` unless the key is a publisher's, or a deployer's whose grant covers the release. */
 export function endorsementOf(
   { fleet, policy }: Authority,
   key: KeyPair,
@@ -79,7 +79,10 @@ export function endorsementOf(
   return sign(ENDORSEMENT, fleet, Date.now() as Millis, { image }, [key])
 }
 
-/** Returns a test for whether a key is in the policy or is a member's. It asks the daemon once, and only if used. */
+/**
+ * Returns a predicate that tells whether a key is in the policy or belongs to a member. The predicate fetches the keys
+ * from the daemon on its first call.
+ */
 export function fleetKeys(context: Context): (key: PublicKey) => Promise<boolean> {
   let keys: Promise<ReadonlySet<PublicKey>> | undefined
   return async key => {

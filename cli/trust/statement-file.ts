@@ -11,7 +11,7 @@ import {
 } from '../../protocol/index.ts'
 import { readUpTo } from '../input/read-input.ts'
 
-// Files that pass a signed statement from one operator to the next. They hold it in base64url, and nothing secret.
+// Files that pass a signed statement between operators. Each holds the statement in base64url, and contains no secrets.
 
 /** Saves a statement for others to sign. With `fresh`, refuses to overwrite a file. */
 export async function saveStatement(

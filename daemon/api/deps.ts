@@ -1,4 +1,4 @@
-// The parts of the daemon that its servers use, in five groups. Each consumer picks only the members that it needs.
+// The parts of the daemon that its servers use, as five interfaces. Each consumer picks only the properties it needs.
 import type { DocumentKind, InviteToken, KeptVote, Millis } from '../../protocol/index.ts'
 import type { ImageStore } from '../../rollout/index.ts'
 import type { LogTap } from '../base/log.ts'
@@ -47,7 +47,7 @@ export interface NodeDeps {
   prepareToLeave(): Promise<readonly KeptVote[]>
   /** Lists the apps whose replicas must move to other hosts before `prepareToLeave` finishes. */
   movingApps(): string[]
-  /** Drains the host, stops its programs and then the daemon. Resolves with any problems before the daemon stops. */
+  /** Drains the host, stops its programs, then stops the daemon. Resolves with any problems before that last step. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
 }
 

@@ -83,8 +83,8 @@ function assertDirectory(path: string): void {
 function credentialChecks(config: Config): Check[] {
   const { apiTokenFile, apiCertFile: certFile, apiKeyFile: keyFile, serfRpc, serfRpcAuthFile } = config
   const none = { ...config, init: false, api: [], serfRpc: undefined }
-  // Run `assertCredentialFiles` before reading a file. If the user passed a secret instead of a path, its error message
-  // omits the secret, whereas a read error would print it.
+  // Run `assertCredentialFiles` before reading a file. If the user passed a secret instead of a path, that function's
+  // error omits the secret, whereas a read error would print it.
   const check = (part: Partial<Config>, read: Check) => () => assertCredentialFiles({ ...none, ...part }).then(read)
   const checks: Check[] = []
   if (apiTokenFile !== undefined && !config.api.every(isUnix)) {

@@ -24,7 +24,7 @@ const STOP_TIMEOUT_MS = 15_000
 const LEAVE_TIMEOUT_MS = 180_000
 /** Time for the result of a shutdown to reach its client before the servers close. */
 const RESPONSE_GRACE_MS = 100
-/** A signal within this time of the first is ignored as a duplicate forwarded by the launcher or by npm. */
+/** A second signal within this time of the first is ignored: it is a duplicate forwarded by the launcher or npm. */
 const DUPLICATE_SIGNAL_MS = 1_000
 
 /** Loads the configuration, including Serf's options for `fleetd agent`. Returns undefined if it only printed help. */

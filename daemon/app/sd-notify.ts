@@ -5,7 +5,10 @@ import type { Logger } from 'pino'
 /** Time limit for one systemd-notify call. */
 const TIMEOUT_MS = 5_000
 const RETRY_MS = 1_000
-/** The maximum attempts to report readiness. At TIMEOUT_MS each, they outlast systemd's default 90 s start timeout. */
+/**
+ * The maximum number of attempts to report readiness. At TIMEOUT_MS each, the attempts together last longer than
+ * systemd's default start timeout of 90 s.
+ */
 const MAX_ATTEMPTS = 20
 const EXTEND = { everyMs: 5_000, byMs: 20_000 }
 
@@ -37,7 +40,7 @@ export function notify(
   })
 }
 
-/** Sends READY=1 until it succeeds, because systemd kills a daemon that never reports it, even a healthy one. */
+/** Retries sending READY=1, because systemd kills even a healthy daemon if it never reports readiness. */
 export async function notifyReady(log: Logger): Promise<void> {
   for (let tries = 0; tries < MAX_ATTEMPTS; tries++) {
     if (await notify('READY=1', log)) return

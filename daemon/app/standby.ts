@@ -1,5 +1,5 @@
 // Standby mode. On a full or read-only disk the daemon cannot persist a new epoch, so it must not contact the fleet. It
-// still runs the installed programs, and normal startup takes them over once the disk is writable.
+// still runs the installed programs. Once the disk is writable, the daemon starts normally and adopts those programs.
 import { randomInt } from 'node:crypto'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -4,9 +4,9 @@ import { type Millis, millis } from '../../protocol/index.ts'
 export const wallClock = (): Millis => millis(Date.now())
 
 /**
- * A steady clock, for state machines, timers and rate limits. It starts at the wall clock and follows forward jumps (a
- * suspend, a clock change), but never goes back: once the wall clock has been set back, it stays ahead of it. It has
- * fractions of a millisecond, for round-trip times.
+ * Creates a steady clock, for state machines, timers and rate limits. It starts at the wall-clock time and follows
+ * forward jumps (a suspend, a clock change), but never goes back. If the wall clock is set back, the steady clock stays
+ * ahead from then on. It has sub-millisecond precision, for measuring round-trip times.
  */
 export function createClock(
   wall: () => number = wallClock,

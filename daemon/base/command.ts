@@ -31,15 +31,15 @@ export interface CommandRun extends Shell {
   /** Standard input. Defaults to /dev/null. */
   readonly stdin?: Uint8Array
   /**
-   * Write output to this file, and pass its tail to `onOutput` at exit. For commands that must outlive the daemon: a
-   * pipe would kill them with SIGPIPE.
+   * If set, output goes to this file, and its tail is passed to `onOutput` when the command exits. Use it for commands
+   * that must outlive the daemon, because writing to a closed pipe would kill them with SIGPIPE.
    */
   readonly outputFile?: string
   onStart?(pid: number): void
   onOutput(stream: 'stdout' | 'stderr', chunk: Buffer): void
 }
 
-/** How a command ended. `code` is null if the signal `by` killed it. */
+/** How a command ended. If a signal killed it, `code` is null and `by` names the signal. */
 export type CommandEnd =
   | { readonly end: 'exited'; readonly code: number | null; readonly by: NodeJS.Signals | null }
   | { readonly end: 'timeout' | 'cancelled' }

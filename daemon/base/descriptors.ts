@@ -45,7 +45,9 @@ export function inheritableDescriptors(): number[] {
   return readdirSync('/proc/self/fd').map(Number).filter(isInheritable)
 }
 
-/** The share of the file descriptor limit that one server's connections may use, so that servers cannot exhaust it. */
+/**
+ * The fraction of the file descriptor limit that one server's connections may use. The rest stays free for other work.
+ */
 const DESCRIPTOR_SHARE = 1 / 16
 const MIN_CONNECTIONS = 8
 

@@ -6,7 +6,7 @@ const DAEMON_ONLY =
 /** The only variables that an isolated program inherits. */
 const HARMLESS = /^(PATH|LANG|TZ)$/
 
-/** The environment of a program, hook or check: what it inherits from the daemon, and `added`. */
+/** Builds the environment of a program, hook or check: the variables inherited from the daemon, plus `added`. */
 export function environmentWith(added: Readonly<Record<string, string>>, isolated = false): NodeJS.ProcessEnv {
   const inherited = Object.entries(process.env).filter(([name]) =>
     isolated ? HARMLESS.test(name) : !DAEMON_ONLY.test(name),

@@ -1,6 +1,6 @@
-// Makes V8 wait for much more work before it optimizes a function, which saves memory in an idle daemon (see
-// docs/internals/runtime.md). This runs before anything else is loaded. The flag cannot go in the shebang line: its
-// name changed in Node 22, and node refuses to start with an unknown flag.
+// Raises the threshold at which V8 optimizes a function, which saves memory in an idle daemon (see
+// docs/internals/runtime.md). This module runs before any other is loaded. The V8 flag cannot go in the shebang line:
+// its name changed in Node 22, and node refuses to start with an unknown flag.
 import { setFlagsFromString } from 'node:v8'
 
 const FLAG =

@@ -23,8 +23,9 @@ export interface LogTap {
 }
 
 /**
- * Creates the daemon's log on stderr, and a tap on it. `pretty` is for terminals; `json` writes one object per line,
- * with `level` as a name and `time` in RFC 3339. Writes are synchronous, so a crash loses no lines.
+ * Creates the daemon's logger, which writes to stderr, and its `LogTap`. The `pretty` format is for terminals. The
+ * `json` format writes one object per line, with `level` as a name and `time` in RFC 3339. Writes are synchronous, so a
+ * crash loses no lines.
  */
 export async function createLog(
   level: string,

@@ -2,13 +2,13 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { isTunedForLargeFleet } from './large-fleet.ts'
 
-/** V8 collects only when it allocates, which an idle daemon rarely does, so collections are forced at this interval. */
+/** The interval between forced garbage collections. V8 collects only on allocation, which is rare in an idle daemon. */
 const INTERVAL_MS = 300_000
 /** The delay before the first collection. It is short, because startup leaves more garbage than hours of idling. */
 const FIRST_DELAY_MS = INTERVAL_MS / 5
 
 export interface PeriodicGc {
-  /** Collections so far. */
+  /** The number of collections forced so far. */
   collections(): number
   /** Heap bytes in use right after the last collection. Undefined before the first. */
   heapAfter(): number | undefined
@@ -20,7 +20,7 @@ export function startPeriodicGc(gc = collectGarbage): PeriodicGc {
   let collections = 0
   let heapAfter: number | undefined
   const collect = (): void => {
-    // Compact only here: V8's own collections are frequent during image transfers, and compacting in each is slow.
+    // Compact the heap only in forced collections. Compaction is slow, and V8 collects often during image transfers.
     setFlagsFromString('--compact-on-every-full-gc')
     gc()
     setFlagsFromString('--no-compact-on-every-full-gc')

@@ -25,7 +25,7 @@ export interface Launch {
   readonly cwd: string
   /** The user and group to run the program as. Defaults to the daemon's user. */
   readonly account?: { readonly uid: number; readonly gid: number } | undefined
-  /** Stops `account` from gaining privileges through setuid files, which a container could have left in FLEET_DATA. */
+  /** Stops the program from gaining privileges through setuid files, which a container may have left in FLEET_DATA. */
   readonly noNewPrivileges?: boolean | undefined
   /** Whether `account` may listen on ports below 1024, where the host allows that. */
   readonly lowPorts?: boolean | undefined
@@ -94,7 +94,7 @@ function changeUser({ account, noNewPrivileges, lowPorts }: Launch): string[] {
   ]
 }
 
-/** Caches the setpriv arguments for which `chainWorks` succeeded. Failures may be transient, so are not cached. */
+/** The setpriv arguments for which `chainWorks` has succeeded. Failures are not cached, as they may be transient. */
 const provenChains = new Set<string>()
 
 /**

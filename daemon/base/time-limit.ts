@@ -1,6 +1,6 @@
 /**
- * The abort reason that all timeouts share. Creating an error for each would waste time on a stack trace, usually for
- * work that has already finished.
+ * The abort reason that all timeouts share. A new error for each timeout would waste time capturing a stack trace,
+ * usually after the work has already finished.
  */
 const TIMED_OUT = new DOMException('The operation was aborted due to timeout', 'TimeoutError')
 
@@ -17,8 +17,8 @@ export function timeLimit(time: number, ...others: readonly AbortSignal[]): Abor
 }
 
 /**
- * Runs `work` with a signal that aborts when `outer` does, or after `timeout` milliseconds. Unlike AbortSignal.any, it
- * leaves nothing attached to `outer`. That would leak memory, as `outer` may be reused every second for months.
+ * Runs `work` with a signal that aborts when `outer` does, or after `timeout` milliseconds. AbortSignal.any is not
+ * used, because it leaves a reference on `outer`, which leaks memory if `outer` is reused every second for months.
  */
 export async function withDeadline<T>(
   outer: AbortSignal,

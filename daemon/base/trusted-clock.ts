@@ -21,8 +21,8 @@ const schema = z.tuple([fields.time, fields.time])
 
 /**
  * The time used for expiry checks. It is never earlier than a time known to have passed, even after a restart with a
- * clock that was set back or lost its battery. Known times are those of fully signed policies and plans, and past
- * readings of the host's clock. It may stand still, and `correct` moves it back, so it must not drive a timer.
+ * host clock that was set back or lost its battery. Known times are the timestamps of fully signed policies and plans,
+ * and past readings of the host clock. Do not use it for timers: it may stand still, and `correct` can move it back.
  */
 export interface TrustedClock {
   (): Millis
@@ -31,7 +31,10 @@ export interface TrustedClock {
    * at least until `expires`, whatever the host's clock shows.
    */
   signed(at: Millis, expires?: Millis): void
-  /** Sets the clock back to `to`, or to the newest signed timestamp if later. Used when peers show that it is ahead. */
+  /**
+   * Sets the trusted time back to `to`, but not past the newest signed timestamp. Used when peers show that this node's
+   * trusted time is ahead.
+   */
   correct(to: Millis): void
   onCorrected(listener: () => void): void
   /** Saves the known times to disk. Never rejects. */
@@ -55,11 +58,11 @@ export async function createTrustedClock(
   const parsed = bytes === undefined ? undefined : check(schema, decode(bytes, 64))
   const [signedBefore, ownBefore] = parsed?.success === true ? parsed.data : [0, 0]
   const corrections = createListeners()
-  // Offsets from the monotonic clock, so that these times advance with it.
+  // These times are stored as offsets from the monotonic clock, so that they advance with it.
   let signed = signedBefore - monotonic()
   let own = wall() - monotonic()
   const plans = { offset: Number.NEGATIVE_INFINITY, until: 0 }
-  /** The previous run's saved time. It is ignored while it leads the signed time by more than MAX_UNSIGNED_LEAD_MS. */
+  /** The time saved by the previous run. It is ignored while it is more than MAX_UNSIGNED_LEAD_MS ahead of `signed`. */
   let saved: { readonly at: number; readonly offset: number } | undefined = {
     at: ownBefore,
     offset: ownBefore - monotonic(),

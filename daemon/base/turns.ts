@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers'
 import { yieldIfBusy } from './round-budget.ts'
 
 const TURN_MS = 4
-/** `mapInTurns` first yields after this long. If it has yielded at all, it yields once more before returning. */
+/** How long `mapInTurns` runs before it first yields. A call that takes longer also yields just before returning. */
 const NEGLIGIBLE_MS = 2
 
 /** If an event loop iteration has already taken this long, queued work waits for the next iteration. */
@@ -48,8 +48,8 @@ export async function nextTurn(): Promise<void> {
 }
 
 /**
- * The queue of `inTurn`. It is separate, so that thousands of work items from peers delay neither `nextTurn` callers
- * nor probe responses.
+ * The queue for `inTurn`. It is separate from the queue for `nextTurn`, so that thousands of work items from peers
+ * delay neither `nextTurn` callers nor probe responses.
  */
 const backlog = new RoundQueue()
 let sharedTurnEnd: number | undefined

@@ -1,6 +1,6 @@
 /**
- * The cap on a timer's delay: setTimeout fires at once for delays over 24 days, and the clock may jump. A state machine
- * that is woken early sets the timer again.
+ * The maximum timer delay. Delays are capped because setTimeout fires at once for more than 24 days, and because the
+ * clock may jump. A state machine that is woken early sets the timer again.
  */
 const MAX_DELAY_MS = 60 * 60_000
 

@@ -47,7 +47,7 @@ export function createFleetDocuments(init: {
     const { chain, policy } = trust.demand()
     const { clock, signers, id } = chain.at(-1)!
     latest.signed(clock)
-    // Warn, but do not refuse, if the policy drops the deployers. An older daemon has already accepted it, so refusing
+    // If the policy omits all deployers, only warn. An older daemon has already accepted the policy, so refusing it
     // would fork the policy chain.
     if (chain.length > 1 && mayHaveDroppedDeployers(chain.at(-2)!.body, policy))
       log.warn(
@@ -80,7 +80,7 @@ export function createFleetDocuments(init: {
   handlers.set('revocation', acceptRevocation)
   handlers.set('policy', statement =>
     acceptPolicy(statement).catch(error => {
-      // Any other error means that the policy is already in the chain.
+      // Rethrow only disk errors. Any other error means that the policy is already in the chain.
       if (isDiskError(error)) throw error
     }),
   )
@@ -103,5 +103,5 @@ export function createFleetDocuments(init: {
   }
 }
 
-/** The disk is full, or a write failed for another reason that may be temporary. */
+/** Whether the error means a full disk, or another write failure that may be temporary. */
 const isDiskError = (error: unknown): boolean => ['no-space', 'unavailable'].includes(toFleetError(error).code)

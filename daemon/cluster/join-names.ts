@@ -5,13 +5,16 @@ import type { Address, Millis, NodeId, Random } from '../../protocol/index.ts'
 import { pause } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
 
-/** The bounds of the exponential backoff between DNS lookups of a join name. It resets when the records change. */
+/** The bounds of the exponential backoff between DNS lookups of a `--join` name. New DNS records reset the backoff. */
 const FIRST_WAIT_MS = 1_000
 const LAST_WAIT_MS = 30_000
 const MAX_NAMES = 64
 /** The maximum number of addresses dialled per DNS lookup. If there are more, each round dials a random sample. */
 const MAX_DIALS_PER_ROUND = 16
-/** How long to stop dialling an address after a member answered there without advertising it, as happens with NAT. */
+/**
+ * After a member answers at an address that it does not advertise, as happens behind NAT, that address is not dialled
+ * again for this long.
+ */
 const ANSWER_VALID_MS = 10 * 60_000
 
 export interface JoinNamesInit {

@@ -34,8 +34,8 @@ import type { NodeContext } from './node-context.ts'
 import type { NodeLabels } from './trust/index.ts'
 
 /**
- * How long this daemon is assumed to have been down before it started. Failures in that window may have been missed, so
- * they are reported to handlers, at the risk of a duplicate. Older failures are not reported.
+ * How long this daemon is assumed to have been down before it started. It may have missed member failures in that
+ * window, so they are reported to event handlers, at the risk of a duplicate. Older failures are not reported.
  */
 const ASSUMED_DOWNTIME_MS = 10 * 60_000
 
@@ -80,7 +80,7 @@ export interface JoinInit {
   readonly profile: () => Profile
   /** Set if another host launched this one as its successor. */
   readonly launched: LaunchToken | undefined
-  /** `now` with fractions of a millisecond, for round-trip times. */
+  /** Like `now`, but with sub-millisecond precision, for measuring round-trip times. */
   readonly exactNow: () => Millis
   readonly labels: LabelBinder
   readonly eventBus: EventBus
@@ -107,7 +107,10 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
     if (serfEvent !== undefined) eventBus.publish({ type: 'members', event: serfEvent, members: [member] })
   }
 
-  /** Adds a member-update event when this node's own tags change, as in Serf. Membership reports only other nodes. */
+  /**
+   * Wraps `members` to emit a member-update event when this node's own tags change, as Serf does. The membership state
+   * machine emits events only for other nodes.
+   */
   const withOwnUpdates = (members: Members): Members => ({
     ...members,
     changeRecord(change) {

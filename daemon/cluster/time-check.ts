@@ -27,7 +27,8 @@ export interface TimeCheckInit {
  * host clock, so setting back every clock in the fleet cannot make an expired plan valid again. Nothing is sent while
  * the trusted time matches the host's clock.
  *
- * Registers an RPC service, so call it before the network starts. Returns the check, which also runs periodically.
+ * Registers an RPC service, so call it before the network starts. The check runs periodically, and the returned
+ * function runs it on demand.
  */
 export function createTimeCheck({ network, peers, latest, wall, log }: TimeCheckInit): () => Promise<void> {
   network.serve(SERVICE, () => encode(latest()))

@@ -23,9 +23,12 @@ type Tags = Readonly<Record<string, string>>
 type TagStore = Pick<DataDir, 'readFile' | 'writeDurably'>
 
 const TAGS_FILE = 'tags'
-/** A separate file for tags with keys such as `aws:zone`, so that fleetd 0.1 can read `tags` after a downgrade. */
+/**
+ * Tags with extended keys such as `aws:zone` are stored in this separate file, so that fleetd 0.1 can still read the
+ * `tags` file after a downgrade.
+ */
 const EXTENDED_TAGS_FILE = 'tags-extended'
-/** A tags file holds the configured tags at the time of saving, then the effective tags with run-time changes. */
+/** A tags file holds two sets: the tags configured when it was saved, and those tags with run-time changes applied. */
 const tagsFileSchema = z.tuple([fields.tags, fields.tags])
 
 /** What can change while the daemon runs: the reloadable settings and this node's labels. */
@@ -38,7 +41,7 @@ export interface LiveConfig extends LabelBinder {
   /** Applies the RELOADABLE settings. Throws `unauthorized` if the invite forbids a tag. */
   reload(next: Config): void
   onReload(listener: (next: Config) => void): void
-  /** Replaces this node's tags, across restarts too. Throws `unauthorized` if the invite forbids them. */
+  /** Replaces this node's tags. The change survives restarts. Throws `unauthorized` if the invite forbids the tags. */
   changeTags(tags: Tags): Promise<void>
   onTagsChanged(listener: () => void): void
 }
@@ -123,7 +126,8 @@ async function loadTags(store: TagStore, configured: Tags): Promise<Tags> {
   const tags = changedTags(configuredBefore, configured, { ...basic[1], ...extended?.[1] })
   if (isDeepStrictEqual(configuredBefore, configured)) return tags
   assertHostTags(tags)
-  // Save the result. Otherwise, reverting the configuration would bring back a run-time tag that it had replaced.
+  // Save the merged tags. Otherwise, if a configuration change overrode a tag set at run time, reverting that change
+  // would bring the old tag back.
   await saveTags(store, configured, tags)
   return tags
 }

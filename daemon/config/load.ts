@@ -59,7 +59,7 @@ async function fromFiles(paths: readonly string[]): Promise<ConfigSource[]> {
 
 /**
  * Rejects conflicting data directories. The packaged systemd unit sets FLEETD_DATA_DIR, which would silently override
- * the file and start the host in an empty directory, as a new node.
+ * the configuration file's `dataDir`, and start the host as a new node in an empty directory.
  */
 function assertOneDataDir(sources: readonly ConfigSource[]): void {
   const directories = sources.flatMap(({ values }) => (typeof values.dataDir === 'string' ? [values.dataDir] : []))

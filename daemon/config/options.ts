@@ -4,8 +4,8 @@ export interface Option {
   readonly flags: string
   readonly help: string
   /**
-   * How the value is parsed. `list`, `lines` and `tags` (key=value) flags are repeatable. In a variable, `lines` are
-   * separated by newlines and the other two by commas.
+   * How the value is parsed. `list`, `lines` and `tags` (key=value) flags are repeatable. In an environment variable,
+   * `lines` values are separated by newlines, and `list` and `tags` values by commas.
    */
   readonly kind: 'text' | 'number' | 'list' | 'lines' | 'switch' | 'tags'
 }

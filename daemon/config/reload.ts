@@ -29,7 +29,7 @@ export interface ConfigChanges {
  * `running`, the configuration that the daemon started with.
  */
 export function changesBetween(before: Config, after: Config, running: Config): ConfigChanges {
-  // A removed setting is missing from `after`, so take the keys of all three.
+  // Take the keys of all three configurations, because a removed setting is missing from `after`.
   const keys = [...new Set([before, after, running].flatMap(each => Object.keys(each)))] as (keyof Config)[]
   const differ = (key: keyof Config, from: Config): boolean => !isDeepStrictEqual(from[key], after[key])
   return {

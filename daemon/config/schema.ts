@@ -50,12 +50,15 @@ const launchToken = z.string().transform((text, context): string => {
   }
 })
 
-/** The maximum number of zones with a rate limit, since each needs its own token bucket. */
+/** The maximum number of zones with a rate limit. Each such zone needs its own token bucket. */
 const MAX_ZONE_LIMITS = 256
 /** The shortest period for `--zone-budget`. It must be much longer than the interval at which usage is saved. */
 const MIN_BUDGET_WINDOW_MS = 60_000
 
-/** The maximum number of event handlers, since only a few run at once. One script can dispatch many event types. */
+/**
+ * The maximum number of event handlers. More would be of little use, because only a few run at once and a single script
+ * can handle many event types.
+ */
 const MAX_HANDLERS = 64
 
 const handlerSpec = z.string().transform((text, context): HandlerSpec => {
@@ -216,8 +219,8 @@ export const configSchema = z.strictObject({
 /** The configuration after flags, environment variables and files have been merged. */
 export type Config = Omit<z.infer<typeof configSchema>, 'api'> & {
   /**
-   * `unix:PATH` or `HOST:PORT`; never empty. TCP addresses use TLS if `apiTokenFile` is set, and are loopback
-   * otherwise.
+   * The API's listen addresses (at least one), each `unix:PATH` or `HOST:PORT`. TCP addresses use TLS if `apiTokenFile`
+   * is set, and must be loopback addresses otherwise.
    */
   readonly api: readonly string[]
   /** Serf's `rpc_auth`. Only `fleetd agent` sets it. */

@@ -14,7 +14,7 @@ export interface ConfigSource {
    * under `path`.
    */
   where(path: Path, key?: string): string
-  /** True when `where` names the setting already. */
+  /** True if the result of `where` already includes the setting's name. */
   readonly named: boolean
 }
 

@@ -29,8 +29,8 @@ export function neededImages(
 }
 
 /**
- * Lists the replicas that the fleet should hold. Operators' orders come before registry pushes, because a node can
- * advertise only a limited number of images.
+ * Lists the replicas that the fleet should hold. A node can advertise only a limited number of images, so the list is
+ * in priority order: replicas that operators ordered, then those of images pushed to a registry.
  */
 export const wantedReplicas = (orders: ReplicaOrders, pushes: Pushes): WantedCopies[] => [
   ...orders.all().flatMap(({ body }) => (body.copies === 0 ? [] : [body])),

@@ -24,7 +24,7 @@ interface Upgrade {
 }
 
 /**
- * Estimates the bytes transferred to upgrade a host from `base` to `image`, from a peer that has both. The work is at
+ * Estimates the bytes transferred to upgrade a host from `base` to `image`, from a peer that has both. It encodes at
  * most one patch and a sample of chunks. Returns null if a chunk of either image is missing or damaged.
  */
 export function estimateTransfer(upgrade: Upgrade): Promise<TransferEstimate | null> {

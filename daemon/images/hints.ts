@@ -6,7 +6,7 @@ import type { NodeContext } from '../cluster/node-context.ts'
 const SERVICE = 'image-hint'
 const parse = messageParser('image hint', 128)
 const REQUEST_TIMEOUT_MS = 5_000
-/** The maximum number of image hints remembered per neighbour, and of images remembered as already announced. */
+/** Limits both the number of hints remembered per neighbour and the number of images remembered as announced. */
 const MAX_IMAGES = 32
 const MAX_PEERS = 64
 /** How long a hint stays valid. By then the neighbour's health report lists the image, if it still has the image. */

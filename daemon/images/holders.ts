@@ -10,7 +10,7 @@ export interface HoldersInit {
   readonly members: () => readonly Holder[]
   /** Whether this node has all chunks of the image. */
   readonly isWhole: (image: Digest) => boolean
-  /** The members with a complete replica. They may keep more images than their health report lists. */
+  /** The members with a complete replica of the image, including those whose health report has no room to list it. */
   readonly replicas: (image: Digest) => readonly NodeId[]
   /**
    * The neighbours that recently announced the image. They may have removed it since, so they do not count as copies.

@@ -2,8 +2,9 @@ import { FleetError, hasSameFiles } from '../../protocol/index.ts'
 import type { StoredImage } from '../../rollout/index.ts'
 
 /**
- * Picks the intended image among the matches for a reference, or throws `conflict` if it is ambiguous. If all matches
- * are releases of the same files, the error's `sameFiles` holds one digest, for callers that need only the files.
+ * Picks the intended image among the matches for a reference, or throws `conflict` if the reference is ambiguous. If
+ * all matches are releases of the same files, the error's `sameFiles` holds the digest of one of them, for callers that
+ * need only the files.
  */
 export function theImageMeant(reference: string, matches: readonly StoredImage[]): StoredImage {
   const [first, ...others] = matches as [StoredImage, ...StoredImage[]]

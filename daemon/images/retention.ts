@@ -41,7 +41,7 @@ export interface Retention {
   space(): Promise<SpaceUse>
   /** Whether a replica of this size would fit after a collection, leaving the share reserved for rollouts. */
   hasRoomForCopy(bytes: number): Promise<boolean>
-  /** Collects images until `bytes` more fit in the store. Returns false if not enough can be freed. */
+  /** Garbage-collects images until the store has room for `bytes` bytes. Returns false if it cannot free enough. */
   makeRoom(bytes: number): Promise<boolean>
   /**
    * Like `makeRoom`, but frees disk space for a slot, so the store's quota is ignored. Throws `no-space` on failure.
@@ -58,7 +58,7 @@ export interface RetentionInit {
   readonly directory: string
   readonly pins: Pins
   readonly limits: () => SpaceLimits
-  /** The images in use. Undefined during startup, until that is known. */
+  /** Returns the images in use. Returns undefined during startup, while they are not known yet. */
   readonly needed: () => Iterable<readonly [Digest, RetentionReason]> | undefined
   readonly now: () => Millis
   readonly log: Logger

@@ -5,7 +5,7 @@ import type { Database } from '../base/state/index.ts'
 
 /** Time between two scrub passes. */
 const PASS_INTERVAL_MS = 60_000
-/** Bytes read per pass: 23 GiB a day, at about 30 ms of hashing a minute. */
+/** The number of bytes verified per pass. This adds up to 23 GiB a day, and costs about 30 ms of hashing a minute. */
 const PASS_BYTES = 16 * 1024 * 1024
 /** The maximum number of damaged chunks tracked for repair. `fleetctl image verify` finds any others. */
 const MAX_DAMAGED = 4_096
@@ -16,11 +16,11 @@ export interface Scrub {
   /** Reports a chunk that any reader found corrupt and removed. It is repaired if a peer has it. */
   found(chunk: Digest): void
   stats(): {
-    /** Chunks verified since the daemon started. */
+    /** The number of chunks verified since the daemon started. */
     readonly read: number
     readonly damaged: number
     readonly repaired: number
-    /** Damaged chunks of stored images that have not been repaired yet. */
+    /** The number of damaged chunks that belong to stored images and have not been repaired yet. */
     readonly lacking: number
   }
   /** Runs one pass: verifies the next batch of chunks, then tries to repair the damaged ones. */
@@ -35,7 +35,10 @@ export interface ScrubInit {
   /** Persists the list of unrepaired chunks across restarts. */
   readonly db: Pick<Database, 'put' | 'del' | 'list'>
   readonly log: Logger
-  /** First digest byte to scrub (0 to 255), so that frequent restarts do not reread the same chunks. */
+  /**
+   * The one-byte digest prefix (0 to 255) at which scrubbing starts. Varying it keeps a daemon that restarts often from
+   * always checking the same chunks.
+   */
   readonly start: number
   readonly every?: number
   readonly atATime?: number
@@ -101,7 +104,10 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
     }
   }
   const repairAll = async (): Promise<void> => {
-    /** The images requested so far. One request covers all of an image's missing chunks, since failures are slow. */
+    /**
+     * The images whose repair has been attempted in this pass. A failed attempt is slow, so each image gets only one,
+     * which covers all of its missing chunks.
+     */
     const asked = new Set<Digest>()
     // Find each damaged chunk's images in a single pass, since a failing disk may have lost thousands of chunks.
     const naming = new Map<Digest, Set<StoredImage>>([...lacking].map(chunk => [chunk, new Set()]))

@@ -103,7 +103,7 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
           options.signal.throwIfAborted()
           const { code, message } = toFleetError(error)
           problems.push(`${member.name}: ${message}`)
-          // Give up on a timeout if another member has already failed. The source is then probably at fault.
+          // Stop if this copy timed out and a copy to another member also failed: the source is probably at fault.
           if (code === 'timeout' && problems.length > 1) break
         }
       }

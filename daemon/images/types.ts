@@ -101,7 +101,7 @@ export interface ImageContent {
 /** Chunk traffic since the daemon started. */
 export interface TransferStats {
   peers(image: Digest): ReadonlyMap<NodeId, PeerTraffic>
-  /** Bytes over all images and peers. */
+  /** The total number of bytes received and sent, across all images and peers. */
   traffic(): { readonly received: number; readonly sent: number }
 }
 

@@ -7,7 +7,7 @@ const FILE = 'voter-offers'
 const fileSchema = z.array(z.tuple([fields.label, fields.counter]))
 
 export interface AcceptedOffer {
-  /** The ledger epoch in which the offer was made. This node may become a voter when that epoch ends. */
+  /** The ledger epoch in which the offer was made. When that epoch ends, this node may become a voter in the next. */
   readonly epoch: number
   /** When the offer was accepted. Absent if that was before this daemon started. */
   readonly at?: Millis

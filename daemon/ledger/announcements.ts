@@ -31,11 +31,14 @@ const parse = messageParser('request for a ledger notice', 1_024)
  */
 const REQUEST_TIMEOUT_MS = 20_000
 // The next two limits apply separately to voters and non-voters, so that non-voters cannot displace a voter's notice.
-/** The number of notices kept per group, as delta bases and for lagging neighbours. Several voters may publish. */
+/**
+ * The number of notices cached per group, to serve as delta bases and to answer lagging neighbours. It allows for
+ * several voters publishing notices.
+ */
 const MAX_KEPT = 6
 /**
- * The maximum number of pending notice fetches. A limit is needed because a node that does not poll the ledger fetches
- * the notices that any member announces.
+ * The maximum number of pending notice fetches. A limit is needed because any member, not just a voter, can trigger a
+ * fetch on a node that does not poll the ledger.
  */
 const MAX_UNRESOLVED = 16
 const NOTHING = new Uint8Array()

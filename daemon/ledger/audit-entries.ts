@@ -11,7 +11,7 @@ import {
 import type { AppState } from '../../rollout/index.ts'
 import type { AuditWriter } from '../cluster/audit/index.ts'
 
-/** Errors that mean the request was never judged, so it may be submitted again. */
+/** Error codes that mean the request was neither accepted nor refused, so it may be submitted again. */
 const NOT_DECIDED: readonly ErrorCode[] = ['no-quorum', 'timeout', 'unavailable', 'unclaimed', 'internal']
 
 const signersOf = ({ signers }: Statement<unknown>): string => signers.join(' ')

@@ -23,8 +23,8 @@ export const PROPOSE_SERVICE = 'ledger-propose'
  */
 const FORWARD_TIMEOUT_MS = QUEUE_TIMEOUT_MS + PROPOSE_TIMEOUT_MS + 9_000
 /**
- * How long a voter that is returning its permit waits for another voter to include the return in a batch. After that,
- * it proposes the return itself. This must fit in the 4 s that a graceful leave allows.
+ * When a voter returns its own permit, it waits this long for another voter to include that action in a batch, and then
+ * proposes the action itself. The wait must fit in the 4 s that a graceful leave allows.
  */
 const JOIN_BATCH_MS = 2_500
 /** How long a voter stays at the end of the list of voters to ask, after it fails to answer or to reach a majority. */
@@ -100,7 +100,8 @@ export function createForwarder(init: {
       try {
         return { outcome: await ask(voter, { group, action }, limit) }
       } catch (error) {
-        // Skip the voter even if the caller's shorter timeout fired, or every retry would go to the same one.
+        // Mark the voter to be skipped even if only the caller's shorter timeout expired. Otherwise every retry would
+        // go to the same voter.
         skippedAt.set(voter, now())
         failure = { error: toFleetError(error).message }
         if (limit.aborted) break

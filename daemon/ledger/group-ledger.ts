@@ -30,7 +30,10 @@ const IDLE_POLL_MS = 60_000
 const POLL_BACKOFF = { factor: 8, mostMs: 15_000 }
 /** How many neighbour polls may fail to fetch an announced value before this node reads from the voters. */
 const POLLS_BEFORE_READ = 3
-/** Timeouts of successive reads from voters that may have been replaced. Neighbours are asked again before each. */
+/**
+ * The timeouts of successive attempts to read the ledger when the known voters may have been replaced. For each
+ * attempt, neighbours are asked again who the voters are.
+ */
 const DISCOVERY_TIMEOUTS_MS = [3_000, 6_000, 12_000, 24_000]
 /** How long a proposal waits for neighbours to name the voters. */
 const PROPOSAL_DISCOVERY_MS = 1_000
@@ -59,8 +62,8 @@ export class GroupLedger {
   #pollTimer: NodeJS.Timeout | undefined
   #needsQuorumRead = false
   /**
-   * The position of a value that this node has heard of but has no voter-signed notice for, and the number of polls
-   * since then. Only the first such value is tracked.
+   * The first ledger value that this node has heard of without getting a voter-signed notice for it: its epoch and
+   * version, and the number of polls since. Later missing values are not tracked meanwhile.
    */
   #lacking: { readonly position: Position; polls: number } | undefined
   #lastPollMs = 0
@@ -109,8 +112,9 @@ export class GroupLedger {
       void this.news.discover(stopping)
       return answer
     }
-    // Gossip the value if this node may have written it, or if a fleetd 0.1 voter may have, since 0.1 does not gossip
-    // what it commits for others. Even a refused action can return a new value, written for other actions in its batch.
+    // Gossip the value if this node may have written it. Do the same if a fleetd 0.1 voter may have written it, since
+    // 0.1 does not gossip what it commits for other nodes. Even a refused action can return a new value, because other
+    // actions in the same batch may have changed the ledger.
     const wasWrittenHere =
       mayHaveWritten || (answer.type === 'committed' && needsMemberProposers(members, answer.value.voters))
     if (wasWrittenHere) this.#announce(answer.value)
@@ -171,7 +175,7 @@ export class GroupLedger {
     return resolved !== undefined
   }
 
-  /** Directs requests to the voters of a committed value, and brings this node's voter state in line with it. */
+  /** Sends future requests to the voters listed in a committed value, and updates this node's voter state to match. */
   useVotersOf(value: LedgerValue): void {
     if (!this.view.isKnownEra(value)) return
     const { log } = this.#deps
@@ -197,7 +201,7 @@ export class GroupLedger {
     const { log } = this.#deps
     const { group } = this.view
     try {
-      // Use only the stored epoch, not the stored value: only a quorum read can tell whether that was committed.
+      // Use the stored epoch but not the stored value. Only a quorum read can tell whether the value was committed.
       const first = (await this.voter.recall())?.first
       if (first !== undefined) this.view.useVotersOf(first)
     } catch (error) {

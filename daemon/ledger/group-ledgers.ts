@@ -45,7 +45,7 @@ export interface LedgerTable extends GroupLedgers {
   gossip(message: Uint8Array): GossipVerdict
   /** Handles a gossiped announcement of a notice. */
   hear(message: Uint8Array, from: NodeId): GossipVerdict
-  /** Loads this node's stored voter state, and returns the groups that it votes or voted for. */
+  /** Loads this node's stored voter state, and returns the groups in which it is or was a voter. */
   restore(): Promise<readonly string[]>
   stop(): void
 }

@@ -1,6 +1,6 @@
-// Each group's ledger on this node (group-ledger.ts), and the local ledger of a host that cannot reach its voters.
-// ledger.ts puts them behind one object. This folder stores and orders decisions; daemon/rollout acts on them. The rules
-// for granting a permit are in the top-level rollout/ledger.
+// This node's access to each group's ledger (group-ledger.ts), and the local ledger that a host uses when it cannot
+// reach its voters. ledger.ts puts both behind one object. This folder stores and orders decisions; daemon/rollout acts
+// on them. The rules for granting a permit are in the top-level rollout/ledger.
 
 export { planRefused } from './audit-entries.ts'
 export type { GroupLedgers } from './group-ledgers.ts'

@@ -34,8 +34,8 @@ export interface Ledger extends GroupLedgers {
   readonly reportVoters: VoterReport
   readonly recoveries: Recoveries
   /**
-   * Starts polling the ledgers of this node's group and the groups it votes for. The caller must have loaded the stored
-   * plans and recoveries.
+   * Starts polling the ledgers of this node's group and of the groups in which it is a voter. The caller must have
+   * loaded the stored plans and recoveries.
    */
   start(group: string): Promise<void>
   stop(): void
@@ -72,7 +72,8 @@ export function createLedger(
   })
   serveVoter(groups, { network, trust, members, plans, validator, checkAsker: createAskerCheck(node, plans), now, log })
   const registers = registersOf(groups, handovers, network.self)
-  // Exclude every known group from a handover, in case this node has lost its record of creating the group's ledger.
+  // When handing over the initial-voter role, assume that every known group already has a ledger, in case this node
+  // created one and has lost the record of it.
   const begun = async (): Promise<string[]> => [...(await groups.begun()), ...groupsOf(node)]
   const succession = new Succession(node, { handovers, members, begun })
   const host: HostLedger = createHostLedger(node, { groups, plans, validator, ...local })

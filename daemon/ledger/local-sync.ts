@@ -147,7 +147,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     const dismissed = plansToDismiss(inputOf(state, cached, false))
     if (dismissed !== undefined) await own.setDismissed(dismissed)
     const wanted = [true, false].flatMap(hasQuorum => reconcileSteps(inputOf(state, cached, hasQuorum)))
-    // The voters have not learned of a local plan, or this node's copy of their value is stale.
+    // True if the voters have not learned of a local plan, or if this node's copy of the group's ledger is stale.
     const isAhead = state.ledgers.some(({ value }) => (cached?.generation ?? 0) < value.generation)
     // Keep polling while a plan is postponed, because no event signals that its next attempt is due.
     if (wanted.length === 0 && !isAhead)

@@ -14,7 +14,10 @@ import type { GroupView } from './group-view.ts'
 import { type NoticeDeps, openNotice, type SignedValue, signNotice } from './notices.ts'
 import { alreadyRecoveredError } from './refusal-error.ts'
 
-/** Request: a group and the asker's position in its ledger. Response: a notice of a newer value, or empty. */
+/**
+ * The RPC that asks a peer for a newer ledger value. The request holds a group and the epoch and version that the
+ * caller knows. The response is a signed notice of a newer value, or empty if the peer has none.
+ */
 const SERVICE = 'ledger-news'
 const requestSchema = z.tuple([fields.label, fields.counter, fields.counter])
 const REQUEST_TIMEOUT_MS = 5_000
@@ -65,7 +68,7 @@ export class GroupNews {
     if (this.#kept === undefined || isNewer(notice.value, this.#kept.value)) this.#kept = notice
   }
 
-  /** The notice for a peer at this position, if this node knows a newer value. */
+  /** Returns a signed notice of a ledger value newer than `position`, if this node knows such a value. */
   noticeAfter(position: Position): Uint8Array | undefined {
     // Never sign an unverified value: the caller may mistake this node for a voter, or count it as a confirmation.
     const value = this.#view.newest('verified')

@@ -16,8 +16,8 @@ export interface NoticePublisherDeps extends NoticeDeps {
 /** How long a voter waits for another voter's overdue notice before it gossips the value itself. */
 const BACKUP_MS = 1_500
 /**
- * The wait in BACKUP_MS is raised to at least this many times the interval between notices. Gossip is slower in a large
- * rollout, and a duplicate notice is costly because members may have to fetch its delta base.
+ * The minimum wait for another voter's notice, as a multiple of the interval between notices. It extends BACKUP_MS in a
+ * large rollout, where gossip is slower. A duplicate notice is costly because members may have to fetch its delta base.
  */
 const BACKUP_SPACINGS = 3
 

@@ -18,7 +18,10 @@ import { abstentionError, askRemoteVoter, type Peers, requireKnownEra } from './
 import type { CheckedVoterStore } from './voter-store.ts'
 
 const PEEK_TIMEOUT_MS = 1_000
-/** How long a voter waits for other live voters (or, just after startup, for any peer) before trusting its own disk. */
+/**
+ * How long a voter that is catching up waits to hear from the other live voters before it relies on its own stored
+ * state. Just after startup, it also waits this long to hear from any peer.
+ */
 const PATIENCE_MS = 4_000
 const RETRY_MS = 200
 
@@ -62,7 +65,7 @@ export class OwnVoter {
     if (inherited !== undefined && epoch < inherited.epoch) return { type: 'moved', first: inherited }
     const needsNoCatchUp = request.type === 'install' || (request.type === 'read' && request.peek === true)
     if (needsNoCatchUp || this.#caughtUpIn === epoch) return voter.answer(request)
-    // Send this voter a read first, which makes it apply any recovery that it has received.
+    // Send the local voter a read request first, which makes it apply any ledger recovery that it has received.
     const reply = await voter.answer({ type: 'read', group, epoch })
     if (reply.type !== 'state') return reply
     await this.#catchUpOnce((await voter.recall(group))!, false)

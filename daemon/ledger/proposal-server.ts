@@ -75,7 +75,8 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
     const began = now()
     const outcome = await init.run(proposal, timeLimit(PROPOSE_TIMEOUT_MS, signal))
     if (outcome.type === 'no-quorum') throw new FleetError('no-quorum', outcome.reason)
-    // Date the value from the proposal's start, since a newer one may have been committed before the answer came.
+    // Timestamp the value with the proposal's start time, since a newer value may have been committed before the answer
+    // arrived.
     if (began >= (committed.get(group)?.at ?? 0)) committed.set(group, { value: outcome.value, at: began })
     return outcome
   }

@@ -32,8 +32,8 @@ const MAX_MOVES = 3
  */
 const HEDGE_MS = 2_000
 /**
- * Lengthens the HEDGE_MS wait on a host that holds a permit: `perPermit` for each permit held in the group, up to
- * `most`. Otherwise a busy voter would make all permit holders dial the other voters at once.
+ * A host that holds a permit may wait longer than HEDGE_MS: `perPermit` for each permit held in the group, up to
+ * `most`. Otherwise, when the proposing voter is busy, all permit holders would dial the other voters at once.
  */
 const HOLDER_HEDGE_MS = { perPermit: 500, most: 15_000 }
 
@@ -70,8 +70,9 @@ export class Quorum {
   }
 
   /**
-   * Like `read`, for a node that already knows the voters. If it is not connected to all of them, it first asks only
-   * the proposing voter: every host reads before its flip, and a handshake costs more than the read itself.
+   * Like `read`, for a node that already knows the voters. If the node is not connected to all of them, it first asks
+   * only the voter that proposes for the group. This saves handshakes, which cost more than the read itself and add up
+   * because every host reads the ledger before its flip.
    */
   async readNearby(signal: AbortSignal): Promise<LedgerValue | null> {
     const { network, members, forward } = this.#deps
@@ -175,8 +176,8 @@ export class Quorum {
   }
 
   /**
-   * Asks each voter separately for its state. The first voters asked are those in `reported` or in this node's own
-   * value, whichever is newer. Throws `refused` if a voter has applied a recovery that this node lacks.
+   * Asks each voter separately for its state, starting with the voters listed in the newer of `reported` and this
+   * node's own ledger value. Throws `refused` if a voter has applied a recovery that this node lacks.
    */
   async survey(reported: LedgerValue | undefined, signal: AbortSignal): Promise<VoterSurvey> {
     const view = this.#view

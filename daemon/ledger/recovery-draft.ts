@@ -138,7 +138,10 @@ function runningImages(all: DraftInput['all'], group: string): Record<string, Di
   return Object.fromEntries(rarestFirst.map(({ layer, digest }) => [layer, digest]))
 }
 
-/** Throws `refused` while a majority of the voters answers: they could grant permits that the recovery would miss. */
+/**
+ * Throws `refused` if a majority of the voters still answers, since they could grant permits that the recovered ledger
+ * would not record.
+ */
 export function assertLost(survey: VoterSurvey): void {
   if (isLost(survey)) return
   const { group, voters } = survey.newest

@@ -76,9 +76,9 @@ function unionOf(own: Members, lists: readonly Members[]): Members {
 }
 
 /**
- * Returns the previously known peers (none on a new host) if this daemon has reached no member since startup. Such a
- * daemon cannot tell a lost quorum from a fault in its own network. Returns undefined if it has reached a member, or is
- * a founder that never had peers.
+ * If this daemon has reached no member since startup, returns the peers that it knew before (an empty list on a new
+ * host). Such a daemon cannot tell a lost quorum from a fault in its own network. Returns undefined if it has reached a
+ * member, or if it founded the fleet and never had peers.
  */
 export async function unreachedPeers(
   node: Pick<NodeContext, 'network' | 'directory' | 'trust' | 'dataDir'>,

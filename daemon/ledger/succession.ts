@@ -17,7 +17,10 @@ import { type HandoverStore, handoversSchema } from './handover-store.ts'
 import { readsAppLedger } from './legacy/format.ts'
 import type { LedgerMembers } from './members.ts'
 
-/** The RPC that sends a peer the handovers from a given position on. The response is the length of the peer's chain. */
+/**
+ * The RPC that sends a peer the chain of handovers, starting at a given position. The response is the length of the
+ * peer's chain.
+ */
 const SYNC_SERVICE = 'handovers'
 const syncSchema = z.tuple([fields.counter, handoversSchema])
 /** The RPC that offers a peer the role of initial voter for new groups. The response says whether it accepts. */
@@ -49,7 +52,10 @@ export interface SuccessionInit {
   readonly begun: () => Promise<readonly string[]>
 }
 
-/** Hands the role of initial voter for new groups to another member when its holder leaves, and tells all members. */
+/**
+ * When the node that is the initial voter for new groups leaves, hands that role to another member and tells all
+ * members.
+ */
 export class Succession {
   readonly #node: Node
   readonly #init: SuccessionInit

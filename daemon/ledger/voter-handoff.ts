@@ -27,8 +27,8 @@ export interface HandOffInit {
 }
 
 /**
- * Hands over this node's vote. Resolves once this node is not a voter and cannot become one, and the remaining voters
- * have the ledger. Throws `no-quorum`, or `refused` if no other member can vote.
+ * Hands this node's role as a voter to another member. Resolves once this node is not a voter and cannot become one,
+ * and the remaining voters have the ledger. Throws `no-quorum`, or `refused` if no other member can vote.
  */
 export async function handOffVote(
   init: HandOffInit,
@@ -49,8 +49,8 @@ export async function handOffVote(
     const isVoter = nextLeaveStep(value, self, offeredIn) === 'hand-off'
     const newest = isVoter ? await proposeWithoutSelf(init, value, signal) : value
     const step = nextLeaveStep(newest, self, offeredIn)
-    // Before leaving, send the ledger to all new voters. So far only a majority of them is sure to have it, which may
-    // not survive another failure.
+    // Before leaving, send the ledger to all new voters. So far only a majority is sure to have it, and one more
+    // failure could break that majority.
     if (step === 'leave') return registers.install(newest, signal)
     if (step === 'withdraw') await withdrawals.request(newest, attempts++, signal)
   }

@@ -34,14 +34,15 @@ export interface Declined {
 }
 
 /**
- * Asks members for consent before making them voters. Being listed as alive is not enough: if the new voters are
- * leaving, have just died or cannot write to disk, the ledger is stuck, with the old epoch ended and the new one unable
- * to start.
+ * Asks members for consent before making them voters. Being listed as alive is not enough: if the new voters were
+ * leaving, had just died or could not write to disk, the ledger would be stuck, with the old epoch ended and the new
+ * one unable to start.
  */
 export interface VoterOffers {
   /**
-   * Invites the voters that `choose` picks, and repeats until all reachable ones accept. Those that do not accept are
-   * added to `declined`. Returns the voters, or undefined if the set would shrink only because members did not answer.
+   * Invites the members that `choose` picks to become voters. Adds those that do not accept to `declined` and picks
+   * again, until all reachable picks accept. Returns the new voter set, or undefined if it would shrink only because
+   * members did not answer.
    */
   agree(
     electorate: Electorate & { readonly epoch: number },

@@ -18,7 +18,8 @@ const epochsSchema = z.array(z.tuple([fields.label, fields.counter]))
  */
 export interface CheckedVoterStore extends VoterStore {
   /**
-   * Returns the newest epoch whose state is lost: 0 if none, Infinity if unknown. Saving the group's state resets it.
+   * Returns the newest epoch for which the group's voter state was lost: 0 if none was, or Infinity if the epoch is
+   * unknown. Saving the group's state clears the loss.
    */
   lostUpTo(group: string): Promise<number>
 }

@@ -7,7 +7,10 @@ import type { LedgerMembers } from './members.ts'
 import type { Registers } from './registers.ts'
 import { CHANGE_TIMEOUT_MS, decodeOffer, REQUEST_TIMEOUT_MS } from './voter-offers.ts'
 
-/** The RPC that withdraws an accepted offer to vote. Its response is empty: only a quorum read confirms the result. */
+/**
+ * The RPC that withdraws a node's consent to become a voter. The response is empty, so the caller must confirm the
+ * result with a quorum read.
+ */
 const SERVICE = 'voter-withdraw'
 
 /**
@@ -19,7 +22,7 @@ export interface VoterWithdrawals {
   isSupported(value: LedgerValue): boolean
   /** Sends the withdrawal to one live voter, choosing a different voter for each attempt. Never throws. */
   request(value: LedgerValue, attempt: number, signal: AbortSignal): Promise<void>
-  /** Records the current epoch of a group that this node votes for, so that a withdrawal can check the epoch's age. */
+  /** Records when this voter first sees the group's current epoch, so that a withdrawal can check the epoch's age. */
   observe(group: string): void
 }
 
@@ -46,7 +49,8 @@ export function createVoterWithdrawals(
   async function close(group: string, epoch: number): Promise<void> {
     const signal = timeLimit(CHANGE_TIMEOUT_MS)
     const outcome = await groups.propose(group, { type: 'close-epoch', of: epoch }, signal)
-    // A refusal may also mean that the epoch has closed: the proposer retries in the new epoch, and is refused there.
+    // Install the value even after a refusal, because the epoch may have closed anyway: a proposal that is retried in
+    // the new epoch is refused there.
     if (outcome.type !== 'no-quorum') await registers.install(outcome.value, signal)
   }
 

@@ -26,9 +26,9 @@ const RETRY_MS = 6_000
 /** How long a leave, or the search for new voters, may take. */
 const HAND_OFF_TIMEOUT_MS = 30_000
 
-/** Keeps enough live voters in the groups that this node votes for. */
+/** Maintains enough live voters in each group in which this node is a voter. */
 export interface VoterUpkeep {
-  /** Starts to add missing voters and replace lost ones periodically. */
+  /** Starts the periodic check that adds missing voters and replaces lost ones. */
   start(): void
   stop(): void
   /**
@@ -55,7 +55,7 @@ interface Upkeep extends HandOffInit {
   readonly groups: GroupLedgers
   /** When this node will propose each group's pending voter change. Infinity while the proposal is in progress. */
   readonly dueAt: Map<string, number>
-  /** Since when this node has been unable to vote for a group, as after a failed disk write. */
+  /** For each group, the time at which this node became unable to vote, for example through a failed disk write. */
   readonly unableSince: Map<string, number>
   readonly registers: Registers
   readonly stopped: AbortSignal
@@ -92,7 +92,8 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
 
   async function handOffAll(successor: NodeId | undefined, signal: AbortSignal) {
     offers.setLeaving(true)
-    // Hand over the initial-voter role first, so that no new ledger is created here after the votes are listed.
+    // Hand over the initial-voter role first. Otherwise a new ledger could be created on this node after it has listed
+    // the groups in which it is a voter.
     await succession.leave(successor)
     const handOff = { ...upkeep, electorate: (value: LedgerValue) => electorate(value, successor) }
     const offered = await accepted.all().catch(error => {
@@ -209,11 +210,12 @@ function withoutSelfIfUnable({ self, unableSince, now }: Upkeep, electorate: Ele
 }
 
 /**
- * Probes the voters listed as absent before the voter set shrinks, since overloaded hosts wrongly mark peers failed.
+ * Probes the voters that are listed as absent, and returns whether any answers. This is checked before the voter set
+ * shrinks, because overloaded hosts wrongly mark peers as failed.
  */
 async function hasAbsentVoterAnswered({ registers }: Upkeep, electorate: Electorate): Promise<boolean> {
   const { group, voters, candidates, isGone } = electorate
-  // A voter that is gone must be dropped in any case.
+  // Skip the probes if a voter has left, or was revoked or written off. It must be removed whatever they show.
   if (voters.some(isGone)) return false
   const absent = candidates.filter(({ node, here }) => !here && voters.includes(node))
   const probes = absent.map(({ node }) => registers.probe(node, group, timeLimit(CHANGE_TIMEOUT_MS)))

@@ -15,7 +15,8 @@ import { isDeadAfterTimeout } from './silence.ts'
 /** A connection with no link or stream is closed after one to two of these intervals. */
 const IDLE_SWEEP_MS = 30_000
 /**
- * How many stale connections are skipped when opening a link before the dial fails. A simultaneous open can leave two.
+ * The maximum number of stale connections to skip when opening a link. One more fails the dial. Two peers that dial
+ * each other at the same time can leave two such connections.
  */
 const MAX_STALE = 2
 
@@ -170,8 +171,8 @@ const carriesCall = (session: Session): boolean =>
 const idle = new WeakSet<Session>()
 
 /**
- * Closes connections that have been unused for two sweeps, and sends a keepalive on the rest. libp2p's TCP transport
- * drops a connection after two silent minutes, even while its bulk connections are busy.
+ * Closes connections that have been unused for two sweeps, and sends a keepalive on those in use. Without it, libp2p's
+ * TCP transport would drop a connection after two silent minutes, even while the associated bulk connections are busy.
  */
 function closeIdle(sessions: Sessions, links: Links, bulk: Bulk): void {
   for (const session of [...sessions.all()]) {

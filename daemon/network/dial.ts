@@ -193,7 +193,8 @@ async function attempt(
 
 /**
  * Checks whether `node` can be dialled at one of `addresses`, ignoring existing connections. A TCP probe is enough for
- * the address it connects from (`observed`); others are dialled to check the key. Never rejects.
+ * the address that the node connects from (`observed`). Other addresses need a full handshake, to verify which node
+ * answers there. Never rejects.
  */
 export async function canDialBack(
   dialer: Pick<Dialer, 'libp2p' | 'endpointsOf'>,

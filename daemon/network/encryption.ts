@@ -27,7 +27,7 @@ interface NoiseInternals {
 /** A noise message (noise specification, section 3): its length in two bytes, then ciphertext and tag. */
 const MAX_MESSAGE = 65_535
 const TAG = 16
-/** Unread bytes at which the socket is paused. */
+/** The number of unread bytes at which the socket is paused. */
 const MAX_UNREAD_BYTES = 256 * 1024
 
 const wires = new WeakMap<object, Wire>()
@@ -198,7 +198,10 @@ function encrypted(wire: Wire, keys: Keys): { duplex: Duplex; shortcut: BeatShor
 
 function decrypting(wire: Wire, { decrypt }: Keys): Pick<Duplex, 'source'> & Pick<BeatShortcut, 'listen'> {
   let onBeat: (() => void) | undefined
-  /** A heartbeat-sized message that was decrypted and proved to be data. Kept, since it cannot be decrypted twice. */
+  /**
+   * A message that was decrypted as a possible heartbeat but turned out to be data. It is kept for the normal read
+   * path, since a message cannot be decrypted twice.
+   */
   let opened: Piece | undefined
 
   const consumeBeat = (bytes: Uint8Array): boolean => {

@@ -2,7 +2,7 @@ import type { FrameMemory } from './network.ts'
 
 /** The minimum size of a pooled frame. Smaller frames come from Node.js's own buffer pool. */
 const MIN_POOLED_BYTES = 4 * 1024
-/** Pooled buffers are powers of two from this size, plus room for a chunk's header. */
+/** The smallest pooled buffer size. Sizes double from here, and each buffer has extra room for a chunk's header. */
 const SMALLEST_BUFFER_BYTES = 32 * 1024
 const HEADER_BYTES = 128
 /** The maximum size of a pooled frame, equal to the largest chunk message payload. */

@@ -8,7 +8,7 @@ import { unpooledMemory } from './frame-memory.ts'
 import { onStreamEnd } from './muxer.ts'
 import type { FrameMemory } from './network.ts'
 
-/** Frames read from one stream before yielding to the event loop: a few milliseconds of work. */
+/** The number of frames read from one stream before yielding to the event loop. They take a few milliseconds. */
 export const FRAMES_PER_TURN = 64
 
 /**

@@ -2,7 +2,8 @@ import type { NodeId } from '../../protocol/index.ts'
 import { inTurn } from '../base/turns.ts'
 
 /**
- * The maximum bytes of gossip from one neighbour that may await verification. Anti-entropy recovers what is dropped.
+ * The maximum total size of one neighbour's gossip messages that await verification. Further messages are dropped, and
+ * anti-entropy recovers them.
  */
 const MAX_WAITING_BYTES = 4 * 1024 * 1024
 /** The minimum size charged for a message, which also limits the number of queued messages. */

@@ -16,7 +16,7 @@ export interface ForwardingInternals {
 interface Held {
   readonly message: RawMessage
   readonly source: string | undefined
-  /** The neighbours that have sent a copy. */
+  /** The neighbours that have already sent this node a copy of the message. */
   readonly senders: Set<string>
 }
 
@@ -24,8 +24,9 @@ interface Held {
 const HOLD_MS = { least: 5, most: 30 }
 
 /**
- * Holds a topic's messages for a random moment, and does not forward them to the neighbours that send a copy meanwhile.
- * Most links of the mesh then carry a message once. Without the wait, both ends send it before the other's copy arrives.
+ * Delays forwarding a topic's messages for a short random time, and then skips the neighbours that sent a copy
+ * meanwhile. Most links of the mesh then carry a message only once. Without the delay, both ends of a link would send
+ * it before the other's copy arrived.
  */
 export function skipCrossingCopies(pubsub: GossipSub, topic: string): void {
   const internals = pubsub as unknown as ForwardingInternals

@@ -31,7 +31,10 @@ function charge(limit: Limit, count: number): void {
   if (remaining[limit] < 0) throw new Error(`gossip frame exceeds ${limit} (${DECODE_LIMITS[limit]})`)
 }
 
-/** Counts each control message of one kind, and the items of its list if it has one. */
+/**
+ * Wraps the decoder for one kind of control message, so that each message counts against the frame's limits. The items
+ * in its `list` field count too.
+ */
 function count(kind: { codec(): object }, list?: { readonly field: string; readonly limit: Limit }): void {
   const codec = kind.codec() as { decode: Decode }
   const { decode } = codec

@@ -39,18 +39,21 @@ const MAX_RPC_BYTES = 4 * 1024 * 1024
 const JOIN_TIMEOUT_MS = 5_000
 /** Grace period for a connection to close after its gossip stream has ended. */
 const CLOSE_GRACE_MS = 1_000
-/** Bytes queued for a slow neighbour before messages to it are dropped. Anti-entropy repairs the loss. */
+/**
+ * The maximum number of bytes queued for a slow neighbour. Further messages to it are dropped, and anti-entropy
+ * recovers them.
+ */
 const MAX_OUTBOUND_BYTES = 8 * 1024 * 1024
 
 /**
- * Mesh degree, lower than the default of 6 (at most 12) but enough to keep a random graph connected. Every neighbour
- * sends its own copy of each message, so a smaller mesh saves CPU and bandwidth. Lazy gossip and anti-entropy repair
- * any loss.
+ * The number of neighbours in the gossip mesh. It is below gossipsub's default (6, and at most 12), but enough to keep
+ * a random graph connected. Every neighbour sends its own copy of each message, so a smaller mesh saves CPU and
+ * bandwidth. Lazy gossip and anti-entropy repair any loss.
  */
 const MESH = { D: 4, Dlo: 3, Dhi: 5, Dout: 1 }
 /**
- * Peers outside the mesh that receive IHAVE each second. With the default of six, control frames would outnumber the
- * messages themselves.
+ * The number of peers outside the mesh that are sent an IHAVE each second. With the default of six, control frames
+ * would outnumber the messages themselves.
  */
 const LAZY_GOSSIP = { Dlazy: 1, gossipFactor: 0.1 }
 
@@ -61,9 +64,9 @@ const LAZY_GOSSIP = { Dlazy: 1, gossipFactor: 0.1 }
 const IDONTWANT_MIN_BYTES = 16 * 1024
 
 // Only invalid messages affect a peer's score (P4 in gossipsub v1.1). The penalty is their count squared, and decays
-// every second. One invalid message removes the sender from the mesh, two graylist it for about twenty seconds, and the
-// score clears after ten minutes. The penalty for too few deliveries (P3) is off because our traffic is bursty. The
-// rewards (P1 and P2) are off so that they cannot offset P4.
+// every second. One invalid message removes the sender from the mesh, and a second gets it ignored (graylisted) for
+// about twenty seconds. The score clears after ten minutes. The penalty for too few deliveries (P3) is off because our
+// traffic is bursty. The rewards (P1 and P2) are off so that they cannot offset P4.
 const TOPIC_SCORE = createTopicScoreParams({
   topicWeight: 1,
   invalidMessageDeliveriesWeight: -25,

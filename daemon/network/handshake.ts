@@ -48,14 +48,14 @@ export interface PeerCredentials {
 /** How long a refused dialer gets to read the reason before the connection is reset. */
 const REFUSAL_LINGER_MS = 1_000
 
-/** An admission policy that tells refused peers why, and wants to know when this node is refused. */
+/** An admission policy that tells a peer why it was refused, and is notified when a peer refuses this node. */
 export interface ExplainedAdmission extends Admission {
   judge(
     ...peer: Parameters<Admission['judge']>
   ): { admitted: true } | { admitted: false; reason: string; refusal?: Refusal; clock?: number }
   /**
-   * Called when a peer refuses this node; returns the explanation for the operator. `clock` is the peer's time, if it
-   * found the invite expired.
+   * Called when a peer refuses this node. Returns an explanation for the operator. If the peer considers this node's
+   * invite expired, `clock` is the time on the peer's clock.
    */
   refusedBy?(peer: NodeId, refusal: Refusal, clock?: number): Rejection
 }

@@ -4,7 +4,7 @@ import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import { everySeconds } from '../base/every.ts'
 import { isLoopback, isWildcard } from './address.ts'
 
-/** How often the network interfaces are polled, because Node.js has no change notification. */
+/** The interval for polling the network interfaces. Polling is needed because Node.js does not report changes. */
 const POLL_SECONDS = 3
 /**
  * The routes are read only once in this many polls. Reading them each time would be a tenth of an idle daemon's work.
@@ -82,9 +82,9 @@ export function isOnLink(
 }
 
 /**
- * Whether packets to an IP address stay on this host. `own` omits interfaces without carrier, such as an unused
- * docker0, so this also connects a UDP socket (which sends nothing) to see which source address the kernel picks.
- * Trying to bind the address would not work as a test, because with `ip_nonlocal_bind` any bind succeeds.
+ * Whether packets to an IP address stay on this host. The address list `own` omits interfaces without carrier, such as
+ * an unused docker0, so this also connects a UDP socket (which sends nothing) to see which source address the kernel
+ * picks. Trying to bind the address would not work as a test, because with `ip_nonlocal_bind` any bind succeeds.
  */
 export async function leadsToThisHost(
   address: string,

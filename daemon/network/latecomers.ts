@@ -32,7 +32,7 @@ export function announceToNewMeshPeers(pubsub: GossipSub): void {
 /** Announces a topic's recent messages to each new subscriber. This is for queries, which have no anti-entropy. */
 export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void {
   const internals = pubsub as unknown as GossipSubInternals
-  /** The remaining announcements for each new subscriber. */
+  /** The number of IHAVE announcements still to be sent to each new subscriber. */
   const late = new Map<string, number>()
 
   pubsub.addEventListener('subscription-change', ({ detail: { peerId, subscriptions } }) => {
@@ -53,7 +53,7 @@ export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void
   })
 }
 
-/** Sends `peer` an IHAVE for the last three seconds of `topic`. */
+/** Sends `peer` an IHAVE that lists the messages on `topic` from the last three seconds. */
 function announce(pubsub: GossipSub, peer: string, topic: string): void {
   const { mcache } = pubsub as unknown as GossipSubInternals
   sendIHave(pubsub, peer, topic, mcache.getGossipIDs(new Set([topic])).get(topic) ?? [])

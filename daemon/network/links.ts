@@ -9,7 +9,7 @@ import { answerOpen } from './simultaneous-open.ts'
 
 export const LINK_PROTOCOL = '/fleetd/link/1'
 
-/** Bytes queued on a link before frames are dropped, which bounds the cost of a slow peer. */
+/** The maximum number of bytes queued on a link. Further frames are dropped, to bound a slow peer's memory cost. */
 const MAX_QUEUED_BYTES = 4 * LIMITS.linkFrame
 /** The timeout for opening a link. That takes one round trip, so a timeout indicates a dead connection. */
 const OPEN_TIMEOUT_MS = 3_000
@@ -51,7 +51,7 @@ interface Link {
 interface Opening {
   readonly id: string
   readonly session: Session
-  /** The peer has listed this open request as dead. */
+  /** Set if the peer has declared this link's id dead while the link was still being opened. */
   cancelled: boolean
 }
 
@@ -111,7 +111,8 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
   async function openOver(opening: Opening): Promise<void> {
     const { id, session } = opening
     const { peer } = session
-    // List the earlier link ids as dead now, while no link is up. The peer may open a live one during the next await.
+    // Take the list of dead link ids now, while no link is up. After the next await, it could include a live link that
+    // the peer has just opened.
     const dead = know(peer, id)
     const stream = await session.connection.newStream(LINK_PROTOCOL, {
       signal: timeLimit(OPEN_TIMEOUT_MS),
@@ -121,8 +122,8 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     await over.send(encode([id, dead]))
     const accepted = parseAnswer(await nextFrame(over, timeLimit(OPEN_TIMEOUT_MS)))
     const current = up.get(peer)
-    // If the peer accepted our link, it has dropped its own, so use ours even if we had accepted the peer's. The
-    // exception is a peer that restarted between the two requests.
+    // Both sides may have opened a link at once. If the peer accepted ours, it has dropped its own, so use ours even if
+    // we had accepted the peer's. The exception is a peer that restarted between the two requests.
     if (accepted && !opening.cancelled && (current === undefined || current.session.boot === session.boot)) {
       establish({ id, session, over })
       return

@@ -8,9 +8,9 @@ const [HEADER, QUESTION, RECORD] = [12, 5, 11]
 const decode = packet.decode
 
 /**
- * Rejects a packet that is oversized or too short for its header's counts. dns-packet trusts those counts, so 107 bytes
- * claiming 50,431 records take 100 ms to decode. multicast-dns has no hook before decoding, so the decoder is replaced;
- * its errors become warnings.
+ * Rejects a packet that is oversized, or too short for the record counts in its header. dns-packet trusts those counts,
+ * so a 107-byte packet that claims 50,431 records takes 100 ms to decode. multicast-dns has no hook before decoding, so
+ * this function replaces its decoder. multicast-dns reports the errors thrown here as warnings.
  */
 const guarded = (bytes: Buffer, offset?: number): packet.DecodedPacket => {
   if (bytes.byteLength > MAX_BYTES) throw new Error(`mDNS message of ${bytes.byteLength} bytes is too large`)

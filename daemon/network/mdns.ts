@@ -17,8 +17,8 @@ import { silentLogger } from './silent-logger.ts'
 /** The interval between mDNS queries. It matters only after packet loss, since a new daemon queries immediately. */
 const QUERY_INTERVAL_MS = 10_000
 /**
- * A node that has a link waits this long per host seen between its queries, so that the whole LAN sends about one query
- * a second.
+ * Once a node has a link, its minimum interval between queries is this value times the number of hosts it has seen. The
+ * whole LAN then sends about one query a second.
  */
 const QUERY_PER_HOST_MS = 1_000
 /** About this many nodes answer each query. If all did, traffic would grow with the square of the LAN's size. */

@@ -8,7 +8,10 @@ import { unadmittedTurn } from './unadmitted.ts'
 /** The mDNS port and multicast groups (RFC 6762, section 3). */
 const PORT = 5353
 const GROUP = { IPv4: '224.0.0.251', IPv6: 'ff02::fb' } as const
-/** Packets that may wait on one socket to be decoded. More are dropped; the next query repairs the loss. */
+/**
+ * The maximum number of packets awaiting decoding on one socket. Further packets are dropped, and the next mDNS query
+ * makes up for them.
+ */
 const MAX_WAITING_PACKETS = 64
 
 /** Creates a UDP socket whose packets share the CPU budget for unauthenticated peers, since anyone can send them. */
@@ -74,8 +77,8 @@ function open({ iface, family, address }: InterfaceAddress, main: MulticastDNS, 
 }
 
 /**
- * Picks one IPv4 and one IPv6 link-local address per interface, since a group is joined once on each. Falls back to
- * loopback.
+ * Picks the addresses on which to join the multicast groups. Each group is joined only once per interface, so this
+ * picks one IPv4 address and one link-local IPv6 address for each. Uses loopback if there is no other interface.
  */
 export function endpoints(all: readonly InterfaceAddress[], lanOnly: boolean): readonly InterfaceAddress[] {
   const publicly = new Set(all.filter(({ address }) => !isLocalHost(address)).map(({ iface }) => iface))

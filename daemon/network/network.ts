@@ -135,11 +135,11 @@ export interface NetworkTraffic {
   /** Bytes sent and received, excluding bulk channels that use a separate TLS connection. */
   readonly sentBytes: number
   readonly receivedBytes: number
-  /** Connections in either direction, whether or not their peer was admitted. */
+  /** The number of inbound and outbound connections, whether or not their peer was admitted. */
   readonly connections: number
   /** The number of gossip messages received per topic, excluding duplicates. */
   readonly heard: ReadonlyMap<Topic, number>
-  /** Requests that this node sent, by service. */
+  /** The number of requests that this node has sent, by service. */
   readonly requests: ReadonlyMap<string, number>
 }
 
@@ -164,7 +164,7 @@ export interface Network extends LinkTransport, RpcTransport {
   reconsider(): void
   /**
    * Gossips a message to the other members. A duplicate within two minutes is dropped, and having no peers is not an
-   * error. Throws `too-large` unless it has 1 to LIMITS.gossip bytes.
+   * error. Throws `too-large` if the message is empty or longer than LIMITS.gossip bytes.
    */
   publish(topic: Topic, message: Uint8Array): void
   traffic(): NetworkTraffic

@@ -44,7 +44,8 @@ export function createOwnAddresses(settings: AdvertiseSettings, log: Logger): Ow
     refresh() {
       if (bound.length === 0) return false
       const now = advertisedAddresses(bound, settings)
-      // Count the network as lost even if container addresses remain, since their bridge stays up without a cable.
+      // Count the network as lost even if container addresses remain, since a container bridge stays up when the host
+      // is unplugged.
       const lost = now.reach === 0 || now.reach < reach
       const back = cutOff && !lost
       cutOff = lost

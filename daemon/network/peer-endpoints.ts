@@ -54,7 +54,7 @@ export async function findEndpoints(
   const local = here.filter(endpoint => !bound.some(listener => accepts(listener, endpoint)))
   const includedSelf = local.length < here.length
   if (includedSelf) skipped.push("skipped this daemon's own address")
-  // A peer with no address elsewhere is another daemon on this host.
+  // If all of a peer's addresses lead to this host, the peer is another daemon running here.
   if (elsewhere.length === 0) return { certain: local, bridges: [], local: [], includedSelf, skipped }
   const usual = elsewhere.filter(({ host }) => USUAL_BRIDGE.test(host) && !isOnLink(host))
   const bridges = usual.length < elsewhere.length ? usual : []

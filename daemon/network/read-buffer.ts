@@ -10,9 +10,9 @@ interface SocketInternals {
 let shared: Buffer | undefined
 
 /**
- * Makes a socket read into one buffer that all share, and call `onBytes` in place of its `data` event. The bytes are
- * valid only during the call. Otherwise Node.js allocates 64 KiB for each read, which the daemon's malloc settings turn
- * into two system calls and a page fault.
+ * Makes a socket read into a buffer shared by all sockets, and call `onBytes` instead of emitting `data`. The bytes are
+ * valid only during the call. Without a shared buffer, Node.js allocates 64 KiB for each read, which the daemon's
+ * malloc settings turn into two system calls and a page fault.
  *
  * This is the `onread` option of `net.connect`, which Node.js does not offer for accepted sockets. Returns false and
  * changes nothing if the socket has unread data, or if its internals are not the expected ones.

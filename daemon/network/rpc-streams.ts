@@ -2,8 +2,8 @@ import { type Frames, frames } from './frames.ts'
 import { RPC_FRAME } from './rpc-messages.ts'
 import type { Session } from './sessions.ts'
 
-// Opening a stream costs more than a small request, so a client keeps it for the next one, as HTTP/1.1 does. A stream
-// carries one request at a time: a large response delays no other, and a reset cancels just one.
+// Opening a stream costs more than a small request, so a client reuses streams, as with HTTP/1.1 keep-alive. A stream
+// carries one request at a time, so a large response delays no other request, and a reset cancels only one.
 
 export const RPC_PROTOCOL = '/fleetd/rpc/1'
 
@@ -12,7 +12,7 @@ export const KEEP_ALIVE_MS = 15_000
 /** The maximum number of idle streams kept per connection. */
 const MAX_IDLE = 4
 
-/** A client's stream. It always has a read pending, so that it notices when the server ends it. */
+/** A client's RPC stream. A read is always pending, so that the client notices when the server ends the stream. */
 export interface RpcStream {
   readonly over: Frames
   /** The next frame, or undefined once the server has ended the stream. */

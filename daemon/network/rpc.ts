@@ -33,7 +33,7 @@ export type SessionRequestHandler = (
   ...asked: [...Parameters<RequestHandler>, session: Session]
 ) => ReturnType<RequestHandler>
 
-/** How many requests of a session's peer are being served. */
+/** The number of incoming requests being served on each session. */
 const serving = new WeakMap<Session, number>()
 
 /** Whether a request is running on a connection, in either direction. */
@@ -48,7 +48,7 @@ export function serveRequests(
 ): Promise<void> {
   async function serveStream(session: Session, over: Frames): Promise<void> {
     let gone: AbortController | undefined
-    // If our side ends before we have responded, the caller has gone, so cancel the handler.
+    // If the stream's sending side ends before we have responded, the caller has gone, so cancel the handler.
     void over.over.then(() => gone?.abort())
     for (let waitMs = REQUEST_TIMEOUT_MS; ; waitMs = IDLE_TIMEOUT_MS) {
       const { value: request } = await within(

@@ -3,7 +3,10 @@ import { isIP, type Socket } from 'node:net'
 import type { Logger } from 'pino'
 import { isOurs } from './interfaces.ts'
 
-/** Closed sockets are swept once at least this many are tracked, which is cheaper than a close listener on each. */
+/**
+ * The minimum number of tracked sockets at which closed ones are removed from the set. Such a sweep is cheaper than a
+ * close listener on each socket.
+ */
 const SWEEP_AT = 64
 
 /** Tracks this process's TCP sockets. */

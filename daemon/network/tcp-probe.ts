@@ -2,8 +2,9 @@ import { connect } from 'node:net'
 import type { Endpoint } from './address.ts'
 
 /**
- * Connection attempts per address, spread over the timeout, because the kernel waits a second before resending a SYN
- * (RFC 6298, section 2.1). At 20% packet loss, all four fail about one time in sixty.
+ * The number of connection attempts per address, spread over the timeout. Several are needed because the kernel waits a
+ * second before resending a lost SYN (RFC 6298, section 2.1). At 20% packet loss, about one probe in sixty loses all
+ * four attempts.
  */
 const TRIES = 4
 

@@ -7,13 +7,16 @@ import type { Uint8ArrayList } from 'uint8arraylist'
  * input without yielding to the event loop, so this file limits and paces the input before it reaches them.
  */
 
-/** Bytes allowed up to the end of the Noise handshake, which needs about 300. */
+/** The maximum number of bytes that a peer may send until the Noise handshake ends. The handshake needs about 300. */
 export const HANDSHAKE_BYTES = 4 * 1024
-/** Plaintext bytes allowed between the handshake and admission, which needs one certificate of at most 4 KiB. */
+/**
+ * The maximum number of plaintext bytes that a peer may send between the Noise handshake and admission. Admission needs
+ * only one certificate, of at most 4 KiB.
+ */
 export const ADMISSION_BYTES = 16 * 1024
 /** Each read counts as at least this many bytes, so that a peer cannot send endless empty Noise messages. */
 const MIN_PIECE_BYTES = 8
-/** Bytes parsed at a time. The most expensive input takes a few milliseconds at this size. */
+/** The number of bytes parsed at a time. At this size, even the most expensive input takes only a few milliseconds. */
 const STEP_BYTES = 256
 /** The time budget for unadmitted peers in each turn of the event loop. No new work starts once it is spent. */
 const SLICE_MS = 10
@@ -42,7 +45,7 @@ export interface Metered {
   lift(): void
 }
 
-/** Yields `input` in small paced steps. Calls `abort` and throws once it exceeds `maxBytes`. */
+/** Yields `input` in small, paced steps. Once the total input exceeds `maxBytes`, calls `abort` and throws. */
 export function metered(input: AsyncIterable<Piece>, maxBytes: number, abort: (reason: Error) => void): Metered {
   const pieces = input[Symbol.asyncIterator]()
   let lifted = false

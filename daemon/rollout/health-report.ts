@@ -126,8 +126,8 @@ function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfV
   return {
     layers: moving.map(({ name }) => name),
     permitted: moving.filter(layer => layer.holdsPermit()).map(({ name }) => name),
-    // A successor host lists no layers here. If it delayed their reports, its predecessor could consider it ready while
-    // an app is still starting.
+    // A successor host leaves `expected` empty, so that reports of its new layers are not delayed. Otherwise the host
+    // that it replaces could consider it ready while an app is still starting.
     expected: isSpare ? [] : moving.filter(layer => layer.updatedHosts() !== undefined).map(({ name }) => name),
     images: [
       ...moving.flatMap(layer => (hasMuchToFetch(layer) ? [] : [layer.wanted()!])),
@@ -152,7 +152,7 @@ function vitalsOf(sources: HealthSources): SelfVitals {
   const reason = (failing ?? states.find(state => state.health !== 'passing'))?.reason ?? ''
   // The report lists a limited number of images. Those being staged come first, since peers are fetching them too.
   const wanted = layers.flatMap(layer => layer.wanted() ?? []).filter(image => images.get(image) !== undefined)
-  // Replicas get at most half of the list: peers can compute which nodes should hold them.
+  // Limit replicas to half of the list, since peers can compute for themselves which nodes should hold them.
   const copies = replicator
     .kept()
     .filter(image => images.get(image) !== undefined)

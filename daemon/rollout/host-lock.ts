@@ -1,9 +1,9 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { isHostPermit, isLocalToken, isPerApp, type LedgerValue, type Permit } from '../../rollout/index.ts'
 
-/** The lock holder while the whole host is drained. No layer can have this name. */
+/** The name under which a drain of the whole host holds the lock. No layer can have this name. */
 export const HOST = ''
-/** The lock holder while the host may reboot at any moment. No layer can have this name. */
+/** The name under which the lock is held while the host may reboot at any moment. No layer can have this name. */
 export const RESTART = ' '
 
 const REASONS = new Map([

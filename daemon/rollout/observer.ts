@@ -163,7 +163,10 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     if (seen.size > 0) audited = seen
   }
 
-  /** Releases unused permits that were granted late or just before a restart. Drains and reboots release their own. */
+  /**
+   * Releases permits that no layer is using because they were granted too late or just before a daemon restart. Skips
+   * drain and reboot permits, which those operations release themselves.
+   */
   function releaseOrphanedPermits({ permits }: LedgerValue): void {
     for (const permit of permits) if (permit.node === network.self && !isHostPermit(permit)) releaseIfOrphaned(permit)
   }

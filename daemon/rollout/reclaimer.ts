@@ -17,7 +17,10 @@ const PROPOSE_TIMEOUT_MS = 10_000
 /** Each voter waits this much longer than the previous one to reclaim a host, so that proposals do not conflict. */
 const TURN_MS = 2_000
 
-/** As a voter, carries out the policy's `reclaimAfter`: frees the permits of hosts that are gone, and marks them as left. */
+/**
+ * Runs on ledger voters and enforces the policy's `reclaimAfter`: frees the permits of lost hosts, and marks those
+ * hosts as left.
+ */
 export interface Reclaimer {
   observe(value: LedgerValue): void
   stop(): void

@@ -26,7 +26,7 @@ export interface Incoming {
   readonly layers: readonly string[]
   /** The layers that hold a permit. */
   readonly permitted: readonly string[]
-  /** The layers that peers already expect on this host, even if new, because an active rollout includes the host. */
+  /** The layers whose active rollout includes this host. Peers already expect them here, even if they are new. */
   readonly expected: readonly string[]
   /** The incoming images that do not need to be announced to peers yet. */
   readonly images: readonly Digest[]

@@ -16,11 +16,12 @@ import type { GroupLedgers } from '../ledger/index.ts'
 /** The longest delay of one timer. setTimeout overflows after 24 days. */
 const MAX_DELAY_MS = 60 * 60_000
 /**
- * The retry interval for ending a soak or recording a stall, which fail without a quorum or outside a rollout window.
+ * How often to retry a proposal to end a soak or record a stall. Such a proposal can fail if there is no quorum or the
+ * maintenance window is closed.
  */
 const RETRY_MS = 30_000
 const RECHECK_MS = 1_000
-/** Jitter for each node of the roster, so that the nodes do not all propose at once. */
+/** The maximum jitter grows by this much for each roster node, so that the nodes do not all propose at once. */
 const JITTER_PER_NODE_MS = 20
 
 /**
@@ -57,7 +58,7 @@ export function createRolloutTimers(init: {
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
-  /** This node followed the ledger before the rollout began, so it sees each soak from its start. */
+  /** True if this node was following the ledger before the rollout began, and so sees each soak from its start. */
   readonly isWatching?: boolean
 }): RolloutTimers {
   const { groups, members, now, random, log } = init
@@ -83,9 +84,9 @@ export function createRolloutTimers(init: {
   }
 
   /**
-   * Tracks the soak's end and the last progress on the monotonic clock, so a rollout does not count as stalled if all
-   * hosts are off at night. A soak that is already running at startup takes its remaining time from the wall clock
-   * instead, so that it does not start over each morning.
+   * Tracks the soak's end and the last progress on the monotonic clock, so that a rollout does not count as stalled if
+   * all hosts are switched off overnight. If a soak is already running when the daemon starts, its remaining time comes
+   * from the wall clock, so that a restart does not reset the soak.
    */
   const track = (value: AppState, plan: Plan): { soak: Soak; lastProgress: LastProgress } => {
     const { soakUntil, progressAt } = value
@@ -101,8 +102,8 @@ export function createRolloutTimers(init: {
   }
 
   /**
-   * Whether an updated host is failing but has not told the ledger. A host that was cut off gets the plan's `deadline`
-   * to recover before it reports a failure.
+   * Whether an updated host is failing but has not recorded the failure in the ledger yet. This can happen because a
+   * host that was cut off waits up to the plan's `deadline` to recover before it reports a failure.
    */
   const mayStillFail = ({ layer, ok, failed, permits }: AppState, { roster }: Plan): boolean =>
     roster.some((node, index) => {

@@ -17,8 +17,8 @@ const PROPOSE_TIMEOUT_MS = 5_000
 const MAX_NAMED = 20
 
 /**
- * The background tasks of a ledger voter: end soaks, pause stalled rollouts, skip and reclaim lost hosts, and end the
- * job runs and move the replicas of those hosts.
+ * The background tasks of a ledger voter. It ends soaks and pauses stalled rollouts. It also skips and reclaims lost
+ * hosts, ends their job runs and moves their replicas.
  */
 export interface VoterDuties {
   observe(value: LedgerValue): void
@@ -51,8 +51,8 @@ export function createVoterDuties(
   }
 
   /**
-   * Uses the whole group's last progress time for a rollout that may have to wait for others, so that it does not count
-   * as stalled while they advance. This applies to system images, and to all apps if the policy caps the group's
+   * Replaces a rollout's last progress time with the group's, so that it does not count as stalled while it waits for
+   * other rollouts that are advancing. This applies to system images, and to all apps if the policy caps the group's
    * budget.
    */
   function withSharedProgress(app: AppState, { group, progressAt }: LedgerValue): AppState {
@@ -73,7 +73,10 @@ export function createVoterDuties(
     timers.set(group, running)
   }
 
-  /** Proposes skipping the hosts that are gone. Needs no timer: ledger values arrive every few seconds in a rollout. */
+  /**
+   * Proposes skipping the hosts that are gone. It needs no timer, because it runs for each ledger value, and one
+   * arrives every few seconds during a rollout.
+   */
   function skipAbsent(app: AppState): void {
     const { group, generation } = app
     const plan = ledger.plans.get(app.plan!)?.body

@@ -56,7 +56,8 @@ export function createCoordinatePublisher(members: () => number = () => 1): Coor
     },
     publish(now) {
       if (current === undefined) return undefined
-      // Piggybacking on a health report restarts the interval, but the interval grows only if a publication was due.
+      // Every publication restarts the interval. The interval grows only if the coordinate was due, not if it was
+      // merely added to a health report that was being sent anyway.
       if (published === undefined || due(now)) wait = Math.min(MAX_DELAY_MS, BACKOFF_FACTOR * wait)
       published = current
       since = now

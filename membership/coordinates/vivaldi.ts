@@ -16,9 +16,9 @@ const CC = 0.25
 const CE = 0.25
 /** The minimum height, that of a node close to the network core. */
 const MIN_HEIGHT_SECONDS = 10e-6
-/** Samples per peer in the median filter, so that one late ack does not move the coordinate. */
+/** The number of samples per peer in the median filter, which keeps one late ack from moving the coordinate. */
 const FILTER_SAMPLES = 3
-/** Samples over which the adjustment is averaged. */
+/** The number of samples over which the adjustment is averaged. */
 const ADJUSTMENT_SAMPLES = 20
 /**
  * The gravity constant, in seconds. Each sample pulls the coordinate towards the origin by (distance / rho)^2, which
@@ -96,7 +96,8 @@ export function createCoordinates(random: Random): Coordinates {
       const rtt = Math.max(EPSILON_SECONDS, filtered(peer, rttMs / 1_000))
       const moved = spring(own, theirs, rtt, random)
       adjustments = [...adjustments, bounded(rtt - distance(moved, theirs), rtt)].slice(-ADJUSTMENT_SAMPLES)
-      // Halved because the peer adjusts for the other half. Always divided by the full window, to damp early samples.
+      // Halve the mean error, because the peer adjusts for the other half. Divide by the full window size even before
+      // the window is full, to damp the first samples.
       const adjustment = adjustments.reduce((sum, each) => sum + each, 0) / (2 * ADJUSTMENT_SAMPLES)
       own = gravitate({ ...moved, adjustment }, random)
       observations += 1

@@ -1,20 +1,20 @@
 import { RINGS } from '../state/placement.ts'
 
-/** The heartbeat loss rate that is added to the measured rate, because the measurement lags behind actual loss. */
+/** A safety margin that is added to the measured heartbeat loss rate, because the measurement lags behind. */
 const ASSUMED_LOSS = 0.1
 /** Cap on the loss estimate, so that a subject cannot slow down its observers by being late on purpose. */
 const WORST_LOSS = 0.5
 /** Weight of one round in the loss estimate, like alpha in TCP's RTT estimate (RFC 6298). */
 const GAIN = 1 / 8
-/** Connection attempts in one TCP probe. */
+/** The number of connection attempts in one TCP probe. */
 const TCP_PROBE_ATTEMPTS = 4
 
 /** The heartbeats and probes that a monitored member has missed since it was last heard from. */
 export interface Silence {
-  /** Duration in probe intervals. One heartbeat was due in each. */
+  /** The length of the silence in probe intervals. One heartbeat is due per interval. */
   readonly intervals: number
   readonly probes: number
-  /** Consecutive failed TCP probes of a host that used to answer them. */
+  /** The number of consecutive failed TCP probes, if the host used to answer them. */
   readonly tcpProbes: number
 }
 

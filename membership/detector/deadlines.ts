@@ -2,8 +2,8 @@ import { grownTo } from '../state/node-index.ts'
 import type { SuspicionSet } from './suspicion-set.ts'
 
 /**
- * The current suspects and their deadlines, as three unordered parallel arrays. A partition makes half of the fleet
- * suspect at once, and the arrays are scanned many times a second.
+ * The current suspects and their deadlines. They are stored as three unordered parallel arrays for speed: they are
+ * scanned many times a second, and a partition can make half of the fleet suspect at once.
  */
 export interface Deadlines {
   readonly rows: readonly number[]

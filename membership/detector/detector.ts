@@ -69,9 +69,9 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
   const roundTrips = createRoundTrips(init)
   let serial = random.int(MAX_SERIAL)
   /**
-   * Returns the start of the next round, aligned to a multiple of the probe interval. If clocks agree, a node then
-   * sends and receives a round's heartbeats in one wakeup, which matters because a wakeup costs more than the
-   * heartbeats.
+   * Returns the start of the next round, aligned to a multiple of the probe interval. If the members' clocks agree, a
+   * node can then send and receive all of a round's heartbeats in one wakeup. Waking the process costs more than
+   * handling the heartbeats.
    */
   const roundAfter = (now: Millis): Millis =>
     millis((Math.floor(now / profile.probeInterval) + 1) * profile.probeInterval)

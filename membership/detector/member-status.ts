@@ -94,8 +94,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
   const place = ({ id, status, entry }: Member): void => {
     if (entry.record.body.class === 'intermittent') overlay.put(id, 'none')
     else if (entry.record.body.presence === 'left') overlay.put(id, 'none')
-    // Keep redialling a dismissed (force-left) member like a failed one: a whole site may have been dismissed too
-    // early.
+    // Keep redialling a dismissed (force-left) member like a failed one, because the operator may have dismissed a
+    // whole site that later comes back.
     else overlay.put(id, status === 'failed' || status === 'left' ? 'lost' : 'live')
   }
   const presence = (now: Millis, member: Member): Status => {

@@ -8,7 +8,10 @@ const RTT_INTERVALS = 10
  * measured time correctly.
  */
 const STABLE_RTT_INTERVALS = 60
-/** The gap between a node's first WARMUP_SAMPLES measurements. It is short so that the coordinate converges sooner. */
+/**
+ * The number of probe intervals between measurements until this node has WARMUP_SAMPLES samples. It is small so that
+ * the coordinate converges sooner.
+ */
 const WARMUP_RTT_INTERVALS = 2
 const WARMUP_SAMPLES = 20
 /**

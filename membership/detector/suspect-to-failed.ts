@@ -9,7 +9,8 @@ import { createDeadlines } from './deadlines.ts'
 import { type HeldSuspicion, NO_SUSPICIONS, review, type SuspicionSet, suspicionSetOf } from './suspicion-set.ts'
 
 /**
- * The confirmations that reduce the suspicion timeout to its minimum. With the first report, that is 3 of 5 observers.
+ * The number of confirmations that reduce the suspicion timeout to its minimum. Counting the first report, 3 of the 5
+ * observers must agree.
  */
 export const MAX_CONFIRMATIONS = 2
 
@@ -25,9 +26,9 @@ const RECHECK_MS = 1_000
  */
 const UNREACHABLE_QUORUM = 3
 /**
- * How long a failed observer's ring position counts as vacant. The observer that takes over has no TCP probe baseline
- * yet, so it cannot report the subject as unreachable, only as silent. This is long enough for a subject that died
- * together with its observers to be marked failed.
+ * How long a failed observer's replacement is left out when counting a subject's observers. The replacement does not
+ * know yet whether the host normally answers TCP probes, so it can report only `silence`, not `unreachable`. This
+ * period is long enough to mark a subject as failed if it died together with its observers.
  */
 const VACANCY_MS = 10_000
 /** The timer resolution: deadlines this close together expire in one pass, and receipt times are rounded up to it. */
@@ -94,7 +95,10 @@ export function createSuspicionTimers(
     const index = deadlines.indexOf(row)
     return index < 0 ? NO_SUSPICIONS : deadlines.sets[index]!
   }
-  /** How many `unreachable` reports mark a member failed: one per unsuspected observer, up to UNREACHABLE_QUORUM. */
+  /**
+   * Returns how many `unreachable` reports are needed to mark a member as failed: one from each observer that is not
+   * itself a suspect, up to UNREACHABLE_QUORUM.
+   */
   const reportsNeeded = (now: Millis, node: NodeId): number => {
     const isGone = ({ row }: IndexedNode): boolean => now - (failedAt(row) ?? Number.NEGATIVE_INFINITY) < VACANCY_MS
     let able = 0
@@ -102,8 +106,8 @@ export function createSuspicionTimers(
     return Math.max(1, Math.min(UNREACHABLE_QUORUM, able))
   }
   /**
-   * Computes when a suspect is declared failed. The expensive observer count is skipped if it cannot matter before
-   * `horizon`, so a result after `horizon` is only a lower bound.
+   * Computes when a suspect is declared failed. Counting its observers is expensive, so that is skipped if the deadline
+   * would be after `horizon` anyway. A result after `horizon` is therefore only a lower bound.
    */
   const deadline = (now: Millis, index: number, horizon = Number.POSITIVE_INFINITY): number => {
     const { since, observers, silentSince, refusedAt, unreachableAt } = deadlines.sets[index]!
@@ -205,8 +209,8 @@ export function createSuspicionTimers(
     isConfirmed(now, member, cause) {
       const { by } = suspicionsOf(member)
       let agreeing = 0
-      // Count only the member's exact observers on the rings. A newly joined node may not count reports from nodes that
-      // qualify only through OBSERVER_TOLERANCE.
+      // Count only reports from the member's exact observers. Reports that are accepted only because of
+      // OBSERVER_TOLERANCE might not be counted by a newly joined node.
       for (const observer of overlay.observersOf(member.id)) {
         const suspicion = by.get(observer.node)
         if (suspicion !== undefined && strength(suspicion.cause) >= strength(cause)) agreeing += 1

@@ -22,7 +22,7 @@ export interface AntiEntropy {
   /** Schedules an extra digest for a random neighbour. */
   soonWithAny(now: Millis): void
   answerDigest(now: Millis, peer: NodeId, digests: readonly number[]): void
-  /** Tells a peer of the authors in these buckets for which this node has newer events. */
+  /** Sends a peer the list of authors in these buckets for which this node has newer events than the peer. */
   sendAhead(peer: NodeId, buckets: readonly number[], theirs: readonly Have[]): void
   /** Makes `floorsFor` report every event delivered so far as history, even to neighbours that are already linked. */
   markAsHistory(): void

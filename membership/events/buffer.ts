@@ -10,14 +10,14 @@ export interface Delivered {
   readonly told: boolean
 }
 
-/** A buffered event. There are thousands, so only the envelope and the fields needed to find it are kept. */
+/** A buffered event. To save memory across thousands of events, it holds only the envelope and lookup fields. */
 export interface BufferedEvent {
   readonly cursor: number
   readonly node: NodeId
   readonly seq: number
   /** See `Delivered.told`. */
   readonly told: boolean
-  /** The envelope in its own allocation: a view into a received frame would keep the whole frame alive. */
+  /** A copy of the event's envelope. A view into the received frame would keep the whole frame in memory. */
   readonly bytes: Uint8Array
 }
 

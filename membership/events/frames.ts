@@ -31,7 +31,7 @@ export type EventFrame =
 export const BUCKETS = 16
 /** The soft limit on authors in a `vector` frame. Buckets are not split, so the last one may exceed it. */
 export const FULL_ENTRIES = 1_000
-/** Limit on authors per frame: about 250 KiB. */
+/** The maximum number of authors in a frame. That many take about 250 KiB. */
 export const MAX_ENTRIES = 4_000
 export const MAX_RANGES = 256
 export const MAX_ITEMS = 512

@@ -47,7 +47,7 @@ export function createGaps(pending: WaitingEvents, order: Order): EventGaps & { 
   /** No wait times out before this time. */
   let postponedTo = 0
 
-  /** The event and all waiting events that must precede it, in delivery order. */
+  /** Returns the event and all waiting events that must precede it, in delivery order. */
   const past = (first: Waiting): Waiting[] => {
     const found = new Set([first])
     for (const { event } of found) {

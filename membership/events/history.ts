@@ -81,7 +81,7 @@ export function createHistoryLearner(
     history = undefined
     fresh = false
     for (const event of known === undefined ? [] : inOrder(known)) order.recall(event)
-    // Present these events as history to the neighbours that connected in the meantime, too.
+    // Neighbours that connected while this node was learning the history must also treat these events as history.
     sync.markAsHistory()
     const floors = [...(known?.floors ?? [])]
     emit({ type: 'settled', floors })

@@ -18,8 +18,8 @@ export interface OrderHooks {
   /** This range of the author's events will never be delivered on this node. */
   lost(node: NodeId, from: number, to: number): void
   /**
-   * Reports that an event is delivered without one of its dependencies, because nothing proves that the dependency
-   * exists.
+   * Reports that an event is being delivered without one of its dependencies. The dependency is not reported as lost,
+   * because nothing proves that it exists.
    */
   without(event: Event, cause: NodeId, seq: number): void
 }
@@ -46,9 +46,10 @@ export interface EventDelivery {
 }
 
 /**
- * Delivers each event once: in seq order per author, and after the events that its `after` names (causal order;
- * Birman, Schiper and Stephenson, TOCS 1991, with named causes in place of whole vectors). The only state per author
- * is its floor: every event up to it was delivered or given up, so none is delivered twice or late.
+ * Delivers each event once and in causal order: after its author's earlier events, and after the events listed in its
+ * `after` field (Birman, Schiper and Stephenson, TOCS 1991, but listing causes instead of whole vectors). The only
+ * state per author is its floor, the seq up to which all events were delivered or skipped. So no event is delivered
+ * twice or late.
  */
 export interface CausalOrder extends EventDelivery, EventGaps {
   readonly vector: Vector
@@ -63,7 +64,7 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
   let clock = initial.clock
   const pending = createWaitingEvents(vector)
   const { byAuthor, remove } = pending
-  /** Maps an author to the other authors whose next event depends on one of its events. */
+  /** Maps each author A to the other authors whose next event is waiting for an event from A. */
   const blocked = new Map<NodeId, Set<NodeId>>()
   const expelled = new Set<NodeId>()
   let held = false

@@ -39,7 +39,9 @@ export interface Pulls {
   ask(now: Millis, peer: NodeId, ranges: readonly Range[]): Want | undefined
   /** Records a received event. False if it was not requested from this peer. */
   took(peer: NodeId, node: NodeId, seq: number): boolean
-  /** Ends an answer; `more` means that the peer has more to send. Returns the next `want`, if any. */
+  /**
+   * Records the end of a peer's answer. `more` means that the peer has more to send. Returns the next `want`, if any.
+   */
   answered(now: Millis, peer: NodeId, more: boolean): Want | undefined
   /** Forgets a peer. True if it had an outstanding request. */
   drop(peer: NodeId): boolean

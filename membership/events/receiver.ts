@@ -7,8 +7,8 @@ import type { Pulls } from './pulls.ts'
 import { createEventRateLimiter, type EventRateLimiter } from './rate-limit.ts'
 import type { EventsMachineInit, EventVerdict } from './types.ts'
 
-// When to request missing events. Gossip reorders a burst, so a missing event may only be late. The first request waits
-// for it, but only briefly, in case it was dropped.
+// The timing of requests for missing events. Gossip reorders bursts, so a missing event may only be late, and the first
+// request is delayed. The delay is short because the event may really have been dropped.
 const REQUEST_DELAY_MS = 50
 const REQUEST_INTERVAL_MS = 1_000
 /** The size limit of an answer to a `want`, unless one event is larger. Verifying this much takes about 20 ms. */

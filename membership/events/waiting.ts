@@ -47,7 +47,8 @@ export function createWaitingEvents(vector: Vector): WaitingEvents {
       const own = byAuthor.get(node) ?? new Map<number, Waiting>()
       const size = event.bytes.byteLength
       if (arrivals.size >= MAX_WAITING || bytes + size > MAX_WAITING_BYTES || own.size >= MAX_WAITING_PER_AUTHOR) {
-        // Never refuse the event that unblocks the rest. Evict the author's newest instead; it will be fetched again.
+        // Always accept the author's next event, since its later ones wait for it. To make room, evict the author's
+        // newest waiting event, which will be fetched again.
         if (seq !== vector.floor(node) + 1) return false
         if (own.size > 0) remove(own.get(Math.max(...own.keys()))!)
       }

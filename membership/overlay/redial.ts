@@ -19,12 +19,12 @@ const MAX_LOST_DIALS = 8
 const RESAMPLE_MS = 10_000
 /** A dial with no reported result after this long counts as failed. */
 const DIAL_TIMEOUT_MS = 30_000
-/** The most join addresses that may be pending, and the most times that an address found by mDNS is dialled. */
+/** The maximum number of pending join addresses, and the maximum number of dials to an address found by mDNS. */
 const MAX_JOIN_TARGETS = 64
 const MAX_DISCOVERED_ATTEMPTS = 5
 /** While members are lost, how often to redial a join address that worked before. It may lead to those members. */
 const REJOIN_INTERVAL_MS = 10 * 60_000
-/** A refused redial within this long after a link broke means that the peer's process has just died. */
+/** If a redial is refused within this time after the link broke, the peer's process has just died. */
 const RECENT_BREAK_MS = 15_000
 
 interface Attempt {
@@ -51,7 +51,7 @@ export interface RedialInit {
   readonly self: NodeId
   readonly profile: Profile
   readonly random: Random
-  /** Peers that the overlay wants a link to. Returns the same set until that changes. */
+  /** Returns the peers that the overlay wants a link to. The same Set object is returned until they change. */
   readonly wanted: () => ReadonlySet<NodeId>
   /** The lost peers that this node is responsible for redialling. */
   readonly lost: () => readonly NodeId[]
@@ -138,7 +138,8 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     soon(attempt.nextAt)
   }
   /**
-   * Returns when a join address may be redialled. Redialling helps because a DNS name may now resolve to unknown nodes.
+   * Returns when a join address may be dialled again. An address that has already answered is still worth redialling,
+   * because its DNS name may now resolve to nodes that this one does not know.
    */
   const restsUntil = ({ peer, restsUntil }: JoinTarget): number => {
     if (init.cutOff()) return 0
@@ -261,7 +262,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     failed(now, peer, addresses) {
       const attempt = peer === undefined ? undefined : attempts.get(peer)
       if (peer !== undefined && attempt !== undefined) {
-        // Move the peer to the back of the queue, or the first peers would use up every dial.
+        // Move the peer to the back of the queue, so that the peers at the front cannot starve the others of dials.
         attempts.delete(peer)
         attempts.set(peer, attempt)
         failedAttempt(now, attempt)

@@ -23,7 +23,9 @@ export interface Rings {
     direction: Direction,
     passing?: (lost: IndexedNode) => void,
   ): IndexedNode | undefined
-  /** True if on some ring fewer than `limit` live nodes lie clockwise between two different placements. */
+  /**
+   * True if, on at least one ring, fewer than `limit` live nodes lie clockwise from `from` to `to`, which must differ.
+   */
   isNear(from: Placement, to: Placement, limit: number): boolean
   /** A copy of the roles over the same shared node index. */
   clone(): Rings
@@ -53,7 +55,7 @@ export function createRings(nodeIndex: NodeIndex, initial = new Uint8Array(0)): 
     },
     put(node, role) {
       const indexed = nodeIndex.hold(node)
-      // Release the extra reference, so that the rings hold exactly one while the node has a role.
+      // If the node already had a role, undo the `hold` above: the rings keep exactly one reference per node.
       if (roleAt(indexed) !== 0) nodeIndex.release(indexed)
       roles = grownTo(roles, indexed.row)
       roles[indexed.row] = ROLES.indexOf(role)

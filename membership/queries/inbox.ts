@@ -21,7 +21,7 @@ const UNIT_BYTES = 8 * 1024
 /** Per-query limits on answers that are gossiped because their senders could not reach the asker. */
 const MAX_RELAYED = 512
 const MAX_RELAYED_BYTES = 1024 * 1024
-/** Rate limit on gossiped answers across all of one author's queries, since each reaches every member. */
+/** The rate limit on gossiped answers, shared by all of one author's queries. Each such answer reaches every member. */
 const RELAYED = { perSecond: 100, burst: 2 * MAX_RELAYED }
 
 /** The decision on a received query: accept it (`take`), or drop it as a duplicate, expired or over the rate limit. */
@@ -43,7 +43,9 @@ export interface Inbox {
   hear(now: Millis, query: Statement<Query>, via?: NodeId): QueryVerdict
   /** Returns a query's origin, or undefined if the query is unknown or has expired. */
   origin(now: Millis, query: Digest): QueryOrigin | undefined
-  /** Claims the right to answer: one ack and one response per query, before its deadline. */
+  /**
+   * Checks and records that this node may answer. It may send one ack and one response per query, before the deadline.
+   */
   claimAnswer(now: Millis, query: Digest, type: Answer['type']): 'go' | 'twice' | 'late'
   /** True if another node's gossiped answer should be forwarded. */
   relay(now: Millis, answer: Statement<Answer>): boolean

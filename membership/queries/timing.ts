@@ -3,8 +3,8 @@ import type { Random } from '../../protocol/index.ts'
 /** Added to the default timeout for each factor of ten in fleet size. */
 const PER_DECADE_MS = 3_000
 /**
- * Answers are spread over a period of this much per fleet member, because the asker needs a handshake with each member
- * that it is not connected to.
+ * The period over which answers are spread grows by this much for each fleet member. They are spread because the asker
+ * needs a handshake with each member that it is not connected to.
  */
 const PER_MEMBER_MS = 2
 

@@ -1,7 +1,7 @@
 import type { Digest } from '../../protocol/index.ts'
 
 // Anti-entropy compares member tables with a two-level hash tree (Merkle, CRYPTO 1987; Dynamo, SOSP 2007, §4.7).
-// Each of the 64 top-level buckets (ids 0 to 63) has 64 sub-buckets, called parts, whose ids follow those.
+// Each of the 64 top-level buckets (ids 0 to 63) has 64 sub-buckets, called parts. Part ids start at 64.
 
 /** The number of top-level buckets, and of parts in each. */
 export const BUCKETS = 64

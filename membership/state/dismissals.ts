@@ -1,8 +1,8 @@
 import type { Digest, Dismissal, NodeRecord, Statement } from '../../protocol/index.ts'
 
 /**
- * The maximum dismissals (force-leaves) kept per member. The limit is reached only if dismissals are forged for
- * incarnations that do not exist yet.
+ * The maximum number of dismissals (force-leaves) kept per member. The limit is reached only if dismissals are forged
+ * for incarnations that do not exist yet.
  */
 const MAX_DISMISSALS = 4
 

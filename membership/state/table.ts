@@ -10,11 +10,11 @@ import { strength } from './suspicion-cause.ts'
 /** Table limits, which bound what a hostile member can make the others store. */
 export const MAX_MEMBERS = 20_000
 /**
- * Suspicions kept per subject: enough for `2 * RINGS` possible observers on each hash ring, plus slack. Over this
- * limit, those with the smallest observer ids are kept.
+ * The maximum number of suspicions kept per subject: enough for `2 * RINGS` possible observers on each hash ring, plus
+ * slack. Over this limit, those with the smallest observer ids are kept.
  */
 const MAX_SUSPICIONS = 64
-/** Limit on nodes whose statements are held while their record has not arrived. */
+/** The maximum number of nodes for which statements are held until the node's record arrives. */
 const MAX_ORPHANS = 1_024
 
 /** XOR of the first two 32-bit words of some statement ids: their contribution to their bucket's digest. */

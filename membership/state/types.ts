@@ -112,8 +112,8 @@ export type MembershipEffect =
   /** Sends a heartbeat, so that the peer gets a `heard` input and need not probe. Most idle traffic is heartbeats. */
   | { readonly type: 'heartbeat'; readonly peer: NodeId }
   /**
-   * Gossips a message. `nextReportOf` names the author if the message is a health report that came from a sync and
-   * directly follows the one in the table. The author's own gossip of that report may still be on its way.
+   * Gossips a message. If it is a health report that came from a sync and directly follows the author's previous
+   * report, `nextReportOf` is that author, whose own gossip of the report may still be in flight.
    */
   | { readonly type: 'publish'; readonly message: Uint8Array; readonly nextReportOf?: NodeId }
   | { readonly type: 'connect'; readonly peer: NodeId | undefined; readonly addresses: readonly Address[] }

@@ -18,7 +18,10 @@ const KEYS_PER_FRAME = 256
  * digests, which take as many bytes as seven keys and need an extra frame.
  */
 const MAX_LISTED = 32
-/** The maximum ids queued for fetching from one neighbour: a full table. A hostile peer could offer ids without end. */
+/**
+ * The maximum number of ids queued for fetching from one neighbour, which is enough for a full table. Without a limit,
+ * a hostile peer could offer ids endlessly.
+ */
 const MAX_QUEUED = MAX_MEMBERS + 2 * MAX_DOCUMENTS
 /** How long a neighbour has to answer a `want` before another is asked. */
 const WANT_TIMEOUT_MS = 5_000

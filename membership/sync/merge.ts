@@ -10,8 +10,8 @@ import type { VerifiedStatement } from '../state/types.ts'
 import type { LocalNode } from './local-node.ts'
 
 /**
- * A duplicate identity is reported after this node's new epoch has been superseded this many times in a row. A single
- * time may be a coincidence.
+ * How many times in a row this node's new epoch must be superseded before it reports that another daemon has its key.
+ * Once may be a coincidence.
  */
 const DUPLICATE_AFTER_OUTBIDS = 2
 const NO_ADDRESSES: readonly Address[] = []
@@ -119,7 +119,8 @@ export function createMerger(init: MergerInit): Merger {
   }
   /**
    * Raises this node's epoch above `epoch`. If the new epoch keeps being superseded, another live process has this
-   * node's key. Timestamps cannot show that: host clocks get reset, and statements from an earlier run may arrive late.
+   * node's key. Timestamps cannot detect such a duplicate, because host clocks get reset and statements from an earlier
+   * run may arrive late.
    */
   const bumpEpoch = (now: Millis, epoch: number, addresses?: readonly Address[]): void => {
     if (epoch < localNode.epoch) return
@@ -159,9 +160,9 @@ export function createMerger(init: MergerInit): Merger {
       case 'dismissal': {
         const { body } = item.statement
         if (voids(record, item.statement)) return
-        // Ignore the dismissal of an incarnation that this run never signed. If it names a `left` record of this epoch,
-        // an earlier run must have used the same epoch, whose stored value was then lost. Only a new epoch overrides
-        // that record.
+        // Ignore the dismissal of an incarnation that this run never signed.
+        // A dismissal of a `left` record in the current epoch means that the stored epoch was lost, and this run reuses
+        // the epoch of an earlier run. Only a new epoch can override that record.
         if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
         if (body.presence === 'left') return localNode.bumpEpoch(now, body.epoch)
         return localNode.refute(now)

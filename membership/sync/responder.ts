@@ -16,7 +16,10 @@ const NOTIFY_SUSPECT_MS = 1_000
 export interface Responder {
   /** Answers a frame or routes it to the component that handles it. */
   frame(now: Millis, peer: NodeId, frame: Frame): void
-  /** Sends a suspect the suspicions against it so that it can refute: Lifeguard's buddy system, on any traffic. */
+  /**
+   * Sends a suspect the suspicions against it, so that it can refute them. This is Lifeguard's buddy system, except
+   * that any traffic from the suspect triggers it.
+   */
   notifySuspect(now: Millis, peer: NodeId): void
 }
 

@@ -7,7 +7,7 @@ import type { MembershipInit, VerifiedStatement } from '../state/types.ts'
 import { createTokenBucket, type TokenBucket } from '../token-bucket.ts'
 import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offersFor } from './anti-entropy.ts'
 
-/** A sync's new statements are re-gossiped if there are at most this many. More spread through further syncs. */
+/** The maximum number of new statements from a sync that are gossiped on. A larger batch spreads by further syncs. */
 const MAX_REGOSSIPED = 16
 /** The base delay before syncing with other neighbours after a sync brings many statements. Jitter can double it. */
 const EAGER_SYNC_MS = 400
@@ -27,7 +27,10 @@ const MAX_DECLINED = 4_096
  * after a burst.
  */
 const DIGEST_RATE = { perSecond: 4, burst: 16 }
-/** The time limit of the first sync, because a hostile peer could offer many entries and never send them. */
+/**
+ * The time limit for the first sync. Without it, a hostile peer could stall the sync by offering many entries and never
+ * sending them.
+ */
 const FIRST_SYNC_LIMIT_MS = 30_000
 const NEVER = Number.POSITIVE_INFINITY
 
@@ -79,9 +82,9 @@ type Publication = Parameters<SyncSchedulerInit['publish']>
 export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   const { self, table, profile, random, revoked, send } = init
   const puller = createPuller()
-  /** Superseded documents, and until when not to request them from any peer. */
+  /** Maps each superseded document to the time until which it is not requested from any peer. */
   const forgotten = new Map<string, number>()
-  /** By peer and id: documents that failed verification, and until when not to request them from that peer. */
+  /** When each document that failed verification may be requested from the same peer again, keyed by peer and id. */
   const declined = new Map<string, number>()
   const digestsOf = new Map<NodeId, TokenBucket>()
   let roundAt: number = init.start + random.int(profile.syncInterval)

@@ -2,8 +2,9 @@ import type { ServiceVitals } from '../../protocol/index.ts'
 
 /**
  * Returns a function that takes each new state of this node's services, and says whether to report it without delay.
- * A withdrawal is urgent because the drain delay is already running. The service's return is urgent because the next
- * host of a rollout may withdraw soon after. Other changes are not, so that a flapping check cannot flood the fleet.
+ * Withdrawing a service is urgent because its drain delay is already running. Restoring one is urgent because the next
+ * host in a rollout may soon withdraw its own instance. Other changes wait, so that a flapping check cannot flood the
+ * fleet.
  */
 export function watchServices(): (services?: readonly ServiceVitals[]) => boolean {
   let last: readonly ServiceVitals[] = []

@@ -11,7 +11,8 @@ import { appQuerySchema, blockedSchema, placementQuery, remedySchema, standingSc
 import type { Route } from './route.ts'
 
 /**
- * The maximum steps that a host keeps for one rollout, and the maximum characters kept of a failed program's output.
+ * The maximum number of steps that a host keeps for one rollout, and the maximum number of characters that it keeps of
+ * a failed program's output.
  */
 export const MAX_STEPS = 32
 export const MAX_OUTPUT = 8 * 1024
@@ -109,7 +110,7 @@ const appSchema = z.object({
   placement: placementSchema.optional(),
   /** With `placement.replicas`: how many hosts are assigned a replica, whether or not they are up. */
   assigned: counter.optional(),
-  /** The names of the hosts that would get a missing replica if they did not have the maximum number of layers. */
+  /** The names of the hosts that could take a missing replica, but already have the maximum number of layers. */
   atLayerLimit: list(z.string()).optional(),
   /** Set if some hosts have less free memory than the `needed` bytes of the app. Each list names only a few hosts. */
   memory: z

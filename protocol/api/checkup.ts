@@ -47,11 +47,11 @@ export const checkupSchema = z.object({
   disk: z.object({ path: z.string(), used: counter, quota: counter, free: counter, minFree: counter }),
   /** The failure detector's local health score, from 0 (healthy) to 8 (worst). */
   healthScore: counter,
-  /** Corrupt chunks that have not been repaired from a peer yet. */
+  /** The number of corrupt chunks that have not been repaired from a peer yet. */
   damagedChunks: counter,
   /** The files found damaged or missing in the last seven days. Older daemons omit it. */
   damagedFiles: list(damagedFileSchema).optional(),
-  /** Neighbours with an open link. */
+  /** The number of neighbours with an open link. */
   links: counter,
   /** When and where another daemon was last seen using this node's key, which means a copied data directory. */
   twin: z.object({ at: time, addresses: list(address) }).nullable(),
@@ -67,7 +67,10 @@ export const checkupSchema = z.object({
    * on. Absent unless fleetd runs as root.
    */
   protections: z.object({ descriptors: z.boolean(), hardLinks: z.boolean() }).optional(),
-  /** Whether fleetd-resolver is enabled, and the error code if it fails to resolve this node. Older daemons omit it. */
+  /**
+   * Whether fleetd-resolver is enabled, and the error code if it fails to resolve this node's name. Older daemons omit
+   * this field.
+   */
   names: z.object({ resolver: z.boolean(), error: z.string().nullable() }).optional(),
   /** Connectivity to a sample of members that changes with each request, or to all members in a small fleet. */
   peers: list(peerCheckSchema),

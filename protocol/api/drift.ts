@@ -28,7 +28,7 @@ export const layerDriftSchema = z.object({
   /** When the slot reaches its layer's maximum age; null if there is none. */
   until: time.nullable(),
   marks: list(markSchema),
-  /** The last comparison with its image; null before the first. */
+  /** The slot's last comparison with its image. Null if it has not been compared yet. */
   compared: z
     .object({
       at: time,

@@ -49,7 +49,7 @@ export const builtSchema = z.object({
   /** The image's size in bytes. */
   size: counter,
   chunks: counter,
-  /** Chunks that were not in the store yet. */
+  /** The number of chunks that were not in the store yet. */
   newChunks: counter,
   /**
    * Warnings about content that the image could not preserve or that will not work on a host. Absent if there are none.
@@ -124,7 +124,7 @@ export const removedSchema = z.object({
   digest,
   name: imageName,
   version: imageVersion,
-  /** Bytes freed. Chunks shared with other images are kept. */
+  /** The number of bytes freed. Chunks shared with other images are kept. */
   bytes: counter,
 })
 export type Removed = z.infer<typeof removedSchema>
@@ -139,7 +139,7 @@ export type Collect = z.output<typeof collectSchema>
 export const collectedSchema = z.object({
   images: list(z.object({ digest, name: imageName, version: imageVersion })),
   chunks: counter,
-  /** Bytes freed, or that a dry run would free. */
+  /** The number of bytes that were freed, or that would be freed if this were not a dry run. */
   bytes: counter,
   dryRun: z.boolean(),
   /** In bytes: the image store's usage and quota, the disk's free space, and `--min-free`. */
@@ -151,10 +151,10 @@ export const collectedSchema = z.object({
 export type Collected = z.infer<typeof collectedSchema>
 
 export const fetchProgressSchema = z.object({
-  /** Verified bytes on this node, out of `total`. */
+  /** How many of the `total` bytes this node has and has verified. */
   done: counter,
   total: counter,
-  /** Bytes that were already here, from this image or another. */
+  /** The number of bytes that this node already had, from this image or another. */
   reused: counter,
   /** Bytes per second. */
   rate: z.number().nonnegative(),
@@ -186,7 +186,7 @@ export const imageDiffSchema = z.object({
   /** The first 1,000 changes, sorted by path. `mode` means that the executable bit differs. */
   changes: list(z.object({ path: z.string(), what: z.enum(['added', 'removed', 'content', 'type', 'link', 'mode']) })),
   total: counter,
-  /** The chunks of `to` that `from` does not have, at their full size. */
+  /** The number and uncompressed size of the chunks that are in `to` but not in `from`. */
   lacking: z.object({ chunks: counter, bytes: counter }),
   /** The estimated download size. Null unless this host has both images in full. Older daemons omit it. */
   transfer: transferEstimateSchema.nullable().optional(),
@@ -213,7 +213,7 @@ export const importedSchema = z.object({
   /** The image's size in bytes. */
   size: counter,
   chunks: counter,
-  /** Chunks read from the bundle. The others were already here. */
+  /** The number of chunks read from the bundle. This node already had the others. */
   newChunks: counter,
   /** The number of policies in the bundle that were new to this daemon. */
   policies: counter,
@@ -254,9 +254,9 @@ export const imagePeersSchema = z.object({
     z.object({
       node: nodeId,
       name: label,
-      /** Bytes of this image received from the peer. */
+      /** The number of bytes of this image received from the peer. */
       bytes: counter,
-      /** Bytes of this image sent to the peer. */
+      /** The number of bytes of this image sent to the peer. */
       sent: counter,
       /** The peer announces that it has the image or is fetching it. */
       offers: z.boolean(),

@@ -1,6 +1,6 @@
 // The HTTP API under /v1: one table of routes, with the schemas of their requests and responses. The daemon validates
-// requests with these schemas. fleetctl imports only their types, so that it starts fast. The table is not
-// exported here, so that a daemon builds it only for its first request.
+// requests with these schemas. fleetctl imports only their types, so that it starts fast. The route table is not
+// exported here, so that a daemon does not build it until the first request arrives.
 
 export * from './apps.ts'
 export type * from './audit.ts'

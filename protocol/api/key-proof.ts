@@ -1,7 +1,10 @@
 import type { PublicKey } from '../ids.ts'
 import { type KeyPair, verifySignature } from '../keys.ts'
 
-/** The HTTP authentication scheme of a client that proves its key: `Authorization: Fleet-Key PUBLIC-KEY.SIGNATURE`. */
+/**
+ * The HTTP authentication scheme with which a client proves that it holds a key:
+ * `Authorization: Fleet-Key PUBLIC-KEY.SIGNATURE`.
+ */
 export const KEY_SCHEME = 'Fleet-Key'
 
 /** A TLS 1.3 connection. Both ends export the same keying material, which is unique to the connection (RFC 9266). */

@@ -4,7 +4,7 @@ import { counter, label, nodeId, time } from '../statements/fields.ts'
 import { list, nodeRef } from './fields.ts'
 import type { Route } from './route.ts'
 
-/** The maximum characters in one log line. A longer line is split into several. */
+/** The maximum number of characters in one log line. A longer line is split into several. */
 export const MAX_LOG_LINE = 16 * 1024
 
 const wholeNumber = (what: string) =>

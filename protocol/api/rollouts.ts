@@ -111,7 +111,7 @@ export const rolloutStatusSchema = z.object({
    * over.
    */
   strategy: strategy.optional(),
-  /** The canaries and the rest, or the waves, in order. Empty if the rollout has no stages. */
+  /** The rollout's stages in order: either its waves, or the canaries and then the rest. Empty if it has no stages. */
   waves: list(waveSchema),
   /** Why the rollout is in this phase. */
   reason: z.string(),
@@ -222,9 +222,14 @@ export const draftSchema = z.object({
   ),
   /** Irreversible images of aborted rollouts, which some hosts may still run. */
   abortedIrreversible: list(digest).optional(),
-  /** The version of an irreversible image whose rollout was aborted, and which came after the plan's image. */
+  /**
+   * Set if the plan would roll back past an irreversible image whose rollout was aborted. Holds that image's version.
+   */
   goesBackPast: z.string().optional(),
-  /** Barriers that have left the layer's history (`expired`) or soon will, and the hosts that may skip them. */
+  /**
+   * Barrier images that have been dropped from the layer's history (`expired`) or soon will be, each with the hosts
+   * that could skip it as a result.
+   */
   expiringBarriers: list(z.object({ version: z.string(), expired: z.boolean(), hosts: list(label) })).optional(),
   /** Roster nodes that must wait because their other layers do not yet meet the image's requirements. */
   lacking: list(z.object({ node: nodeId, name: label, layer: label, requires: digest, runs: digest.nullable() })),

@@ -13,7 +13,9 @@ const secretViewSchema = z.object({
   setBy: list(publicKey),
   /** False once the secret's signer is removed from the policy. New releases then cannot use the secret. */
   trusted: z.boolean(),
-  /** Extra hosts that may store the secret. Other hosts may do so only if their invite restricts them to the group. */
+  /**
+   * Hosts that are explicitly allowed to store the secret, in addition to those whose invite binds them to the group.
+   */
   hosts: list(z.object({ node: nodeId, name: z.string() })),
 })
 export type SecretView = z.infer<typeof secretViewSchema>
@@ -31,7 +33,7 @@ const secretDraftSchema = z.object({
   isSet: z.boolean(),
   /** The next change to the secret must be signed after this time. */
   after: time,
-  /** The extra hosts of the current version that are still members of the group. */
+  /** The hosts that the current version explicitly allows to store the secret, if they are still in the group. */
   hosts: list(nodeId),
   /** Set if `hosts` was copied from the secret's current version. Any host not listed was then left out on purpose. */
   inherited: z.literal(true).optional(),

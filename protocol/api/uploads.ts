@@ -7,11 +7,11 @@ import { builtSchema, progressSchema } from './images.ts'
 import type { Route } from './route.ts'
 
 export const UPLOAD_LIMITS = {
-  /** The maximum chunk index entries in one request. */
+  /** The maximum number of chunk index entries in one request. */
   indexEntries: 4096,
-  /** The maximum bytes of chunks and their position prefixes in one request. */
+  /** The maximum total size in bytes of the chunks in one request, including their position prefixes. */
   batchBytes: 4 * 1024 * 1024,
-  /** The maximum uploads that a daemon has open at one time. */
+  /** The maximum number of uploads that a daemon can have open at once. */
   open: 32,
   /** An upload that gets no request for this long is dropped. */
   idleMs: 5 * 60_000,
@@ -27,7 +27,7 @@ const indexPart = {
   body: bytes,
   maxBody: UPLOAD_LIMITS.indexEntries * INDEX_ENTRY_BYTES,
   events: progressSchema,
-  /** Positions, among the entries that were sent, of the chunks that the daemon lacks. */
+  /** `missing` lists the chunks that the daemon lacks, as positions in the request's list of entries. */
   result: z.object({ missing: list(counter) }),
 } as const
 const manifest = document(LIMITS.manifest)

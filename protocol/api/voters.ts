@@ -28,7 +28,7 @@ const groupVotersSchema = z.object({
 export type GroupVoters = z.infer<typeof groupVotersSchema>
 
 const keptVoteSchema = z.object({ group: label, reason: z.string() })
-/** A voter role that a leaving node could not transfer to another member. */
+/** A leaving node's role as a ledger voter, which it could not transfer to another member. */
 export type KeptVote = z.infer<typeof keptVoteSchema>
 
 /** The response to a leave request. Empty if the node transferred all its voter roles. */

@@ -60,7 +60,7 @@ export interface AuditCheck {
   end(): AuditReport
 }
 
-/** The most problems reported for one log. */
+/** The maximum number of problems reported for one log. */
 const MAX_PROBLEMS = 64
 
 /**

@@ -87,7 +87,10 @@ export interface Admitted {
   readonly fresh: boolean
 }
 
-/** Checks the chain operator -> invite -> certificate. Throws `unauthorized` naming the link that fails, or `refused` for a node that was revoked. */
+/**
+ * Verifies the chain operator -> invite -> certificate. Throws `unauthorized`, naming the invalid link, or `refused` if
+ * the node was revoked.
+ */
 export function checkCertificate(authority: Authority, bytes: Uint8Array, now: Millis): Admitted {
   const certificate = open(CERTIFICATE, authority.fleet, bytes)
   const { node } = certificate.body
@@ -98,7 +101,7 @@ export function checkCertificate(authority: Authority, bytes: Uint8Array, now: M
   return { node, certificate, invite, fresh: current && now <= invite.body.expires }
 }
 
-/** Throws `unauthorized` when a record claims another class, group, zone or tag than its invite allows. */
+/** Throws `unauthorized` if a record claims a class, group, zone or tag that its invite does not allow. */
 export function assertWithinInvite(
   record: Pick<NodeRecord, 'class' | 'group' | 'zone' | 'tags'>,
   invite: Invite,
@@ -130,8 +133,8 @@ export const policyApprovalsMissing = (
 })
 
 /**
- * A group's initial voters, from the oldest policy that names any, so that a later policy cannot start a second ledger
- * for the group.
+ * Returns a group's initial voters from the oldest policy that covers the group. Later policies are ignored, so that
+ * they cannot start a second ledger for the group.
  */
 export function genesisVotersOf({ chain }: Authority, group: string): readonly NodeId[] | undefined {
   for (const { body } of chain) {

@@ -77,9 +77,9 @@ function planProblem(
 }
 
 /**
- * Whether any of the keys has a grant for this use. Each key is checked against the newest policy that granted it the
- * app and group, even a superseded one, so that hosts can still fetch and repair what a removed key deployed. A removed
- * key cannot deploy anything new, because plans are checked against the current policy.
+ * Whether any of the keys has a grant for this use. Each key is checked against the last policy that granted it the app
+ * and group, even if that policy has been superseded. This lets hosts still fetch and repair what a removed key
+ * deployed. A removed key cannot deploy anything new, because plans are checked against the current policy.
  */
 function isGranted({ chain }: Authority, keys: readonly PublicKey[], use: Use): boolean {
   const grantsIn = ({ body }: Authority['chain'][number], key: PublicKey): Deployer[] =>

@@ -53,8 +53,8 @@ export function openInviteFact(authority: Authority, kind: InviteFactKind, bytes
 }
 
 /**
- * Whether a signer was an operator at any time since the invite was created. So a revocation stays valid after its
- * signer is removed, but a removed key cannot revoke later invites.
+ * Whether a signer has been an operator at any time since the invite was created. This rule keeps an invite's
+ * revocation valid after its signer is removed, without letting a removed key revoke later invites.
  */
 function heldOfficeSince({ chain }: Authority, { signers }: Statement<unknown>, invite: Statement<Invite>): boolean {
   const last = chain.findLastIndex(({ body }) => signers.some(key => body.operators.includes(key)))

@@ -1,8 +1,8 @@
 import { isAlias, isCollection, isMap, isNode, isPair, isScalar, type Node, type Scalar, type YAMLMap } from 'yaml'
 
 /**
- * The maximum values in a file after alias expansion, far more than any valid file needs. The YAML library's own limit
- * does not count aliases of empty lists.
+ * The maximum number of values in a file after alias expansion, far more than any valid file needs. The YAML library's
+ * own limit is not enough, because it does not count aliases of empty lists.
  */
 const MAX_VALUES = 100_000
 const MAX_CHARACTERS = 4 * 1024 * 1024

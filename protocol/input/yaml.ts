@@ -5,10 +5,13 @@ import { decodeText } from './text.ts'
 import { type Finding, keyText, review } from './yaml-review.ts'
 
 const MAX_PROBLEMS = 20
-/** The maximum YAML tokens in a file, as each can cost the parser a kilobyte. Valid files have fewer than 100,000. */
+/**
+ * The maximum number of YAML tokens in a file. Each token can cost the parser a kilobyte of memory, and valid files
+ * have fewer than 100,000.
+ */
 const MAX_TOKENS = 150_000
 const MAX_DEPTH = 64
-/** The maximum aliases in a file, because the parser resolves each alias by searching through all the others. */
+/** The maximum number of aliases in a file. The parser resolves each alias by searching through all the others. */
 const MAX_ALIASES = 4_096
 
 export interface ParsedYaml {

@@ -59,7 +59,10 @@ export async function matcherOf(patterns: readonly string[], longest: number): P
   return (pattern, value) => compiled.get(pattern)!.matches(value)
 }
 
-/** Overestimates the compile cost from the text: a count after a group is assumed to repeat everything before it. */
+/**
+ * Returns an upper estimate of a pattern's compile cost. A repeat count after a group is assumed to repeat the whole
+ * pattern up to that point.
+ */
 function effortOf(pattern: string): number {
   const classes = pattern.match(/\\p/gi)?.length ?? 0
   const fromFirstClass = pattern.replace(/^[^[]*/, '')
@@ -70,7 +73,7 @@ function effortOf(pattern: string): number {
     if (least === undefined) continue
     const times = Math.max(1, Number(most ?? least))
     steps += index - at
-    // An empty quote, \Q\E, may separate a group from its count.
+    // Treat `\E` like the end of a group, because an empty `\Q\E` may stand between a group and its repeat count.
     steps = /(\)|\\E)$/.test(pattern.slice(0, index)) ? steps * times : steps + times
     at = index + text.length
   }

@@ -44,9 +44,9 @@ export const checkFields = {
   /** The time from the end of one check to the start of the next. */
   interval: duration.default(1_000),
   timeout: duration.default(1_000),
-  /** Consecutive failures after which the check is failing. */
+  /** The number of consecutive failures after which the check is failing. */
   failures: threshold.default(3),
-  /** Consecutive successes after which the check is passing. */
+  /** The number of consecutive successes after which the check is passing. */
   successes: threshold.default(1),
 }
 

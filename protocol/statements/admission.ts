@@ -8,7 +8,7 @@ import { joinTags, splitTags } from './tags.ts'
 export const inviteSchema = z.object({
   key: publicKey,
   expires: time,
-  /** If set, the certified node must have exactly this value. */
+  /** The node's class must equal this value, if it is set. The same goes for its group and zone. */
   class: nodeClass.optional(),
   group: label.optional(),
   zone: label.optional(),

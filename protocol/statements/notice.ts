@@ -26,7 +26,9 @@ export const NOTICE: StatementKind<Notice> = {
 /** The maximum size of the delta in an announcement. It keeps the whole announcement below 2,000 bytes. */
 export const MAX_ANNOUNCED_DELTA_BYTES = 1_400
 
-/** Gossips a ledger notice as a delta against an earlier notice. The new notice's signer also signs this. */
+/**
+ * Gossips a ledger notice as a delta against an earlier notice. It is signed by the node that signed the new notice.
+ */
 export const announcementSchema = z.object({
   group: label,
   epoch: counter,

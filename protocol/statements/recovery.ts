@@ -5,9 +5,9 @@ import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, reason, recordOf, time } from './fields.ts'
 
 /**
- * The number of ledger epochs in an era, the span between two recoveries. Normally a majority of voters moves the
- * ledger to its next epoch. If that majority is lost, an operator's recovery jumps to an epoch in a new era. An epoch's
- * high digits are its era. A new ledger starts at epoch 1.
+ * The number of ledger epochs in an era, the span between two recoveries. A new ledger starts at epoch 1, and normally
+ * a majority of voters moves it to the next epoch. If that majority is lost, an operator's recovery jumps to an epoch
+ * in a new era. An epoch's era is `floor(epoch / ERA)`.
  */
 export const ERA = 1_000_000
 export const eraOf = (epoch: number): number => Math.floor(epoch / ERA)

@@ -33,7 +33,7 @@ export type MaintenanceWindow = z.infer<typeof windowSchema>
  * claims when it requests a permit.
  */
 const zonesSchema = z.object({
-  /** The most nodes of one zone that may be down at once. */
+  /** The maximum number of nodes in one zone that may be down at once. */
   cap: z.number().int().min(1).max(LIMITS.roster),
   names: z.array(label).min(1).max(LIMITS.zones),
   /** For each node of the roster, the index of its zone in `names`. */
@@ -43,7 +43,7 @@ const zonesSchema = z.object({
 /** An earlier image of the layer. If `barrier` is set, a host must install it before any newer image. */
 const pastSchema = z.object({ image: digest, version: z.string().max(2 * LIMITS.name), barrier: z.boolean() })
 
-/** The defaults of a plan's optional gates. They also apply to plans signed before those fields existed. */
+/** The defaults of a plan's optional rollout controls. They also apply to plans signed before those fields existed. */
 export const NO_GATES: {
   waves: number[]
   soak: number
@@ -92,7 +92,7 @@ export const planSchema = z
     generation: z.number().int().min(1),
     layer: label,
     image: digest,
-    /** `name:version`: see `planVersionOf`. The digest identifies the image. */
+    /** The image's `name:version` label, from `planVersionOf`. Only the digest identifies the image. */
     version: z.string().max(2 * LIMITS.name),
     /** The image to roll back to: the target of the last finished generation, or else `INSTALLED_SYSTEM` or null. */
     previous: digest.nullable(),
@@ -120,7 +120,7 @@ export const planSchema = z
     soak: counter.default(NO_GATES.soak),
     /** The final soak, in milliseconds. The rollout still rolls back if `maxFailed` nodes fail during it. */
     analysis: counter.default(NO_GATES.analysis),
-    /** K: how many nodes of the group may be down at once. With `surge`: how many extra hosts may exist at once. */
+    /** K: how many of the app's hosts may be down at once. With `surge`: how many extra hosts may exist at once. */
     maxUnavailable: z.number().int().min(1).max(LIMITS.roster),
     /** The per-zone cap; null ignores zones. */
     zones: zonesSchema.nullable().default(null),
@@ -148,9 +148,15 @@ export const planSchema = z
      * ends and hosts stop the program.
      */
     onFailure: z.enum(['stop']).optional(),
-    /** No host updates until one host has run the release's pre-deploy command successfully. See `markCritical`. */
+    /**
+     * If set, no host updates until one host has run the release's pre-deploy command successfully. This is a critical
+     * field: see `markCritical`.
+     */
     preDeploy: z.literal(true).optional(),
-    /** The app's placement once the plan is done. Null clears it, and absent keeps it. See `markCritical`. */
+    /**
+     * The app's placement once the plan is done. Null clears the placement, and omitting the field keeps it. This is a
+     * critical field: see `markCritical`.
+     */
     placement: placementSchema.nullable().optional(),
     /** With `placement.replicas`: the hosts that have the replicas once the plan is done. */
     assignment: z.array(nodeId).max(LIMITS.replicas).optional(),

@@ -11,7 +11,10 @@ export const secretName = z
 /** A secret's payload is a random salt of this length, followed by the value in UTF-8. */
 export const SECRET_SALT_BYTES = 32
 export const MAX_SECRET_PAYLOAD = SECRET_SALT_BYTES + LIMITS.secretValue
-/** The shortest secret that is redacted. A shorter one would match ordinary text, so redaction would reveal it. */
+/**
+ * The minimum length of a secret that is redacted. A shorter value would also match ordinary text, and the redactions
+ * in that text would reveal it.
+ */
 export const MIN_REDACTED_LENGTH = 4
 
 /**

@@ -7,8 +7,8 @@ import { type FileEntry, headOf, type SourceEntry } from './entry.ts'
 import { quote, type Warnings } from './warnings.ts'
 
 /**
- * The largest file whose content is scanned, since key and token files are small. Larger files are checked by name
- * only, so that a cached build need not read them.
+ * The maximum size of a file whose content is scanned. Key and token files are small, so larger files are checked by
+ * name only, and a cached build need not read them.
  */
 const MAX_SEARCHED_BYTES = 8 * 1024
 const SEED_BYTES = 32
@@ -54,7 +54,8 @@ export interface CredentialRules {
   /** Whether the user included this file by name, which suppresses the warning. A fleet key is still left out. */
   readonly isWanted?: ((path: string) => boolean) | undefined
   /**
-   * Keeps key files in the tree. Used only to compute the digest that an older fleetd built; the tree is not stored.
+   * Keeps key files in the tree. Used only to compute the digest of the image that an older fleetd would build. That
+   * tree is never stored.
    */
   readonly keepCredentials?: boolean
 }

@@ -12,7 +12,7 @@ export interface FileEntry {
   readonly mode: number
   readonly size: number
   readonly mtimeSeconds: number
-  /** A build cache key: an equal version implies equal content. Absent if a change to the file could go unnoticed. */
+  /** A build cache key: equal versions imply equal content. Absent if a change to the file could go unnoticed. */
   readonly version?: string | undefined
   /** Fills `into` with the content from `position` on. */
   read(into: Uint8Array, position: number): void

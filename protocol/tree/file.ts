@@ -4,7 +4,7 @@ import { FleetError } from '../errors.ts'
 import type { FileEntry } from './entry.ts'
 import { quote } from './warnings.ts'
 
-/** Opening must not block or follow a link if the file was replaced after it was listed. */
+/** These flags keep `open` from blocking or following a link if the file was replaced after it was listed. */
 const OPEN_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 
 export const changed = (path: string, how = 'changed'): FleetError =>

@@ -7,7 +7,7 @@ const SCRIPT =
   'the #! line names an interpreter in the source directory, which will not exist on a host; ' +
   'start the script through the interpreter, as in "venv/bin/python -m MODULE"'
 
-/** Warns about links and scripts that work only where they were built. `roots` name the source directory. */
+/** Warns about links and scripts that work only on the build machine. `roots` lists the source directory's paths. */
 export function warnOfReferences(entries: readonly SourceEntry[], roots: readonly string[], warnings: Warnings): void {
   for (const entry of entries) {
     if (entry.type === 'symlink' && roots.some(root => `${entry.target}/`.startsWith(`${root}/`)))

@@ -14,7 +14,7 @@ const EXACT_CTIME = new Set([
   0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0xf2f5_2010, 0xca45_1a4e,
 ])
 
-/** Returns a test for whether every change to a file from now on will change its ctime. */
+/** Returns a function that tells whether a file's ctime can be trusted to reveal every future change to the file. */
 export function settledFiles(): (location: string, info: BigIntStats) => boolean {
   const before = BigInt(Date.now() - RACY_MS)
   const devices = new Map<bigint, boolean>()

@@ -14,7 +14,7 @@ const NOT_EXECUTABLE = 'an image of kind "file" is not executable on a host; for
 const NOT_PRIVATE =
   'an image of kind "file" is readable by every user of a host; to keep the file private, build the image from a directory that contains it'
 
-/** Whether a file is a program, judged by its mode or its first bytes, since downloads lose the executable bit. */
+/** Whether a file is a program. Checks its first bytes as well as its mode, since downloads lose the executable bit. */
 export function isExecutable(file: FileEntry): boolean {
   const head = headOf(file, 4).toString('latin1')
   return (file.mode & 0o111) !== 0 || head === '\x7fELF' || head.startsWith('#!')

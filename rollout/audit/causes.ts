@@ -11,8 +11,8 @@ export interface Cause {
 const MARKS: readonly string[] = ['taint', 'drift', 'hotfix', 'promise', 'repair']
 
 /**
- * Traces each layer's image and each taint back to its origin. A replacement's entries name the permit and the plan,
- * and the plan's entry names its signers and their reason.
+ * Traces each layer's image and each taint back to its origin. The audit entries of an update name its permit and plan,
+ * and the plan's entry names the signers and their reason.
  */
 export function causesOf(entries: readonly AuditEntry[], layers: readonly string[]): Cause[] {
   return [

@@ -17,7 +17,7 @@ export interface HeadList {
 
 export const NO_HEADS: HeadList = { heads: [], conflicts: [] }
 
-/** The maximum conflicts stored per node. One is proof enough, and a node must not be able to fill its peers' disks. */
+/** The maximum number of conflicts stored per node, so that no node can fill its peers' disks. One is enough proof. */
 const MAX_CONFLICTS = 4
 
 /** `news`: the newest head so far. `known`: a duplicate or older head. `conflict`: it contradicts a stored head. */
@@ -44,9 +44,9 @@ function contradict(a: Omit<StoredHead, 'bytes'>, b: Omit<StoredHead, 'bytes'>):
 }
 
 /**
- * Drops one head when there are too many, never the oldest or newest. It picks the head that leaves the smallest gap
- * relative to its age. Recent heads therefore stay dense, and rewriting even an old log entry still contradicts a
- * stored head.
+ * Drops one head when there are too many, never the oldest or newest. It picks the head whose removal leaves the
+ * smallest gap relative to the head's age. This keeps many recent heads and a few old ones, so that rewriting even an
+ * old log entry still contradicts a stored head.
  */
 function thin(heads: readonly StoredHead[]): readonly StoredHead[] {
   if (heads.length <= LIMITS.auditHeads) return heads

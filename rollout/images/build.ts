@@ -34,7 +34,7 @@ export interface BuildRequest {
 export interface BuiltImage {
   readonly digest: Digest
   readonly manifest: Manifest
-  /** Chunks that the store did not have before. */
+  /** The number of chunks that the store did not have before. */
   readonly newChunks: number
   /** Properties of the source that the image cannot preserve. */
   readonly warnings: readonly string[]
@@ -112,7 +112,7 @@ export async function buildImage(
 export interface StoredContent {
   readonly refs: readonly ChunkRef[]
   readonly size: number
-  /** Chunks that the store did not have before. */
+  /** The number of chunks that the store did not have before. */
   readonly newChunks: number
 }
 

@@ -65,7 +65,7 @@ export interface BundleParts {
   readonly index: readonly ChunkRef[]
   /** Chunks that are left out. */
   readonly without: { has(chunk: Digest): boolean }
-  /** If set, selects format 2, which encodes `index` as a delta from `base`: the index of `head.since`, or empty. */
+  /** The chunk index of `head.since`, or empty. Setting it selects format 2, which encodes `index` as a delta. */
   readonly base?: readonly ChunkRef[] | undefined
 }
 

@@ -6,7 +6,7 @@ import { createChunkLocations } from './packs/locations.ts'
 import { openPacks, type Packs } from './packs/packs.ts'
 import { type VerifiedChunk, verifyChunk } from './verify-chunk.ts'
 
-/** Chunk storage by digest, over the packs and any legacy chunk files. Drops the chunks that it finds damaged. */
+/** Stores chunks by digest, in pack files and any legacy chunk files. A chunk that is found damaged is removed. */
 export interface Chunks {
   /** The stored chunks and their lengths in bytes. */
   readonly all: ReadonlyMap<Digest, { readonly length: number }>
@@ -23,8 +23,8 @@ export interface Chunks {
   read(chunk: Digest): Promise<Buffer | undefined>
   readonly readMany: Packs['readMany']
   /**
-   * Hides chunks at once, and releases their disk space once `after` has resolved. After a crash they may reappear at
-   * the next start.
+   * Removes chunks from the index at once, and frees their disk space once `after` has resolved. After a crash they may
+   * reappear at the next start.
    */
   remove(chunks: readonly Digest[], after: Promise<unknown>): Promise<void>
   close(): Promise<void>

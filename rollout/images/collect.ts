@@ -2,7 +2,7 @@ import type { ChunkRef, Digest, Millis } from '../../protocol/index.ts'
 
 /** An image used this recently is removed only on request, because its rollout may be about to start. */
 export const RECENT_USE_MS = 60_000
-/** Extra share of the quota to free under pressure, so that the next collection is not due at once. */
+/** The extra fraction of the quota to free when space is short, so that the next collection is not needed at once. */
 const EXTRA_SHARE = 1 / 20
 
 /** The complete input to `decideCollection`. Sizes are in bytes. */
@@ -27,9 +27,9 @@ export interface StoreState {
 }
 
 export interface CollectOptions {
-  /** Bytes that are about to be written. */
+  /** The number of bytes that are about to be written. */
   readonly room?: number
-  /** Whether `room` is written outside the store, and so does not count against the quota. */
+  /** Whether the `room` bytes will be written outside the store, where they do not count against the quota. */
   readonly beside?: boolean
   /** Removes every image that is not a root, even if there is enough space. */
   readonly all?: boolean
@@ -83,7 +83,7 @@ export function decideCollection(state: StoreState, { room = 0, all = false }: C
       if (left === 0) take(digest)
     }
   }
-  // Keep an image whose removal would free nothing because other images share all its chunks.
+  // Keep an image if other images share all its chunks, because removing it would free nothing.
   const freesSpace = ({ index }: (typeof going)[number]): boolean => index.some(({ digest }) => gone.has(digest))
   return {
     images: going.filter(image => all || freesSpace(image)).map(({ digest }) => digest),

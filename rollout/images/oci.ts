@@ -26,7 +26,7 @@ export interface Span {
   readonly to: number
 }
 
-/** The maximum number of sha512 aliases per image, chosen so that they fit even in a manifest with the most blobs. */
+/** The maximum number of sha512 aliases per image. This many fit even in a manifest that is at the blob limit. */
 export const MAX_ALIASES = 128
 
 /**

@@ -7,7 +7,7 @@ import type { StoreMaintenance } from './store.ts'
 export type Amount = { readonly share: number } | { readonly bytes: number }
 
 export interface SpaceLimits {
-  /** The limit for all chunks, including removed ones that are not compacted yet. */
+  /** The limit on the total size of all chunks, including removed ones that are not compacted yet. */
   readonly quota: Amount
   /** The free space that must remain on the file system. */
   readonly minFree: Amount
@@ -93,7 +93,7 @@ export function createSpace(init: SpaceInit): Space {
     return mine
   }
 
-  /** Bytes of writes in progress, which count against the limits already. */
+  /** The total size of the writes in progress, which already count against the limits. */
   let reserved = 0
   store.guard(async bytes => {
     reserved += bytes

@@ -29,9 +29,9 @@ export interface Metadata {
   list(prefix: string): Promise<[string, Uint8Array][]>
 }
 
-/** Protects chunks that no image references yet from collection. Held in memory, so a restart releases it. */
+/** Keeps chunks from being garbage-collected before an image references them. A hold does not survive a restart. */
 export interface Hold {
-  /** Call this before `has`, so that the chunk cannot be collected in between. */
+  /** Protects a chunk. Call this before checking `has`, so that the chunk cannot be collected after the check. */
   keep(chunk: Digest): void
   release(): void
 }
@@ -226,7 +226,7 @@ export async function openStore(
         usedAt.delete(digest)
       }
       const parts = going.flatMap(digest => PARTS.map(part => `${part}/${digest}`))
-      // Remove the chunks even if deleting the metadata fails: a full disk needs their space most.
+      // Remove the chunks even if deleting the metadata fails, because the cause may be a full disk.
       const forgotten = Promise.allSettled(parts.map(name => metadata.del(name)))
       await chunks.remove(gone, forgotten)
       for (const each of await forgotten) if (each.status === 'rejected') throw each.reason

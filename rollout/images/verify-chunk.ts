@@ -2,7 +2,7 @@ import { hash } from 'node:crypto'
 import type { ChunkRef, Digest } from '../../protocol/index.ts'
 
 declare const verified: unique symbol
-/** Bytes that match their digest. Only this module makes one, so an unverified chunk cannot be stored or passed on. */
+/** Bytes that match their digest. Only this module creates the type, so unverified chunks cannot be stored or sent. */
 export interface VerifiedChunk {
   readonly digest: Digest
   readonly bytes: Uint8Array

@@ -15,7 +15,7 @@ const openRunsOf = (value: LedgerValue): { app: string; job: string; run: JobRun
     jobs.flatMap(job => [openRunOf(job) ?? []].flat().map(run => ({ app, job: job.name, run }))),
   )
 
-/** Maps each running job's run id to whether this voter sees its host as gone, and since when. */
+/** For each job run in progress, by id: whether this voter considers the run's host gone, and since when. */
 export type RunWatch = ReadonlyMap<number, { readonly isGone: boolean; readonly since: number }>
 
 /** Updates the reachability of the hosts that are running jobs. Returns undefined if no run is in progress. */

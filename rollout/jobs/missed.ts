@@ -3,7 +3,7 @@ import { jobOf } from '../ledger/apps/runs.ts'
 import type { AppState } from '../ledger/value.ts'
 import { deployedAt, MAX_LATE_MS, scheduleText } from './next-claim.ts'
 
-/** The maximum number of consecutive missed times that are counted. */
+/** The maximum number of consecutive missed runs that are counted. */
 const MAX_COUNT = 100
 
 /** Consecutive scheduled times without a run. */
@@ -14,7 +14,7 @@ export interface MissedTimes {
   readonly count: number | null
 }
 
-/** The times that were missed since the oldest run that the ledger remembers, oldest first. */
+/** Returns the scheduled times that a job has missed since its oldest run in the ledger, oldest first. */
 export function missedTimes(app: AppState, name: string, schedule: Schedule, now: Millis): MissedTimes[] {
   const job = jobOf(app, name)
   const runs = job?.schedule === scheduleText(schedule) ? job.runs.filter(({ due }) => due >= job.scheduledFrom) : []

@@ -45,7 +45,7 @@ export interface Claim {
 
 export const scheduleText = ({ schedule, timezone }: Schedule): string => `${schedule} ${timezone}`
 
-/** Whether `image` is the app's target or is being rolled out. An older image may define jobs since removed. */
+/** Whether `image` is the app's target or is being rolled out. Older images may define jobs that must no longer run. */
 function runsCurrentRelease(app: AppState, image: Digest): boolean {
   const phase = activePhase(app)
   const isReplacing = image === app.terms?.image && phase !== 'reversing' && phase !== 'rolled-back'

@@ -103,7 +103,7 @@ export const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): V
   plan,
 })
 
-/** Refuses an oversized value. The voter could not load it from disk again, so it could never vote after a restart. */
+/** Refuses an oversized value. After a restart, the voter could not load such a value and would never vote again. */
 function refuseIfTooLarge(value: LedgerValue): VoterReply | undefined {
   const limit = isPerApp(value) ? LIMITS.ledgerValue : MAX_LEGACY_BYTES
   if (encodeValue(value).byteLength <= limit) return undefined

@@ -89,8 +89,8 @@ function reconfigure(
 
 function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
   if (epoch !== value.epoch) return refuse('stale', `the ledger is in epoch ${value.epoch}, not ${epoch}`)
-  // Any member can ask to close an epoch, which uses up an epoch number. Reserve the upper half of the era's numbers,
-  // so that voters can still be changed.
+  // Any member can ask to close an epoch, which uses up an epoch number. Reserve the upper half of the epoch numbers
+  // (see `ERA`) for changes of voters, so that such requests cannot use them all up.
   if (epoch % ERA >= ERA / 2)
     return refuse('phase', 'cannot close the epoch: the remaining epochs are reserved for changes of voters')
   return { ...value, successors: value.voters, version: value.version + 1 }

@@ -83,7 +83,7 @@ function unordered(group: string, action: Extract<LedgerAction, { type: Order['v
   return isAsSigned ? undefined : 'the requested ledger action differs from the order that was signed'
 }
 
-/** The most that a non-voter's request may raise the promised ballot round, so that it cannot exhaust round numbers. */
+/** How far a non-voter's request may raise the promised round. The limit keeps it from exhausting round numbers. */
 const MAX_ROUND_JUMP = 1_000_000
 
 export interface Sender {

@@ -15,13 +15,14 @@ export const actionsOf = (change: Change): readonly LedgerAction[] =>
   change.type === 'batch' ? change.actions : [change]
 
 /**
- * The maximum number of actions in a batch. Applying a batch blocks each voter's event loop, more so with many permits.
+ * The maximum number of actions in a batch. Applying a batch blocks each voter's event loop, and takes longer the more
+ * permits are held.
  */
 export const MAX_BATCH = 32
 
 /**
- * Whether an action is a routine per-host request, which can be batched. So can a read (null), since the value that the
- * batch commits answers it.
+ * Whether an action is a routine per-host request, which can be batched. A read (null) can be batched too: it is
+ * answered with the value that the batch commits.
  */
 export const isRoutine = (action: LedgerAction | null): boolean =>
   action === null || ['grant', 'release', 'already', 'unwell'].includes(action.type)
@@ -48,7 +49,7 @@ export function nextWrite<T extends Waiting>(waiting: readonly T[], value: Ledge
   if (alone !== undefined) return [alone]
   const isGrant = ({ action }: T): boolean => action?.type === 'grant'
   const batch: T[] = []
-  // Each permit request lists the unavailable hosts. Cap their total, so that the write fits in one message.
+  // Each permit request lists the unavailable hosts. Cap the lists' total length, so that the write fits in a message.
   let listed = 0
   for (const each of [...waiting.filter(each => !isGrant(each)), ...waiting.filter(isGrant)]) {
     if (each.action?.type === 'grant')
@@ -106,12 +107,12 @@ export function lingerMs(write: readonly Waiting[], waiting: number, value: Ledg
  * follow, and bring the other voters up to date.
  */
 const THRIFTY_PERMITS = 3
-/** Every Nth write goes to all voters, which also finds out which majority now answers fastest. */
+/** Every Nth write goes to all voters. This also reveals which majority currently answers fastest. */
 const FULL_WRITE_EVERY = 8
 
 /**
- * Whether a write, or a read if `change` is null, may go to just a majority of the voters. Each write carries the whole
- * value, so a voter can miss any of them. Orders and the last writes of a rollout go to all.
+ * Whether a write, or a read if `change` is null, may be sent to only a majority of the voters. Each write carries the
+ * whole value, so a voter can safely miss writes. Orders and the last writes of a rollout are sent to all voters.
  */
 export function isThrifty(change: Change | null, from: LedgerValue, to: LedgerValue, round: number): boolean {
   const actions = change === null ? [] : actionsOf(change)

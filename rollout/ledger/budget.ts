@@ -53,8 +53,9 @@ export function overBudget(
 }
 
 /**
- * The budget outside a rollout: the last plan's, or 1 without a plan. It is also 1 after `at-once`, which applies to
- * that rollout only, and after `surge`, whose budget counts extra hosts instead of unavailable ones.
+ * Returns the budget between rollouts: the last plan's `maxUnavailable`, or 1 if there is no plan. It is also 1 after
+ * an `at-once` plan, whose budget applies only to its own rollout, and after a `surge` plan, whose budget counts extra
+ * hosts instead of unavailable ones.
  */
 export const budgetOutsideRollout = (plan: Plan | undefined): number =>
   plan === undefined || plan.strategy === 'at-once' || plan.strategy === 'surge' ? 1 : plan.maxUnavailable

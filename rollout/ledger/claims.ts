@@ -22,9 +22,10 @@ export interface ClaimContext {
 
 /**
  * Returns the newest reported value whose voters can be trusted, if any. A single member must not be able to declare
- * itself the voter, even to a partitioned host. So a claim must come from a known voter or, on a new host or if the known
- * voters have no live majority, from two members.
- * A new host whose known voters are gone accepts a single uncontradicted claim.
+ * itself the voter, even to a partitioned host. A claim that names new voters is therefore trusted only if:
+ * - it comes from a known voter, or
+ * - two members make it, and either this host is new or the known voters have no live majority, or
+ * - no other claim contradicts it, this host is new, and the known voters are gone.
  */
 export function credibleClaim(claims: readonly Claim[], context: ClaimContext): LedgerValue | undefined {
   const { voters, epoch, isNew, isAlive, isComplete } = context
@@ -46,7 +47,7 @@ export function credibleClaim(claims: readonly Claim[], context: ClaimContext): 
 const namesSameVoters = (a: LedgerValue, b: LedgerValue): boolean =>
   a.epoch === b.epoch && a.voters.join() === b.voters.join()
 
-/** How many versions a notice may be ahead of the cached value and still be plausible. */
+/** The maximum number of versions by which a gossiped value can plausibly be ahead of the cached value. */
 export const MAX_VERSION_JUMP = 10_000
 
 export interface NoticeContext extends Pick<ClaimContext, 'voters' | 'epoch'> {

@@ -19,7 +19,7 @@ function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
 const isUntested = (value: RolloutState, plan: Plan): boolean =>
   activePhase(value) !== 'reversing' && plan.image !== plan.previous && countBits(value.ok) === 0
 
-/** Returns the roster entries that may be skipped now. None may while the image is untested. */
+/** Returns the roster entries that may be skipped now. The list is empty until a host has tried the image. */
 export const skippable = (value: RolloutState, plan: Plan): readonly NodeId[] =>
   isUntested(value, plan) ? [] : pending(value, plan)
 

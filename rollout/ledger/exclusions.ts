@@ -2,14 +2,14 @@ import { createHash } from 'node:crypto'
 import type { Digest, NodeId, Recovery } from '../../protocol/index.ts'
 import type { LedgerValue } from './value.ts'
 
-// Tracks a group's denied images and written-off nodes. Entries never expire. fleetd 0.1 limits the length of both
-// lists, so older entries move to `overflow`, as fingerprints so short that years of them fit in the ledger.
+// Tracks a group's denied images and written-off nodes. Entries never expire, but fleetd 0.1 limits the length of both
+// lists. Older entries therefore move to `overflow` as short fingerprints, so that years of entries fit in the ledger.
 
 /** The maximum number of entries stored in full in each list. Older entries are stored as fingerprints. */
 export const MAX_LISTED = { denied: 64, fenced: 256 } as const
 /**
  * The fingerprint length for each list. After ten years of one entry a day, the false-positive rate is one in a million
- * for an image, which `--force` overrides, and one in 300 million for a node.
+ * for images and one in 300 million for nodes. A wrongly denied image can still be deployed with `--force`.
  */
 const FINGERPRINT_BYTES = { denied: 4, fenced: 5 } as const
 

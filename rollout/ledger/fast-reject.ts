@@ -8,9 +8,9 @@ import type { LedgerAction, LedgerValue, PlanLookup } from './value.ts'
 const FRESH_MS = 2_000
 
 /**
- * Refuses a permit request using a recently committed value, since most requests lose to a node that just took the
- * permit. A stale refusal is harmless, because the host retries. Drains and reboots are excluded, since their refusal
- * is returned to a user. Returns undefined if a quorum must decide.
+ * Refuses a permit request from a recently committed value, without a quorum round trip. Most requests fail anyway,
+ * because another node has just taken the permit. A stale refusal is harmless, because the host retries. Drains and
+ * reboots are excluded, since their refusal is returned to a user. Returns undefined if a quorum must decide.
  */
 export function fastReject(
   known: { readonly value: LedgerValue; readonly at: Millis } | undefined,

@@ -23,12 +23,12 @@ export class KnownEpoch {
     return this.#verified
   }
 
-  /** The highest round seen in the epoch. */
+  /** The highest ballot round seen in the epoch. */
   get round(): number {
     return this.#round
   }
 
-  /** Aborted by a recovery, to cancel requests to the voters that it replaced. */
+  /** A signal that aborts when the ledger is recovered, to cancel requests to the replaced voters. */
   get eraSignal(): AbortSignal {
     return this.#era.signal
   }

@@ -1,9 +1,9 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { LedgerValue } from './value.ts'
 
-// The steps by which a member leaves without costing a ledger its quorum. A proposal to change the voters can be
-// delayed indefinitely, but commits only in the epoch in which they were chosen. So a member that agreed to become a
-// voter may leave only after that epoch has closed.
+// Lets a member leave without costing a ledger its quorum. A proposal to change the voters can be delayed indefinitely,
+// but can commit only in the epoch in which the new voters were chosen. So a member that agreed to become a voter may
+// leave only after that epoch has closed.
 
 /**
  * Decides a leaving member's next step. `value` is from a quorum read that began after the member stopped accepting
@@ -19,7 +19,8 @@ export function nextLeaveStep(value: LedgerValue, self: NodeId, offeredIn: numbe
 
 /**
  * The minimum age of an epoch before a leaving member may have it closed. Any member can request this, since voters
- * cannot verify that it was invited to become a voter. The delay keeps repeated requests from starving other writes.
+ * cannot verify that the member was invited to become a voter. The minimum age keeps repeated requests from starving
+ * other writes.
  */
 const MIN_EPOCH_AGE_MS = 5_000
 

@@ -163,7 +163,7 @@ const outcomeSchema: z.ZodType<ProposerOutcome> = z.discriminatedUnion('type', [
     refusal: z.object({ refused: z.enum(REFUSALS), reason: text }),
     value: valueSchema,
   }),
-  // Truncated instead of rejected: the reason includes every voter's error and has no bound.
+  // Truncate a long reason instead of rejecting it: it includes every voter's error, so its length is unbounded.
   z.object({ type: z.literal('no-quorum'), reason: z.string().transform(said => said.slice(0, 1_024)) }),
 ])
 

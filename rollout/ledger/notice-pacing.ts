@@ -3,7 +3,7 @@ import { permitsByApp, takesBatches } from './batch.ts'
 import { appsOf } from './read.ts'
 import type { LedgerValue } from './value.ts'
 
-/** Serializes the fields that decide whether and what hosts may update. A change to any is gossiped at once. */
+/** Serializes the fields that decide whether hosts may update, and to what. Changes to them are gossiped at once. */
 const stagesIn = (value: LedgerValue): string =>
   JSON.stringify([
     [value.epoch, value.successors, value.generation, value.fenced.length],
@@ -13,7 +13,7 @@ const stagesIn = (value: LedgerValue): string =>
 const SPACING_MS = { perPermit: 300, most: 8_000 }
 /** Once this fraction of an app's permits has been released, the value is gossiped at once to wake waiting hosts. */
 const FREED_SHARE = 1 / 4
-/** Once this many grants and releases await gossip, the delay drops to a third, since one notice covers them all. */
+/** The gossip delay drops to a third once this many grants and releases are waiting. One notice carries them all. */
 const MANY_CHANGES = 48
 
 /** Returns the longest delay before a write is gossiped, given the number of permits held. */
@@ -21,7 +21,8 @@ export const noticeSpacingMs = (permits: number): number =>
   Math.min(SPACING_MS.most, SPACING_MS.perPermit * Math.max(0, permits - 1))
 
 /**
- * Returns each active rollout's permit budget. A rollout far below its budget has no host waiting for a free permit.
+ * Returns each active rollout's permit budget. Gossip is less urgent for a rollout that is far below its budget,
+ * because none of its hosts is waiting for a free permit.
  */
 const budgetsIn = (value: LedgerValue): Map<string, number> =>
   new Map(

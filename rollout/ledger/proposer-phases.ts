@@ -20,7 +20,7 @@ export type PhaseResult =
   | { readonly type: 'preempted'; readonly round: number }
   /** Too few voters are left for a majority, and retrying will not change their answers. */
   | { readonly type: 'failed' }
-  /** A majority reports the same accepted ballot. `round` is the highest that was seen. */
+  /** A majority reports the same accepted ballot. `round` is the highest ballot round seen. */
   | { readonly type: 'agreed'; readonly round: number; readonly value: LedgerValue }
   /** A majority has answered, with different ballots. */
   | { readonly type: 'disagreed'; readonly round: number; readonly allAnswered: boolean }

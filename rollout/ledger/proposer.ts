@@ -23,7 +23,8 @@ export interface ProposerInit {
   /** `first` comes from an unverified report. Its voters are queried, but it is never installed at a voter. */
   readonly isUnverified?: boolean
   /**
-   * Whether this node may write in an epoch with these voters. If not, the proposer gives up when it needs to write.
+   * Whether this node may write in an epoch with these voters. If not, the proposer can read, but fails if a write is
+   * needed.
    */
   readonly mayWrite?: (voters: readonly NodeId[]) => boolean
   /** The highest round seen so far in that epoch; 0 when none. A good guess saves a round trip. */
@@ -172,8 +173,8 @@ function begin(state: State, now: Millis): ProposerEffect[] {
 }
 
 /**
- * Picks the voters to ask first: the last write's majority, with the slowest replaced by this node, whose own vote
- * needs no round trip. Any majority may accept the prepared ballot.
+ * Picks the voters to ask first: the majority that answered the last write, with the slowest replaced by this node,
+ * whose own vote needs no round trip. This is safe because any majority may accept the prepared ballot.
  */
 function cheapestMajority(self: NodeId, { majority, value }: Prepared): readonly NodeId[] {
   return majority.includes(self) || !value.voters.includes(self) ? majority : [self, ...majority.slice(0, -1)]
@@ -241,7 +242,7 @@ function onRead(state: State, now: Millis, value: LedgerValue): ProposerEffect[]
   const { action } = state.init
   if (action === null || value.successors !== null) return onCommitted(state, now, unchanged(value))
   const decision = decide(value, action, state.init)
-  // Refuse without a write, so that hopeless requests do not preempt other proposers.
+  // Refuse without a write, so that requests that cannot succeed do not preempt other proposers.
   return decision?.applied === null ? finish(state, decision) : restart(state, now)
 }
 
@@ -357,7 +358,7 @@ function finish(state: State, decision: Decision | undefined): ProposerEffect[] 
   const { epoch } = state
   state.phase = undefined
   state.timer.stop()
-  // A committed value verifies the epoch, and can then be used to install voters that missed it.
+  // A committed value proves that the epoch is real, and can be used to install the epoch on voters that missed it.
   const proof = outcome.type !== 'no-quorum' && outcome.value.epoch === epoch.first.epoch ? outcome.value : undefined
   if (epoch.isUnverified && proof?.successors === null) {
     epoch.first = proof

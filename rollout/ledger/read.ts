@@ -67,7 +67,8 @@ export const rolloutBefore = (value: LedgerValue, layer: string, perApp: boolean
   appsOf(value, plans).find(app => !isOver(settled(app).phase) && (app.layer === layer || !perApp))
 
 /**
- * Returns the app for display. A local rollout can wait months for devices, so it shows as done after any later plan.
+ * Returns the app's state for display. A local rollout can wait months for offline devices, so it is shown as done once
+ * any later plan has started.
  */
 export const asShown = <T extends App>(value: LedgerValue, app: T): T => (app.plan === value.plan ? app : settled(app))
 

@@ -2,7 +2,7 @@ import { isFenced, unfence } from './exclusions.ts'
 import { refuse } from './refusal.ts'
 import type { ActionOf, LedgerValue, Refusal } from './value.ts'
 
-// Readmits a written-off node. Members can keep copies of signed write-offs and readmissions, so replays are refused.
+// Readmits a written-off node. Any member could replay a signed write-off or readmission, so old orders are refused.
 
 /**
  * The maximum number of recorded readmissions. Once the list is full, orders older than all its entries are refused.
@@ -25,7 +25,7 @@ export function refuseIfSuperseded(
     : undefined
 }
 
-/** Undoes a node's write-off. Current rollouts still do not wait for it, and it catches up like a skipped node. */
+/** Undoes a node's write-off. Running rollouts do not wait for the node: it catches up later, like a skipped node. */
 export function readmit(value: LedgerValue, action: ActionOf<'readmit'>): LedgerValue | Refusal {
   const { node, signedAt } = action
   if (signedAt === undefined) return refuse('phase', 'a readmission needs a signed order')

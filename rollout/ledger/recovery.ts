@@ -24,16 +24,16 @@ import type { LedgerValue, Permit } from './value.ts'
 import { type AppLedger, isPerApp } from './value.ts'
 import { appsSchema } from './value-schema.ts'
 
-/** How far to skip ahead, past any tokens and generations that only the lost voters knew about. */
+/** How far a recovery advances the counters, to skip tokens and generations that only the lost voters knew about. */
 const SAFETY_GAP = { tokens: 1_000_000, generations: 100 }
 /** The size limit for the encoded apps in a recovery. Their histories are trimmed to fit. */
 const APPS_BYTES = 96 * 1024
 /**
- * The number of eras from which a recovery picks one at random. Competing recoveries then get different eras, so a host
- * cannot move from one to the other without the signed recovery document.
+ * The number of eras (ranges of epoch numbers) from which a recovery picks one at random. Competing recoveries thus get
+ * different eras, so a host cannot switch between their ledgers without the signed recovery document.
  */
 const ERA_CHOICES = 10_000
-/** The range of the random `chance`. It picks the era, and an epoch within it that breaks ties between recoveries. */
+/** The range of the random `chance`, which picks a recovery's era and epoch. The epoch breaks ties within an era. */
 export const RECOVERY_CHANCES = ERA_CHOICES * 100_000
 
 /**
@@ -131,8 +131,9 @@ export function draftRecovery(
 }
 
 /**
- * Checks a recovery against an earlier value and the members that may be out of service, and returns its first defect.
- * The operator signed a single daemon's draft, and that daemon may have been out of date or compromised.
+ * Checks a recovery against an earlier ledger value and the members that may be out of service, and returns the first
+ * defect found. The signature is not enough, because the operator signed the draft of a single daemon, which may have
+ * been out of date or compromised.
  */
 export function findRecoveryDefect(
   recovery: Recovery,

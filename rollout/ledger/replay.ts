@@ -4,10 +4,10 @@ import type { LedgerAction, Progress, Refusal } from './value.ts'
 
 // Replay protection for orders. The daemon that submits a signed pause, resume or promote must not be able to reuse it.
 
-/** The maximum number of orders recorded per generation. Once the list is full, any older order is refused. */
+/** The maximum number of orders recorded per generation. At the limit, an order older than all of them is refused. */
 export const MAX_ORDERS = 64
 
-/** Returns the signing time that identifies an order. Write-offs have no generation, so readmit.ts guards those. */
+/** Returns the signing time that identifies an order. Skips write-offs, which have no generation (see readmit.ts). */
 const signedAtOf = (action: LedgerAction): Millis | undefined =>
   action.type !== 'write-off' && 'signedAt' in action ? action.signedAt : undefined
 

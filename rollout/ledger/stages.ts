@@ -3,11 +3,12 @@ import { countBits, hasBit } from './bits.ts'
 import { rosterIndex } from './roster.ts'
 import type { Progress, RolloutState } from './value.ts'
 
-// Helpers for rollout stages. The legacy reducer calls them too, so their results for its values must not change.
+// Helpers for rollout stages. The legacy reducer calls them too, so their results for legacy ledgers must not change.
 
 /**
- * The roster index at which each stage ends: canaries then the rest, one per wave, or a single stage. The last stage
- * covers the whole roster, so nodes skipped by `promote` are updated in it.
+ * Returns the roster index at which each stage ends. A plan has either two stages (the canaries, then the rest), one
+ * stage per wave, or a single stage. The last stage covers the whole roster, so it also updates the nodes that
+ * `promote` skipped.
  */
 export function stagesOf(plan: Plan): readonly number[] {
   if (plan.canary > 0) return [plan.canary, plan.roster.length]

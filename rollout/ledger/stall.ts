@@ -6,8 +6,8 @@ import type { AppState, RolloutState } from './value.ts'
 
 /**
  * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. A rollout is never stalled if
- * it is local, soaking or running its pre-deploy command, or if its maintenance windows are or recently were closed. So
- * a rollout whose windows are shorter than this timeout never stalls.
+ * it is local, soaking or running its pre-deploy command. Unless it is rolling back, a maintenance window must also be
+ * open at both the start and the end of that period, so a single window shorter than the period cannot cause a stall.
  */
 export function stalled(value: RolloutState, plan: Plan, now: Millis): string | undefined {
   if (value.phase !== 'canary' && value.phase !== 'rolling' && value.phase !== 'reversing') return undefined

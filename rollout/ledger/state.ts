@@ -1,9 +1,10 @@
 import type { Digest, Millis, NodeId, Placement, RolloutPhase, RunResult, Selector } from '../../protocol/index.ts'
 
 /**
- * What a permit is for. `replace` and `revert` are steps of a rollout. `renew` is for a change outside its roster: the
- * node converges to the target or reinstalls a tainted slot. `reboot` and `drain` cover the whole host. `recover` allows
- * nothing: after a ledger recovery, each node that might be out of service holds one until it is in service.
+ * What a permit is for. `replace` and `revert` are steps of a rollout. `renew` is for a change outside a rollout's
+ * roster: the node converges to the target or reinstalls a tainted slot. `reboot` and `drain` cover the whole host.
+ * `recover` only reserves budget: after a ledger recovery, each node that might be out of service holds such a permit
+ * until the node is in service.
  */
 export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | 'recover'
 
@@ -17,8 +18,8 @@ export const coversHost = ({ app, apps }: Pick<Permit, 'app' | 'apps'>): boolean
   app === undefined || apps !== undefined
 
 /**
- * Whether a permit was counted against the budgets of all `needed` apps. A retry after a lost reply gets the original
- * permit, and the host may have started another app in between.
+ * Whether a permit was counted against the budgets of all `needed` apps. This can be false after a lost reply: the
+ * retry gets the original permit, but the host may have started another app in between.
  */
 export const coversApps = ({ app, apps }: Pick<Permit, 'app' | 'apps'>, needed: readonly string[]): boolean =>
   needed.every(each => each === app || (apps?.includes(each) ?? app === undefined))
@@ -67,19 +68,19 @@ export interface Register {
   /** Written-off nodes, which get no permit unless they are readmitted. */
   readonly fenced: readonly NodeId[]
   /**
-   * Fingerprints of the entries that no longer fit `denied` and `fenced`, so test with `isDenied` and `isFenced`. fleetd
-   * 0.1 drops this field when it writes.
+   * Fingerprints of the entries that no longer fit in `denied` and `fenced`. Use `isDenied` and `isFenced`, which check
+   * these too. fleetd 0.1 drops this field when it writes.
    */
   readonly overflow?: { readonly denied: Uint8Array; readonly fenced: Uint8Array } | undefined
-  /** When the last readmissions were signed, oldest first, so that no earlier order for those nodes is replayed. */
+  /** The signing times of recent readmissions, oldest first. Used to reject replays of older orders for those nodes. */
   readonly readmitted?: readonly { readonly node: NodeId; readonly signedAt: Millis }[] | undefined
-  /** Features that a daemon must support to change this value. A newer fleetd lists those that are unsafe to ignore. */
+  /** Features that a daemon must support to change this value. A newer fleetd adds those that are unsafe to ignore. */
   readonly requires?: readonly string[] | undefined
   /** Wall clock of the last grant, release or phase change. */
   readonly progressAt: Millis
 }
 
-/** How far a rollout has come. It refers to its plan and roster by digest, to stay small. */
+/** A rollout's progress. It stores the plan's digest instead of the plan and roster, to keep the ledger small. */
 export interface Progress {
   readonly generation: number
   readonly plan: Digest | null
@@ -130,7 +131,7 @@ export interface JobRun {
 
 export interface Job {
   readonly name: string
-  /** The job's schedule, and the first time claimed under that schedule. Used to work out which runs were missed. */
+  /** The job's schedule, and the due time of the first run claimed under it. Used to find missed runs. */
   readonly schedule: string
   readonly scheduledFrom: number
   /** Ranges that cover the `due` of every run claimed so far, so that none is claimed twice. */

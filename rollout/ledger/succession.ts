@@ -32,8 +32,8 @@ export const firstVoter = (authority: Authority, chain: Handovers): NodeId | und
 type Witnesses = ReadonlyMap<NodeId, Digest | null>
 
 /**
- * Whether other members confirm a handover. At least two must report it, and more than report any competing handover.
- * If only one member was asked, its report is enough.
+ * Whether other members confirm a handover. It needs at least two reports, and more reports than any competing
+ * handover. If only one member was asked, that member's report is enough.
  */
 function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses): boolean {
   const answers = [...witnesses].filter(([node]) => !revoked.has(node)).map(([, answer]) => answer)
@@ -43,8 +43,8 @@ function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses):
 }
 
 /**
- * Whether `next` validly extends the handover chain. A revoked key may be stolen and can backdate its signatures, so a
- * handover that it signed counts only if other members confirm it.
+ * Whether `next` validly extends the handover chain. A handover signed with a revoked key counts only if other members
+ * confirm it, because someone who stole the key could backdate the signature.
  */
 export function mayExtend(
   authority: Authority,

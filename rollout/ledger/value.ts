@@ -174,7 +174,7 @@ export type LedgerAction =
   | ({ readonly type: 'undo' } & OperatorCommand)
   | ({ readonly type: 'write-off' } & NodeCommand)
   | ({ readonly type: 'readmit' } & NodeCommand)
-  /** Closes this epoch and names the next voters. Refused unless `of`, the epoch they were chosen in, is current. */
+  /** Closes this epoch and names the next voters. `of` is the epoch in which they were chosen, and must be current. */
   | { readonly type: 'reconfigure'; readonly voters: readonly NodeId[]; readonly of?: number | undefined }
   /** Closes epoch `of` without changing the voters, so that a delayed `reconfigure` from that epoch cannot commit. */
   | { readonly type: 'close-epoch'; readonly of: number }

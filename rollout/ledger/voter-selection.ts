@@ -7,7 +7,8 @@ export interface VoterCandidate {
   /** Whether the member is currently reachable. */
   readonly here: boolean
   /**
-   * Reachable and not of class intermittent, so eligible to become a voter. Existing voters stay, whatever their class.
+   * Whether the member may become a voter: it is reachable and not of class intermittent. An existing voter is not
+   * removed because of its class.
    */
   readonly steady: boolean
   /** Whether the member is of class intermittent, and so expected to be offline at times. */
@@ -31,7 +32,7 @@ export interface Electorate {
 const TARGET_VOTERS = 5
 /** A group with at least this many members uses no voters from other groups, so that it works during a partition. */
 const MIN_OWN_VOTERS = 3
-/** Shortens `replaceAfterMs` by this factor when one more failure would lose the majority. */
+/** The factor by which `replaceAfterMs` is multiplied when one more failed voter would cost the ledger its majority. */
 const URGENT_FACTOR = 1 / 4
 /** How long an unreachable voter stays in the set if no member can replace it, as a multiple of `replaceAfterMs`. */
 const VACANT_FACTOR = 5
@@ -92,7 +93,7 @@ export function withGone(electorate: Electorate, nodes: readonly NodeId[]): Elec
 
 /**
  * Chooses voters, excluding the live members that did not answer in time. Returns undefined if excluding them would
- * shrink the voter set, since the cause may be mere slowness on either side.
+ * shrink the voter set, since those members or this node may just be slow.
  */
 export function chooseWithoutSilent(
   choose: ChooseVoters,
@@ -106,8 +107,8 @@ export function chooseWithoutSilent(
 }
 
 /**
- * Chooses the voters for after `leaver` has left. If no member is eligible, it picks any reachable member rather than
- * lose the ledger. Returns undefined if no member is reachable.
+ * Chooses a voter set without `leaver`. If no member is eligible, picks any reachable member rather than lose the
+ * ledger. Returns undefined if no member is reachable.
  */
 export function votersAfterLeave(electorate: Electorate, leaver: NodeId): readonly NodeId[] | undefined {
   const isGone = (node: NodeId): boolean => node === leaver || electorate.isGone(node)
@@ -120,8 +121,8 @@ export function votersAfterLeave(electorate: Electorate, leaver: NodeId): readon
 
 /**
  * Chooses the best voter set from the reachable voters and eligible members. If their number is even, an unreachable
- * voter that may return is kept to make it odd, which costs no fault tolerance. An intermittent voter qualifies however
- * long it has been away, because once dropped it could never become a voter again.
+ * voter that may return is kept to make it odd, which costs no fault tolerance. An intermittent voter can be kept in
+ * this way no matter how long it has been away, because once dropped it could never become a voter again.
  */
 function bestVoters(electorate: Electorate): readonly NodeId[] {
   const { group, voters, candidates, isGone, absentMs, replaceAfterMs } = electorate
@@ -192,7 +193,8 @@ function withCandidates(
 }
 
 /**
- * Drops one voter if the count is even: an intermittent host, else one from another group, else from the fullest zone.
+ * Drops one voter if the count is even. Prefers to drop an intermittent host, then a host from another group, then one
+ * from the zone with the most voters.
  */
 function madeOdd(group: string, chosen: readonly NodeId[], candidates: readonly VoterCandidate[]): readonly NodeId[] {
   if (chosen.length % 2 === 1) return chosen

@@ -19,7 +19,7 @@ import type { HostCondition, ReplaceIntent } from './types.ts'
  * no faster than the voters handle them.
  */
 const STAGGER_MS = { jitter: 30, apart: 20, each: 300 }
-/** How many nodes at the front of the queue ask for a permit at once, if the voters cannot batch requests. */
+/** How many nodes at the front of the queue request a permit immediately, if the voters cannot batch requests. */
 const QUEUE_FRONT = 4
 const OUT_OF_TURN_MS = 2_000
 const OUT_OF_TURN_SPACING_MS = 250
@@ -108,7 +108,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
         (m.stage.at === 'staging' || m.stage.at === 'readying' || m.stage.at === 'asking') &&
         isSameChange(m.stage.wanted, wanted)
       ) {
-        // When the queue advances, nodes just behind its front recompute their wait. The others keep theirs.
+        // When the queue advances, restart the wait only if this node is just behind the front of the queue.
         const restarts =
           wanted.before < m.stage.wanted.before && wanted.behind < FAR && placesLate(m, m.stage.wanted) > 0
         const again = restarts ? null : m.stage.again

@@ -12,12 +12,12 @@ import type { ReleaseIntent, ReplaceIntent } from './types.ts'
 // strikes the host's update fails, but the image is not denied, since a bad link looks the same. For an operating
 // system, each attempt costs two reboots, so one strike is enough.
 
-/** Reconnecting within this time after a rollback is a strike against the image. Redialling can take a minute. */
+/** Reconnecting this soon after a rollback is a strike against the image. It can take a minute to reach peers again. */
 export const PROMPT_RETURN_MS = 90_000
 /** After this many consecutive strikes (attempts that seemed to break the network), the image gets one last attempt. */
 const MAX_STRIKES = 2
 
-/** Whether the layer is unhealthy at a time when that could count against the image. */
+/** Whether the layer is unhealthy during verification or a rollout, when the image could be blamed for it. */
 export const isInDoubt = ({ health, stage, ledger, plan, current }: ReplacementState): boolean =>
   health.state !== 'passing' &&
   (stage.at === 'verifying' || (ledger !== null && isForward(activePhase(ledger)) && current === plan?.body.image))
@@ -56,8 +56,8 @@ export const canFallBack = ({ hasFallback }: ReplacementState, { from }: Replace
   hasFallback && from === null
 
 /**
- * Returns the strike count after a permit's release commits, which proves that the host has reconnected. A local ledger
- * commits offline and has its own retry backoff, so it counts no strikes.
+ * Returns the strike count once a permit's release has committed, which proves that the host has reconnected. No
+ * strikes are counted with a local ledger, which commits even while offline and has its own retry backoff.
  */
 export const strikesAfter = ({ inconclusive, token }: ReleaseIntent, now: Millis): ReplacementState['strikes'] =>
   inconclusive !== undefined && !isLocalToken(token) && now - inconclusive.at < PROMPT_RETURN_MS

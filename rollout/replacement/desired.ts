@@ -90,8 +90,8 @@ function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan
 }
 
 /**
- * Whether a running rollout needs the app on a host outside its current placement. If the plan changes the placement,
- * it does, since the new hosts must start first. Otherwise the host's replica has moved away, and the app is needed
+ * Whether a running rollout needs the app on a host outside the app's current placement. True if the plan changes the
+ * placement, since the new hosts must start first. Otherwise the host's replica has moved away, and the app is needed
  * there only until the host has finished its update.
  */
 function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
@@ -138,7 +138,7 @@ function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | u
  */
 function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Target): Desired {
   const { plans, host, current } = input
-  // Plans of fleetd 0.1 have no selector. As in 0.1, they still apply to a new host on its original system.
+  // Plans of fleetd 0.1 have no selector. As in 0.1, apply them to a new host that runs its original operating system.
   const scope = scopes.findLast(({ select }) => selects(host, select ?? (current === INSTALLED_SYSTEM ? [] : null)))
   const back = undone.find(each => each.image === current && each.generation > (scope?.generation ?? 0))
   const newest = back ?? scope

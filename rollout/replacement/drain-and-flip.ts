@@ -12,7 +12,7 @@ import type { ReplaceIntent } from './types.ts'
 export const PERMIT_READ_VALID_MS = millis(5_000)
 
 export function drain(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
-  // Recheck that the update is still wanted: a restart, a busy hook or a failed write may have delayed it for long.
+  // Recheck that the update is still wanted: a restart, a busy hook or a failed write may have caused a long delay.
   const over = m.ledger === null ? undefined : reasonToCancel(m, now, intent, m.ledger)
   if (over !== undefined) return returnToService(m, intent, over)
   m.stage = { at: 'draining', intent, again: null }
@@ -46,7 +46,7 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
   const over = reasonToCancel(m, now, intent, state)
   if (over !== undefined) return returnToService(m, intent, over)
-  // A newer plan arrived after the read was sent.
+  // Cancel the update if a newer plan arrived after the read was sent.
   if (intent.kind === 'replace' && intent.converges !== true && m.ledger!.generation > state.generation)
     return returnToService(m, intent, 'a newer plan has superseded the plan for this update')
   if (now - asked > PERMIT_READ_VALID_MS) return reread(m, now, intent)
@@ -65,7 +65,7 @@ export function returnToService(m: ReplacementState, intent: ReplaceIntent, reas
 function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent, value: AppState): string | undefined {
   if (intent.converges === true) return reasonNotToConverge(m, now, intent, value)
   if (value.plan !== intent.plan)
-    return `${value.plan === null ? 'another generation' : `generation ${value.generation}`} started before this node was updated`
+    return `another rollout${value.plan === null ? '' : ` (generation ${value.generation})`} started before this node was updated`
   if (value.phase === 'aborted') return 'the rollout was aborted before this node was updated'
   if (intent.kind !== 'replace') return undefined
   if (activePhase(value) === 'reversing') return 'the rollout is rolling back'

@@ -89,7 +89,8 @@ export function noPermitFree(
 }
 
 /**
- * A node's position among the pending nodes whose zones have room. Counting stops `FAR` places beyond the free permits.
+ * Returns a node's position in the permit queue, not counting nodes whose zone is at its permit limit. Counting stops
+ * at the number of free permits plus `FAR`.
  */
 export function queuePosition(
   value: AppState,

@@ -35,7 +35,7 @@ export function reportIfUnhealthy(m: ReplacementState, now: Millis): void {
   const index = m.plan.body.roster.indexOf(m.seat)
   if (!isForward(activePhase(m.ledger))) return
   if (index < 0 || !hasBit(m.ledger.ok, index) || hasBit(m.ledger.failed, index)) return
-  // A drain, a reboot or the convergence of another layer is not the image's fault.
+  // Do not blame the image if the node is down for a drain, a reboot or the convergence of another layer.
   if (m.ledger.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')) return
   // Do not blame the image for a network outage either. After one, the program gets the plan's deadline to recover.
   const wasCutOff = m.cutOffAt !== null && now - m.cutOffAt < m.plan.body.deadline

@@ -37,7 +37,7 @@ export function release(m: ReplacementState, held: ReplaceIntent | Permit, resul
 export function leave(m: ReplacementState): void {
   m.isLeaving = true
   if (!('intent' in m.stage) || m.stage.intent.act !== 'replace' || m.surges) return
-  // Wait for any intent write in flight, or its reply would be mistaken for the reply to the release intent's write.
+  // Wait for any intent write in flight. Otherwise its completion would be taken to mean that the release is persisted.
   if (m.saving?.again === null) return
   const { intent } = m.stage
   release(

@@ -31,7 +31,7 @@ function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerV
     // The permit is gone: the node was written off, or a ledger recovery replaced the permit with a `recover` permit,
     // which the node releases once back in service.
     if (intent.act === 'release') return released(m, now, intent)
-    // Written off during a surge: the new host takes over if it becomes healthy before the deadline.
+    // If this host was written off during a surge, let the new host take over once it is healthy, within the deadline.
     if (m.surges && intent.failure === null && isFenced(value, m.node)) return verify(m, now, intent)
     const reason = "the ledger no longer holds this node's permit"
     if (m.current === intent.from) return returnToService(m, intent, reason)
@@ -66,6 +66,6 @@ export const hasBegun = (m: ReplacementState, intent: Intent): boolean =>
   !m.surges &&
   (intent.failure !== null || reportOn(m, intent) !== undefined || isDone(m, intent))
 
-/** Whether the flip has happened. A reinstall keeps the same digest, so it is done only once the taint is cleared. */
+/** Whether the flip has happened. A reinstall keeps the digest, so it counts as done only once the taint is cleared. */
 const isDone = ({ current, mark }: ReplacementState, { from, to }: ReplaceIntent): boolean =>
   current === to && !(from === to && mark !== null)

@@ -175,7 +175,7 @@ export interface ReplacementState {
   health: { state: Health; reason: string }
   /** An intent that is being persisted, which blocks all other steps. `again`: when to retry a failed write. */
   saving: { intent: Intent; again: Millis | null } | null
-  /** The token released last. A late reply to an earlier request may still name it. */
+  /** The token of the most recently released permit. A late reply to an earlier request may still carry it. */
   givenBack: number | null
   failures: number
   flipFailures: number
@@ -185,8 +185,9 @@ export interface ReplacementState {
   strikes: { readonly plan: Digest; readonly count: number } | null
   isLeaving: boolean
   /**
-   * Whether a permit request is in flight, possibly for an earlier target. A layer sends only one at a time. With two,
-   * another layer could ask after the first reply, and the second reply could then carry that layer's permit.
+   * Whether a permit request is in flight, possibly for an earlier target. A layer sends only one request at a time. If
+   * it sent two, another layer could request a permit between the two replies, and the second reply could then carry
+   * that other layer's permit.
    */
   isAsking: boolean
   waitingFor: string

@@ -45,11 +45,11 @@ export function drainLast(m: ReplacementState, intent: ReplaceIntent): void {
   setStatus(m, 'draining', `draining under permit ${intent.token}: the new host has taken over`)
 }
 
-/** Retries a failed drain indefinitely. Running both hosts is harmless, and launching a third would not help. */
+/** Handles a drain's result. Retries a failure forever: running both hosts is harmless, and a third would not help. */
 export function drained(m: ReplacementState, now: Millis, answer: 'ok' | 'busy' | 'failed', reason: string): void {
   if (m.stage.at !== 'handing-over') return
   const { intent } = m.stage
-  // The new host was healthy when the drain began, but that may have been long ago.
+  // Recheck the new host's health, because the drain may have taken a long time.
   if (m.health.state !== 'passing') return verify(m, now, intent)
   if (answer === 'ok') return succeed(m, intent)
   m.stage = { ...m.stage, again: answer === 'busy' ? ((now + POLL_MS.busy) as Millis) : backoff(m, now) }

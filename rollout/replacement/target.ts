@@ -80,8 +80,9 @@ type InRollout = TargetInput & { readonly plan: Statement<Plan> }
 const nothing = (reason: string): Move => ({ type: 'nothing', reason })
 
 /**
- * Decides what this node should do, given the last known ledger value: stop the app, or else its step in the app's
- * rollout, or else converge to the target, or else reinstall a tainted slot. `fleetctl rollout explain` prints the reasons.
+ * Decides what this node should do, given the last known ledger value. The options, in order of priority, are to stop
+ * the app, take the node's step in the app's rollout, converge to the target, or reinstall a tainted slot. `fleetctl
+ * rollout explain` prints the reasons.
  */
 export function nextMove(input: TargetInput): Move {
   const { node, value } = input
@@ -118,12 +119,12 @@ function stop(
   return isAwaited ? { type: 'already', image: plan!.body.previous! } : nothing(reason)
 }
 
-/** The image for an empty slot. Filling one disrupts nothing, so it needs no permit and waits for no rollout. */
+/** Returns the image for an empty slot. Installing it disrupts nothing, so it waits for no permit or rollout. */
 function firstImage({ value, node, host, current, removable }: TargetInput, desired: Desired): Digest | undefined {
   if (current !== null || !isPlaced(value, node, host)) return undefined
   if (desired.type === 'move') return desired.image
   const { target, assignment } = value
-  // An assigned host must have its replica, even if the target was rolled out to some hosts only.
+  // A host that is assigned a replica must install the target, even if the target's plans did not select that host.
   return target === null || (removable && assignment === null && isLeftOut(target, host)) ? undefined : target.image
 }
 
@@ -220,7 +221,7 @@ const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | un
         `waiting for generation ${blockedBy.generation}${blockedBy.phase === 'paused' ? ', which is paused' : ' to roll back'}`,
       )
 
-/** Reinstalls a tainted slot once the layer's rollout has ended. After an abort, only an operator's taint counts. */
+/** Reinstalls a tainted slot after the layer's rollout ends. After an abort, the taint must come from an operator. */
 function reinstall(situation: Situation): Move | undefined {
   const { now, current, value, plans, mark } = situation
   if (mark?.due !== true || current === null) return undefined

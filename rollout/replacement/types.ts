@@ -84,8 +84,8 @@ export interface Conditions {
 }
 
 /**
- * Persisted before a release is proposed. Another proposer may complete an unanswered proposal at any later time, so
- * the token must never be used again, even after a restart.
+ * Persisted before a permit's release is proposed. Another proposer may complete an unanswered proposal at any later
+ * time, so the permit must never be used again, even after a restart.
  */
 export interface ReleaseIntent {
   readonly act: 'release'
@@ -143,7 +143,7 @@ export interface Exit {
   readonly reason: string
   /** How long the program ran, in milliseconds. */
   readonly ranFor: number
-  /** `bad-command`: it is not found or not executable. `not-started`: the host could not prepare or start it. */
+  /** `bad-command`: the command is missing or not executable. `not-started`: the host could not prepare or start it. */
   readonly cause?: 'bad-command' | 'not-started' | 'out-of-memory' | undefined
 }
 
@@ -199,7 +199,7 @@ export type ReplacementInput =
   | { readonly type: 'health'; readonly health: Health; readonly reason: string }
   /** The program exited. Sent after the `health` input that the exit causes. */
   | { readonly type: 'exited'; readonly exit: Exit }
-  /** The host cannot reach its group. The daemon repeats this input for as long as the status has `isInDoubt`. */
+  /** The host cannot reach its group. The daemon repeats this input while `view().isInDoubt` is true. */
   | { readonly type: 'cut-off' }
   | { readonly type: 'contact-checked'; readonly isCutOff: boolean }
   /** Whether enough peers see this node alive and passing. */
@@ -257,5 +257,5 @@ export type ReplacementEffect =
   | { readonly type: 'already'; readonly generation: number; readonly image: Digest }
   /** Report to the ledger that this node became unhealthy after its update. Repeated until the ledger records it. */
   | { readonly type: 'unwell'; readonly generation: number; readonly reason: string; readonly inconclusive?: true }
-  /** The layer's state changed, for the health report and the log. */
+  /** The layer's state changed. Update the health report and log the change. */
   | { readonly type: 'state'; readonly state: LayerState; readonly reason: string }

@@ -23,7 +23,7 @@ export function verify(m: ReplacementState, now: Millis, intent: ReplaceIntent):
   checkVerification(m, now)
 }
 
-/** Shifts the timers after a clock jump or sleep, which counts toward neither `minHealthy` nor the deadline. */
+/** Shifts the timers after a clock jump or sleep, so the gap counts toward neither `minHealthy` nor the deadline. */
 export function onClockJump(m: ReplacementState, by: number): void {
   const later = (at: Millis): Millis => millis(at + by)
   if (m.cutOffAt !== null) m.cutOffAt = later(m.cutOffAt)
@@ -94,15 +94,16 @@ function onMissedDeadline(m: ReplacementState, now: Millis, stage: Extract<Stage
     return
   }
   if (isLastAttempt(intent)) return revert(m, { ...intent, unproven: true }, reason)
-  // If the layer cannot roll back, keep the permit and keep verifying. Once idle, the node would report its update as
-  // done although the image was never verified.
+  // If the layer cannot roll back, keep the permit and keep verifying. Otherwise the node would become idle and report
+  // its update as done, although the image was never verified.
   const isCurrent = m.ledger === null || (m.ledger.plan === intent.plan && isForward(activePhase(m.ledger)))
   if (isCurrent && !canGoBack(m, intent) && !canFallBack(m, intent)) return keepVerifying(m, now, intent)
   revert(m, { ...intent, inconclusiveAt: now }, reason)
 }
 
 /**
- * Returns when to ask peers again. Early retries are quick, as the new health has usually just not reached them yet.
+ * Returns when to ask peers again to confirm this node's health. The first retries come quickly, because usually the
+ * new health report just has not reached the peers yet.
  */
 export const nextConfirmation = (now: Millis, healthySince: Millis | null): Millis =>
   millis(now + Math.min(POLL_MS.confirm, Math.max(POLL_MS.firstConfirm, now - (healthySince ?? 0))))
@@ -137,7 +138,7 @@ export function onContactChecked(m: ReplacementState, now: Millis, isCutOff: boo
   recover(m, now)
 }
 
-/** Reverts a crash-looping update. If the host was offline or the program has recovered, the full deadline applies. */
+/** Reverts a crash-looping update before its deadline, unless the host was offline or the program has recovered. */
 function judgeCrashLoop(m: ReplacementState, now: Millis, stage: Extract<Stage, { at: 'verifying' }>): void {
   const { contact: _, ...unchecked } = stage
   m.stage = unchecked

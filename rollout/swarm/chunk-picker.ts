@@ -21,7 +21,7 @@ const RANK = {
   ownFirstCopy: 0,
   firstCopy: 1,
   timely: 2,
-  /** Better left to other downloaders, but requested from an idle peer anyway, in case the owner is slow. */
+  /** Another downloader should fetch the chunk first. Request it only from an idle peer, in case the owner is slow. */
   untimely: 3,
   never: 4,
 } as const

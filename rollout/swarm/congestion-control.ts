@@ -7,9 +7,9 @@ const MIN_WINDOW_BYTES = 4 * 1024
 /** Once the window reaches this size without long delays, pacing is switched off. */
 const UNPACED_WINDOW_BYTES = 256 * 1024
 /**
- * Thresholds for switching pacing off on trial, since its round trips are slow on busy hosts. The trial starts when
- * `bytes` arrive within about TARGET_DELAY_MS. Pacing resumes unless the rate reaches `proof` bytes/ms within `samples`
- * measurements.
+ * Thresholds for a trial period without pacing, which helps busy hosts, where the round trips for credit are slow. The
+ * trial starts when `bytes` arrive within about TARGET_DELAY_MS. Pacing resumes unless the rate reaches `proof`
+ * bytes/ms within `samples` measurements.
  */
 const TRIAL = { bytes: 128 * 1024, samples: 4, proof: 750 } as const
 /**
@@ -52,7 +52,7 @@ export interface CreditRequest<Id> {
 export interface CongestionControl<Id> {
   /** Whether pacing is off, so that senders need no credit. */
   free(now: Millis): boolean
-  /** Grants credit to waiting senders. Report its use through `came`. */
+  /** Grants credit to waiting senders. Call `came` when the credited bytes arrive. */
   grant(now: Millis, wants: readonly CreditRequest<Id>[]): Map<Id, number>
   /** Reports credited bytes that have arrived. */
   came(now: Millis, id: Id, bytes: number): void
@@ -66,7 +66,7 @@ export interface CongestionControl<Id> {
 
 interface Grant {
   readonly at: Millis
-  /** Total bytes in flight at the time of this grant, including it. */
+  /** The total number of bytes in flight just after this grant was made. */
   readonly queue: number
   readonly bytes: number
   left: number
@@ -82,7 +82,7 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
   let window = INITIAL_WINDOW_BYTES
   let baseDelay = Number.POSITIVE_INFINITY
   let free = false
-  /** Measurements left in the trial: 0 after a failed trial, undefined before a trial and after a passed one. */
+  /** The number of measurements left in the TRIAL. 0 if the trial failed; undefined if it passed or has not begun. */
   let trial: number | undefined
   let cameAt: Millis = millis(0)
   /** The time of the newest grant that has been fully delivered. */

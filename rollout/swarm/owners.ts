@@ -1,8 +1,8 @@
 import { type ChunkRef, type NodeId, sha256 } from '../../protocol/index.ts'
 
 /**
- * Elects the downloader that fetches each chunk for its group, by rendezvous hash (Thaler and Ravishankar, 1998), so
- * that all of them agree.
+ * Elects the downloader that fetches each chunk for its group. It uses rendezvous hashing (Thaler and Ravishankar,
+ * 1998), so that all downloaders reach the same result.
  */
 export interface Owners {
   /** Sets the other members of the group. */

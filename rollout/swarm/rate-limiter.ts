@@ -23,12 +23,13 @@ export interface BandwidthRequest<Id> {
 }
 
 /**
- * A token bucket's capacity in seconds of traffic, plus QUANTUM_BYTES. It keeps each second below 1.1 times the limit.
+ * A token bucket holds this many seconds of traffic, plus QUANTUM_BYTES. This keeps the traffic in any one second below
+ * 1.1 times the limit.
  */
 const BURST_SECONDS = 0.04
 /**
- * The minimum bytes granted to a transfer, unless it asks for less; smaller grants are not worth a message. It stays
- * within the 10% burst tolerance even at LIMITS.lowestRate.
+ * The minimum number of bytes granted to a transfer, unless it asks for less. Smaller grants are not worth a message.
+ * This amount stays within the 10% burst tolerance even at LIMITS.lowestRate.
  */
 const QUANTUM_BYTES = 512
 
@@ -75,8 +76,8 @@ export function createBudgetTracker(before: Spending = { window: -1, bytes: 0 })
 /** Shares the bandwidth of one direction among waiting transfers. */
 export interface RateLimiter {
   /**
-   * Returns the bytes that each of `wants` may transfer now, with max-min fairness. Within any second the total stays
-   * below 1.1 times each limit. `left` is the remaining budget for metered transfers.
+   * Returns the number of bytes that each of `wants` may transfer now, with max-min fairness. Within any second the
+   * total stays below 1.1 times each limit. `left` is the remaining budget for metered transfers.
    */
   allot<Id>(now: Millis, limits: RateLimits, wants: readonly BandwidthRequest<Id>[], left: number): Map<Id, number>
 }

@@ -19,7 +19,7 @@ const PIPELINE_MS = 150
 export interface Requests {
   /** The peers that each chunk is requested from. The lists are immutable, and shared by the chunks of a run. */
   readonly asked: ReadonlyMap<number, readonly NodeId[]>
-  /** Requests a run and returns its size. Consecutive runs of the same kind for one peer are merged. */
+  /** Requests a run of chunks and returns its size. Consecutive requests of the same kind to one peer are merged. */
   request(now: Millis, id: NodeId, peer: SwarmPeer, run: ChunkRun): number
   /** Ends a request that was served, and fits the peer's window to its rate. */
   answered(now: Millis, id: NodeId, peer: SwarmPeer, index: number): void

@@ -6,12 +6,12 @@ import { MAX_WINDOW_BYTES, type Requests } from './requests.ts'
 import type { SwarmInit, SwarmPeer } from './types.ts'
 
 /**
- * A seed's request window is doubled early in a download, so that chunks that only the seed has spread sooner. The
- * boost ends when the missing bytes fall to this many windows per peer, because near the end a long queue at the seed
+ * A seed's request window is doubled early in a download, to speed up the spread of chunks that no other peer has. The
+ * boost ends once the missing data fits in this many windows per peer, because near the end a long queue at the seed
  * would delay the other downloaders.
  */
 const SEED_BOOST_WINDOWS = 8
-/** The seed's window is not doubled at the very start, when it would delay other downloaders' handshakes. */
+/** The delay before a seed's window is doubled. Doubling it at once would slow other downloaders' handshakes. */
 const SEED_BOOST_DELAY_MS = 2_000
 /**
  * Total outstanding requests are limited to twice the recently received bytes plus this allowance. On a saturated link,
@@ -39,8 +39,8 @@ const SILENT_MS = 2_000
  */
 const OVERDUE_MS = 30_000
 /**
- * The maximum size of a run of chunks. A large window must also have this much room before more is requested, because
- * each request costs about as much CPU time as a chunk.
+ * The maximum size of a run of chunks. A large window is refilled only once it has this much room, because handling a
+ * request costs about as much CPU time as handling a chunk.
  */
 const BATCH_BYTES = 1024 * 1024
 /** How long an idle node waits for another downloader to fetch a chunk before it asks the seed directly. */
@@ -107,7 +107,7 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
         missing.total - missing.done > SEED_BOOST_WINDOWS * peers.size * peer.window
       const window = early ? Math.min(MAX_WINDOW_BYTES, 2 * peer.window) : peer.window
       const before = peer.askedBytes
-      // Wait until the window has room for a whole batch, to keep requests few.
+      // Wait until the window has room for a whole batch, to reduce the number of requests.
       const hasRoom =
         window <= BATCH_BYTES || window - before >= Math.max(Math.min(BATCH_BYTES, window / 2), window / 4)
       while (hasRoom && peer.askedBytes < window && (reach > 0 || (peer.askedBytes === 0 && sources < MIN_SOURCES))) {
@@ -137,7 +137,7 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
     return bytes
   }
 
-  /** Endgame: once every missing chunk is requested, duplicates the requests of slow peers to idle ones. */
+  /** Endgame: once every missing chunk is requested, also asks idle peers for the chunks that slow peers still owe. */
   const endgame = (now: Millis, trusting: boolean, fast: boolean): void => {
     // On a slow link, wait longer: the link itself may be the bottleneck, and a duplicate would compete for it.
     const [silence, longest] = fast ? [DEFER_MS, OVERDUE_MS] : [SILENT_MS, MIN_SOURCES * OVERDUE_MS]

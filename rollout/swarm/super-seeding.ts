@@ -1,6 +1,7 @@
 /**
- * Records which downloader first got each chunk of an image. Downloaders that are not all connected cannot agree on who
- * fetches what, but the seed that they all ask can tell them. Pure; twelve bytes per chunk.
+ * Records which downloader first got each chunk of an image. Downloaders that are not connected to each other cannot
+ * agree on who fetches what, so their common seed tells them which chunks it has already sent. Pure; uses twelve bytes
+ * of memory per chunk.
  */
 export interface SuperSeeder {
   /** Registers a downloader. */
@@ -8,7 +9,7 @@ export interface SuperSeeder {
 }
 
 export interface Downloader {
-  /** Handles a request, ignoring indexes outside the image. `firstCopy` declines chunks given to another peer. */
+  /** Handles a request, ignoring invalid indexes. With `firstCopy`, declines chunks already sent to another peer. */
   ask(indexes: readonly number[], firstCopy: boolean): SuperSeedAnswer
 }
 

@@ -74,7 +74,7 @@ export interface SwarmPeer extends Bitfield {
 
 interface PendingRequest {
   readonly at: Millis
-  /** The peer's outstanding bytes at the time of this request, including it. */
+  /** The number of bytes outstanding at the peer just after this request was made. */
   readonly queue: number
   /** Whether the request is only for a chunk that the peer has sent to no other downloader. */
   readonly firstCopy: boolean

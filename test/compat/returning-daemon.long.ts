@@ -47,7 +47,7 @@ describe.each([V0_1, V0_2])('a group upgraded from $version', release => {
   })
   afterAll(() => box?.close())
 
-  /** Rolls out a version one host at a time, while n2 runs the old daemon. */
+  /** Rolls out a version one host at a time while n2 runs the old daemon, and checks that n2's app is untouched. */
   async function expectRolloutWithoutOldHost(version: string): Promise<void> {
     const starts = startsOn(box, 'n2')
     await restart(2, release.fleetd)

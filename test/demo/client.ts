@@ -2,9 +2,9 @@ import http from 'node:http'
 
 export interface Tally {
   requests: number
-  /** Requests that failed on the first host that was asked. */
+  /** The number of requests that failed on the first attempt. */
   firstFailures: number
-  /** Requests whose retries also failed: the errors that a user would have seen. */
+  /** The number of requests whose retries also failed. A user would have seen these errors. */
   failed: number
   /** The largest number of hosts that were unhealthy in the same poll. */
   maxDown: number

@@ -9,8 +9,8 @@ import { CI_FILES } from '../parts.ts'
 import { commandsOf, fencesOf, headingsOf, linksOf, pathsOf, problemIn } from './read.ts'
 import { setupOf } from './setup.ts'
 
-// Checks that the docs mention only files, headings, commands, flags and settings that exist. guides.long.ts runs the
-// commands.
+// Checks that the docs mention only files, headings, commands, flags and settings that exist. The commands are not run
+// here, but in guides.long.ts.
 
 const ROOT = resolve(import.meta.dirname, '../..')
 const within = (folder: string): string[] =>

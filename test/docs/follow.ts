@@ -127,7 +127,10 @@ function known(computers: ReadonlyMap<string, Computer>, name: string): Computer
   return found
 }
 
-/** Runs a command. Reruns it until it prints the documented output, if any, because changes take time to spread. */
+/**
+ * Runs a command. If the document shows its output, retries until the output matches, because changes take time to
+ * spread through the fleet.
+ */
 async function type(computer: Computer, { line, prints, code }: Step, seconds: number): Promise<string> {
   let saw = { code: -1, output: '' }
   const once = async (): Promise<boolean> => {

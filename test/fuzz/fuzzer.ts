@@ -7,11 +7,14 @@ import { Broken, type Target } from './target.ts'
 
 /** The number of inputs run between coverage samples. Each sample takes a few milliseconds. */
 const BATCH = 256
-/** Executions before the first heap measurement, to fill caches and compile the code. */
+/** The number of inputs run before the first heap measurement, to fill caches and compile the code. */
 const WARM_UP = 5_000
 /** Allowed heap growth per run: enough for the fuzzer's own state, but not for a per-input leak. */
 const GROWTH = 24 * 1024 * 1024
-/** Caps the distinct rejection messages tracked, because a decoder that quotes its input can produce any number. */
+/**
+ * The maximum number of distinct rejection messages to track. Without a limit, a decoder that quotes its input would
+ * keep adding new messages.
+ */
 const MAX_KINDS = 100
 
 export interface Finding {

@@ -73,7 +73,7 @@ function scramble(random: Random, bytes: Uint8Array, others: readonly Uint8Array
   }
 }
 
-/** Mutates a random node of a msgpack value, including msgpack nested in byte strings. */
+/** Mutates a random element of a msgpack value. The element may be in msgpack that is nested in a byte string. */
 function reshape(random: Random, tree: Tree, others: readonly Uint8Array[], maxBytes: number): Tree {
   if (random.int(8) === 0) return change(random, tree, others, maxBytes)
   if (tree instanceof Uint8Array) {

@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm'
 import type { FleetError } from '../../protocol/index.ts'
 import { Broken, isRefusal, type Target } from './target.ts'
 
-/** The longest that untrusted input may block the event loop, in milliseconds. */
+/** The maximum time for which untrusted input may block the event loop, in milliseconds. */
 export const STALL = 50
 
 const BASES: readonly object[] = [
@@ -24,7 +24,7 @@ export interface Outcome {
   readonly held: number
 }
 
-/** Runs an input and throws `Broken` unless it is accepted or rejected with an allowed error code. */
+/** Runs an input. Throws `Broken` unless the target either accepts it, or rejects it with an allowed error code. */
 export async function check(target: Target, input: Uint8Array): Promise<Outcome> {
   const before = owned()
   const compiledBefore = compiled

@@ -6,8 +6,8 @@ import { watchCompiling } from './oracles.ts'
 import { TARGETS } from './targets/index.ts'
 
 // Usage: npm run fuzz -- [--target NAME]... [--seconds 60] [--seed 1]
-// A run exceeds --seconds if it gets less than half a CPU core.
-// If an input causes a failure, saves it in test/fuzz/corpus/NAME and exits with 1.
+// A run lasts longer than --seconds if it gets less than half a CPU core.
+// If an input causes a failure, the fuzzer saves that input in test/fuzz/corpus/NAME and exits with 1.
 
 const { values } = parseArgs({
   options: {

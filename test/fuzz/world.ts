@@ -13,7 +13,8 @@ import { CERTIFICATE, INVITE } from '../../protocol/statements/admission.ts'
 import { NOW } from '../protocol/fleet.ts'
 import { FLEET } from '../rollout/ledger/fixtures.ts'
 
-// A fleet with deterministic keys and statements, because the corpus is signed with those keys.
+// The fuzz tests' fleet. Its keys and statements must be deterministic, because the stored corpus is signed with these
+// keys.
 
 const key = (byte: number): KeyPair => keyPairFromSeed(new Uint8Array(32).fill(byte))
 

@@ -28,8 +28,8 @@ let vm: Vm
 beforeAll(async () => {
   lab = await openLab()
   vm = await lab.boot('m1')
-  // Enable the systemd sandbox, which makes cgroups read-only. The example disables it, but new installations use it.
-  // The sandbox also hides the disks, so remove the example's machine layer from the configuration.
+  // Enable the systemd sandbox, which makes cgroups read-only. The example disables the sandbox, but new installations
+  // use it. The sandbox also hides the disks, so remove the example's machine layer from the configuration.
   await vm.run(`set -e
     printf 'group: ${GROUP}\\nlogFormat: pretty\\n' >/run/fleetd.yaml
     mount --bind /run/fleetd.yaml /etc/fleetd/fleetd.yaml

@@ -41,7 +41,10 @@ export function changeFiles(fileSystem: string, changes: Changes, scratch: strin
   }
 }
 
-/** Runs a debugfs request and returns stderr without the version line, because debugfs exits with 0 even on errors. */
+/**
+ * Runs a debugfs request and returns its stderr without the version line. Only stderr reveals a failure, because
+ * debugfs exits with 0 even on errors.
+ */
 function debugfs(fileSystem: string, request: string): string {
   const { stderr } = spawnSync('debugfs', ['-w', '-R', request, fileSystem], { encoding: 'utf8' })
   return stderr.split('\n').slice(1).join('\n').trim()

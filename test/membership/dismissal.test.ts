@@ -56,7 +56,7 @@ test('refutes a force-leave of the local node with a newer record', () => {
   ]
   expect(effects.some(({ type }) => type === 'publish')).toBe(true)
   expect(at.status(at.self)).toBe('alive')
-  // To refute a force-leave that claims it has already left, the node must increment its epoch.
+  // This force-leave claims that the node has already left. To refute it, the node must increment its epoch.
   at.hear({ kind: 'dismissal', statement: dismissal(at.self, { epoch: before.epoch, seq: 2, presence: 'left' }) })
   at.pass(1_000)
   expect(at.machine.member(at.self)!.epoch).toBe(before.epoch + 1)

@@ -82,7 +82,7 @@ test('gossips the local coordinate only a few times, after an initial delay', ()
         one.now += 4
         effects.push(...hear(one, PEER, { type: 'ack', serial: frame.serial, coordinate: place }))
       }
-    // A heartbeat, so the peer is never suspected.
+    // Simulate a heartbeat, so that the peer is never suspected.
     if (tick % 500 === 0) effects.push(...one.give({ type: 'heard', peer: PEER }))
     for (const effect of effects) {
       if (effect.type !== 'publish') continue

@@ -15,7 +15,7 @@ test('reports a duplicate identity after repeated epoch conflicts and keeps refu
   expect(hear(3)).toEqual([])
   expect(hear(5)).toEqual([])
   expect(hear(7)).toEqual([{ type: 'duplicateIdentity', addresses: ELSEWHERE }])
-  // The duplicate moves to the same epoch as this node.
+  // The other node with this identity now announces the same epoch as this node.
   expect(hear(8, 9)).toEqual([{ type: 'duplicateIdentity', addresses: ELSEWHERE }])
   at.pass(2_000)
   expect(at.machine.member(at.self)!.epoch).toBe(9)

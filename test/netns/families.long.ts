@@ -41,7 +41,7 @@ describe.skipIf(lacks(...NAMESPACES))('IP address families', () => {
     )
     for (const cut of ['10.77.0.0/24', 'fd77::/64']) {
       for (const host of hosts) host.deafTo(cut)
-      // Long enough for connections over the blocked family to time out.
+      // Wait long enough for connections over the blocked address family to time out.
       await passed(10)
       await allSeeAlive(daemons)
       for (const host of hosts) host.hearAll()

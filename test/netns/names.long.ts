@@ -74,7 +74,8 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
     const linked = (island: typeof before) =>
       eventually('an island to form', () => island.every(daemon => daemon.log().includes('"event":"member-join"')))
 
-    // Form two partitions: each pair of hosts restarts while DNS lists only that pair, and cannot reach the other.
+    // Form two partitions: each pair of hosts restarts while DNS lists only that pair and the other pair is
+    // unreachable.
     for (const host of hosts.slice(0, 2)) host.deafTo(...moved.slice(2))
     publish(...moved.slice(0, 2))
     const first = await restart(0, 1)

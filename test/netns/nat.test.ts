@@ -14,7 +14,7 @@ const IMAGE = 4 * 2 ** 20
 describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two public relays', () => {
   let world: World
   let box: Sandbox
-  /** Two public hosts, then two behind NAT. */
+  /** The daemons of the two public hosts, followed by those of the two hosts behind NAT. */
   let daemons: [Daemon, Daemon, Daemon, Daemon]
 
   beforeAll(async () => {

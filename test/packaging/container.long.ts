@@ -22,7 +22,7 @@ const podman = (...args: string[]): string =>
     },
   )
 afterAll(() => {
-  // podman keeps the image layers mounted until it is told to release them.
+  // Remove the images first, because podman would otherwise keep their layers mounted.
   if (!isSkipped) podman('rmi', '--all', '--force')
   rmSync(dir, { recursive: true, force: true })
 })

@@ -328,7 +328,7 @@ describe('drift, taints and hotfixes', () => {
     const [changed] = evidence.drift!.differences
     expect(Buffer.from(changed!.content!, 'base64').toString()).toBe('by hand')
 
-    // The canary fails on n2 and rolls back. Peers still serve its evidence after n2 is killed.
+    // The canary fails on n2 and rolls back. Peers must still serve the evidence of that failure after n2 is killed.
     writeFileSync(shop.sickness('n2'), '')
     const { image } = await shop.status()
     expect(

@@ -55,7 +55,8 @@ test('a new host accepts a ledger recovery after a change of operator', async ()
     (await host.ctl('policy', 'show', '--yaml')).stdout.replaceAll(policy.operators[0]!, heir.publicKey),
   )
   await host.json('policy', 'apply', file, '--sign', signed, '--key', heirKey)
-  // The outgoing operator approves last. Their key is then removed, so it cannot re-sign the ledger recovery.
+  // The outgoing operator approves last. That approval removes their key from the policy, so the key can no longer
+  // re-sign the ledger recovery.
   await host.json('policy', 'approve', signed)
   expect((await host.ctl('doctor')).stdout).toMatch(/new\s+hosts\s+cannot\s+verify/)
   await host.json('policy', 'apply', file, '--key', heirKey)

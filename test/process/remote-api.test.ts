@@ -13,7 +13,7 @@ import { makeCertificate } from '../../daemon/api/http/certificate.ts'
 import { type CtlResult, type Daemon, FLEETD, fleetctl, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// The API over TCP, with TLS, a bearer token and a pinned certificate.
+// Tests the API over TCP, with TLS, a bearer token and a pinned certificate.
 
 const TOKEN = 'f00dfeed'.repeat(8)
 

@@ -15,7 +15,7 @@ import {
 } from '../../protocol/index.ts'
 import { type Voyage, voyage } from './voyage.ts'
 
-// Locally coordinated plans on a device that goes offline.
+// Tests locally coordinated plans on a device that goes offline.
 
 let at: Voyage
 beforeAll(async () => {
@@ -49,7 +49,10 @@ test('an offline device rolls back a failed image, and reports it after reconnec
   expect((await at.plan('v3')).stderr).toContain('nav:v3 failed in group ships before')
 }, 180_000)
 
-/** Replaces a bundle's plan. A bundle is a 16-byte header, then frames of a type letter, a length and content. */
+/**
+ * Replaces a bundle's plan. A bundle is a 16-byte header followed by frames, each of which has a type letter, a length
+ * and content.
+ */
 function withPlan(bundle: Buffer, plan: Uint8Array): Buffer {
   let at = 16
   while (bundle.toString('latin1', at, at + 1) !== 'l') at += 5 + bundle.readUInt32BE(at + 1)

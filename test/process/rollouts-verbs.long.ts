@@ -6,7 +6,7 @@ import type { Daemon } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 import { GROUP, NAMES, type Shops, shops } from './shops.ts'
 
-// Rollout flags, gates and commands that the other rollout tests do not cover.
+// Tests the rollout flags, gates and commands that the other rollout tests do not cover.
 
 let shop: Shops
 let daemons: Daemon[]

@@ -15,8 +15,8 @@ test('three daemons report round-trip times to both probed and unprobed peers', 
     const between = async (...names: string[]): Promise<Rtt> =>
       eventually(`a round trip of ${names.join(' and ')}`, async () => first!.json<Rtt>('rtt', ...names))
     let seen: Rtt[] = []
-    // Try both peers, because a node measures the round trip only to the peers that it probes, and the random node keys
-    // determine which those are.
+    // Try both peers. A node measures round trips only to the peers that it probes, and its choice of peers depends on
+    // the random node keys.
     const measured = await eventually(
       'a measured one',
       async () => {

@@ -5,7 +5,7 @@ export interface Served {
   readonly requests: number
   /** Requests per second. */
   readonly rate: number
-  /** Requests that failed on one host and succeeded on the next. */
+  /** The number of requests that failed on one host and succeeded on the next. */
   readonly retried: number
   /** The requests that failed on both attempts, and so would be visible to a user. */
   readonly failed: readonly string[]
@@ -45,7 +45,7 @@ export function steadyClient(
     }
     await ask(at(1)).catch(error => failed.push(`request ${turn} of ports ${at(0)} and ${at(1)}: ${error.message}`))
   }
-  // Timers can be late, so send all requests that are due to keep the rate.
+  // Timers can fire late, so keep up the rate by sending every request that is due.
   const timer = setInterval(() => {
     const owed = ((performance.now() - began) / 1000) * aSecond
     for (; requests < owed; requests++) {

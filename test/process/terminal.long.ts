@@ -19,7 +19,7 @@ const ESCAPE = '\u001b'
 
 interface Reading {
   readonly args: () => readonly string[]
-  /** The required JSON fields. For line-delimited output, the fields of a line. */
+  /** The fields that the JSON output must have. For line-delimited output, these are the fields of one line. */
   readonly json: readonly string[]
   /** The command's text output is a table. */
   readonly table?: true

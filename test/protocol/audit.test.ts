@@ -78,7 +78,7 @@ describe('an audit log', () => {
         const at = place % bytes.byteLength
         const changed = bytes.subarray(0, at).filter(byte => byte === 10).byteLength + 1
         bytes[at]! ^= flip
-        // Changing the final newline leaves a torn entry, which the file reader handles instead.
+        // A change to the final newline is exempt below. It leaves a torn entry, which the file reader handles.
         const { problems } = examine(
           bytes
             .toString()

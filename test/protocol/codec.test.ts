@@ -240,7 +240,7 @@ describe('extension types', () => {
     })
     try {
       const message = hex(`dc00c8 d4724092a161a1620102 ${'400102'.repeat(199)}`)
-      // Control case: plain msgpackr compiles code for this message, so only our validation prevents that.
+      // Control case: show that plain msgpackr, without our validation, does compile code for this message.
       new Packr({ useRecords: false }).decode(message)
       expect(compiled).toBeGreaterThan(0)
       compiled = 0

@@ -29,8 +29,8 @@ describe('a node id', () => {
   })
 
   it('encodes node IDs according to the libp2p peer ID specification', () => {
-    // The public key is the Ed25519 test vector of libp2p's specs/peer-ids. Its ID is its identity multihash in
-    // base58btc.
+    // The public key is the Ed25519 test vector of libp2p's specs/peer-ids. The node ID is the key's identity
+    // multihash, encoded in base58btc.
     const publicKey = parsePublicKey('1ed1e8fae2c4a144b8be8fd4b47bf3d3b34b871c3cacf6010f0e42d474fce27e')
     expect(nodeIdOf(publicKey)).toBe(
       base58btc.encode(Uint8Array.of(0, 0x24, 8, 1, 0x12, 0x20, ...Buffer.from(publicKey, 'hex'))).slice(1),

@@ -25,7 +25,7 @@ import { nodeNumber, T0, unsigned } from '../membership/support.ts'
 
 /** An injected bug that the checks must detect. */
 export type Fault =
-  /** A restart forgets what was delivered. */
+  /** A restarted node forgets which events it has delivered. */
   | 'forgets'
   /** Events are delivered without waiting for their predecessors. */
   | 'disorder'

@@ -24,7 +24,7 @@ test('delivers every event exactly once and in order despite network faults and 
       expect(lost(run)).toBe(0)
     }),
     // Regression seed: the founding node forgets that it is the founder, so every node considers itself new and waits
-    // 30 s for a peer that is not.
+    // 30 s for an established peer.
     { numRuns: 25, examples: [[173102728]] },
   )
 }, 120_000)
@@ -35,7 +35,8 @@ test('reports events evicted during a long partition as lost, and delivers the r
     fc.property(fc.integer({ min: 1, max: 2 ** 30 }), seed => {
       const run = runEvents({ ...ROUGH, seed, cuts: 4, cutLength: 30_000, bounds: { count: 12, bytes: 8_192 } })
       gone += lost(run)
-      // Ignore events that never came: once every node has evicted an author's last events, none can detect the gap.
+      // Ignore events that never arrived: once every node has evicted an author's last events, no node can detect that
+      // they are missing.
       expect(run.broken.filter(sentence => !sentence.endsWith('never came'))).toEqual([])
     }),
     { numRuns: 25 },

@@ -1,4 +1,4 @@
-// Many seeded schedules of the membership simulator:
+// Runs many seeded schedules of the membership simulator:
 // `npm run sim:membership -- --schedules 1000 [--seed N] [--nodes N|MIN..MAX] [--fault NAME] [--go-on]`.
 // A run that finds a violation prints its seed; `--schedules 1 --seed THAT` replays it exactly.
 import { parseArgs } from 'node:util'

@@ -37,11 +37,11 @@ export interface SwarmWorldInit {
 export interface SwarmResult {
   /** The receivers' completion times in milliseconds, in ascending order. */
   readonly finished: readonly number[]
-  /** Bytes that the seed sent. */
+  /** The number of bytes that the seed sent. */
   readonly uploaded: number
   /** The time in milliseconds by which every chunk had reached at least one receiver. */
   readonly spread: number
-  /** Duplicate bytes received. */
+  /** The number of duplicate bytes received. */
   readonly twice: number
   /** The total number of messages that carried chunks. */
   readonly runs: number

@@ -13,8 +13,8 @@ import { gaugesOf } from './gauges.ts'
 import { faultsOf, growths, type Life, mib, minutes as minutesOf, type Sample } from './growth.ts'
 
 /**
- * One in this many daemons is never stopped. After a third of the run, the same number of other daemons stop being
- * killed or restarted, so that resource growth after a restart can be measured too.
+ * One in this many daemons is never killed or restarted. After a third of the run, a second set of the same size is
+ * exempted too, so that resource growth can also be measured in daemons that have restarted.
  */
 const SPARED = 4
 /** The maximum delay between actions, in milliseconds. */

@@ -1,7 +1,7 @@
 import { expect } from 'vitest'
 
-// By default, toEqual treats each byte as an object property, which takes seconds for a large array. Arrays that differ
-// still get the default comparison.
+// Speeds up toEqual for equal byte arrays. By default, it treats each byte as an object property, which takes seconds
+// for a large array. Arrays that differ still get the default comparison.
 expect.addEqualityTesters([
   (a, b) =>
     (a instanceof Uint8Array &&

@@ -151,7 +151,7 @@ export function installed(): string {
   }
 }
 
-/** The mirror that this machine's apt uses. Without one, debootstrap takes its default. */
+/** Returns the mirror that this machine's apt uses. If none is found, debootstrap uses its default mirror. */
 function mirror(): string[] {
   const said = spawnSync('apt-get', ['indextargets', '--format', '$(REPO_URI)', 'Created-By: Packages'], {
     encoding: 'utf8',

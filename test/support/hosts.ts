@@ -30,7 +30,10 @@ export interface Office {
   close(): void
 }
 
-/** Sets up a host from inside its namespaces. It has no name server, and finds the other hosts in /etc/hosts. */
+/**
+ * Returns the script that sets up a host from inside its namespaces. The host has no name server, and finds the other
+ * hosts in /etc/hosts.
+ */
 const bootScript = (dir: string, name: string, hostsFile: string): string => `
   hostname ${name}
   for path in /run /media /var/tmp; do mount -t tmpfs none $path; done

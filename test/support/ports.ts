@@ -1,5 +1,5 @@
 // Reserves ports for programs that bind later, or rebind after a restart. The kernel could give an ephemeral port to
-// another test meanwhile, so each test process reserves its own blocks below the ephemeral range.
+// another test meanwhile, so each test process reserves its own blocks of ports below the ephemeral range.
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
 

@@ -69,8 +69,8 @@ export class PretendDisk {
   }
 
   /**
-   * Simulates systemd-boot: picks the entry `chosen` if it exists, or else the best by tries left, sort-key and
-   * version. Decrements that entry's boot counter.
+   * Simulates systemd-boot. Picks the entry `chosen` if it exists, and otherwise ranks the entries by tries left,
+   * sort-key and version. Decrements the picked entry's boot counter.
    */
   bootByEntries(chosen?: string): { slot: Slot; options: string } {
     const entries = readdirSync(this.entries)

@@ -6,8 +6,8 @@ const ROOT = resolve(import.meta.dirname, '../..')
 const built = new Set<string>()
 
 /**
- * Bundles a TypeScript script for a child process, and returns the bundle's path. With tsx, each start would take
- * seconds.
+ * Bundles a TypeScript script for a child process, and returns the bundle's path. Running the script through tsx
+ * instead would take seconds at each start.
  */
 export function bundleScript(source: string): string {
   const bundle = join(ROOT, 'node_modules/.cache/scripts', `${relative(ROOT, source)}.mjs`)

@@ -26,7 +26,10 @@ export function storedChunks(dataDir: string): { good: number; names: Set<string
   return { good, names: new Set(lengths.keys()), wrong }
 }
 
-/** Flips a bit on disk in the chunk with the digest `wanted`, or by default in any chunk. Returns its digest. */
+/**
+ * Flips a bit on disk in the chunk with the digest `wanted`, or by default in any chunk. Returns the digest of the
+ * corrupted chunk.
+ */
 export function rotChunk(dataDir: string, wanted?: string): string {
   for (const name of readdirSync(join(dataDir, 'packs'))) {
     const path = join(dataDir, 'packs', name)

@@ -66,7 +66,7 @@ export function readHealthcheck(project: Project, name: string, service: Field):
   const interval = durationOf(health.get('interval')) ?? DEFAULT_INTERVAL_MS
   const timeout = durationOf(health.get('timeout')) ?? COMPOSE_TIMEOUT_MS
   const failures = Number(health.get('retries')?.text() ?? 0) || undefined
-  // Add `start_period` to the rollout deadline: fleetd has no such setting, but lets checks fail until the deadline.
+  // fleetd has no `start_period`, but tolerates failing checks until the rollout deadline, so extend that deadline.
   const needed = (durationOf(health.get('start_period')) ?? 0) + interval + DEADLINE_MARGIN_MS
   return {
     check:

@@ -1,4 +1,4 @@
-// Recognizes credentials, and replaces each with a marker, so that no later step can write or print its value.
+// Replaces each credential with a marker (a placeholder), so that no later step can write or print its value.
 import { parseBoolean } from '../../../protocol/input/text.ts'
 
 /** Matches a marker: a credential's index between two NULs. Input cannot imitate one, because NULs are rejected. */
@@ -9,7 +9,7 @@ export const WORD_BREAK = '\u2028'
 const SECRET_WORD = /(PASSWORD|PASSWD|PASSPHRASE|SECRETS?|TOKEN|CREDENTIALS?|(API|ACCESS|SECRET|APP|MASTER)KEY)$/
 const SHORT_SECRET_WORD = /^(PASS|PWD|PW|KEYS?|SALT|PEPPER|REQUIREPASS|MASTERAUTH)$/
 const SECRET_LAST_WORD = /^(AUTH|COOKIE)$/
-/** Matches the last word of a variable name that describes a credential but holds none, such as TTL in TOKEN_TTL. */
+/** Matches suffixes such as TTL in TOKEN_TTL, which show that a variable only describes a credential. */
 const DESCRIBING_WORD = new RegExp(
   '^(FILE|PATH|DIR|URL|URI|ENDPOINT|HOST|PORT|NAME|USER|USERNAME|TTL|LIFETIME|EXPIR.*|IN|MINUTES|SECONDS|HOURS|DAYS|' +
     'TIMEOUT|MIN|MAX|LENGTH|SIZE|LIMIT|TYPE|METHOD|ALGORITHM|ENCRYPTION|PREFIX|HEADER|ENABLED|PLUGIN|STDIN)$',

@@ -9,7 +9,7 @@ import { expandInShell, joinWords } from './shell.ts'
 
 type NameOf = (marker: string) => string
 
-/** Maps each `run` setting that is copied unchanged to its Compose key. */
+/** The `run` settings whose values are copied unchanged from Compose, each mapped to its Compose key. */
 const COMPOSE_KEYS: Readonly<Record<string, string>> = {
   user: 'user',
   stopSignal: 'stop_signal',

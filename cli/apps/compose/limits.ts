@@ -25,7 +25,7 @@ export function readResources(service: Field): Record<string, unknown> {
   return { memory: memory && memoryOf(memory), cpus: cpus && cpusOf(cpus) }
 }
 
-/** Converts the replica count. It is always explicit, since Compose defaults to one and fleetd to one per host. */
+/** Converts the replica count. Always sets a count, since Compose defaults to one and fleetd to one per host. */
 export function readPlacement(service: Field, keepsData: boolean): Pick<Service, 'placement' | 'leftOut'> {
   const deploy = service.get('deploy')
   const mode = deploy?.get('mode')

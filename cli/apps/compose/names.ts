@@ -13,8 +13,8 @@ const OTHER_VARIABLE = /(USER|NAME|DB|DATABASE|DRIVER|CONNECTION|CLIENT|DIALECT|
 const BEFORE_URL_HOST = /([a-z][a-z0-9+.-]*):\/\/(?:[^\s/]*@)?(?:[^\s/@]*,)?$/i
 const BEFORE_HOST = /(?:(?:host|hostname|server|addr|address|data source)=(?:tcp:)?|\s(?:-h|--[\w-]*host)\s)$/i
 /**
- * Matches text that, when it follows a service name, shows that the name is not used as a host name. The name is then a
- * URL's scheme or user, or part of an email address.
+ * Matches the text after a service name if the name is not used as a host name, but as a URL's scheme or user, or as
+ * part of an email address.
  */
 const AFTER_OTHER = /^(?:[\w+:]*:\/\/|[^\s/,]*@)/
 
@@ -80,7 +80,7 @@ function hostNames(services: readonly Service[], from: Service): Map<string, Ser
   return names
 }
 
-/** Rewrites clear references to other services and publishes the ports that they use. Flags unclear ones for review. */
+/** Rewrites references to other services, and publishes the ports used. Flags ambiguous references for review. */
 export function connect(services: readonly Service[]): void {
   for (const from of services) {
     const names = hostNames(services, from)

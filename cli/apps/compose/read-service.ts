@@ -97,8 +97,8 @@ function dependenciesOf(service: Field): Map<string, Field> {
 }
 
 /**
- * Reports `depends_on` entries that name a missing service or wait for a service to exit. Other entries only need the
- * services to be deployed in order, because `deploy` waits until each app is healthy.
+ * Reports `depends_on` entries that name a missing service or wait for a service to exit. Deploying the services in
+ * order satisfies all other entries, because `deploy` waits until each app is healthy.
  */
 function reviewDependencies({ dependsOn }: Service, services: readonly Service[]): void {
   for (const [other, field] of dependsOn) {

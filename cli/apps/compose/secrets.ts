@@ -3,7 +3,7 @@ import { secretName } from '../../../protocol/index.ts'
 import { type Credential, type Credentials, isMarker } from './credentials.ts'
 import type { Service } from './service.ts'
 
-/** Matches variables such as DB_USER that hold names. A name is not a secret, even if it equals a weak password. */
+/** Matches variables that hold a name, such as DB_USER. Their values stay public, even if a password is identical. */
 const NAME_VARIABLE = /(USER|NAME|DB|DATABASE)$/i
 
 export class Secrets {

@@ -20,7 +20,7 @@ interface Mount {
 export interface Storage {
   readonly volumes: string[]
   readonly writable: string[]
-  /** The volumes that outlive a container, by their source. */
+  /** The persistent volumes, keyed by source. */
   readonly kept: ReadonlyMap<string, Field>
 }
 

@@ -7,7 +7,7 @@ export interface Text {
   readonly value: string
   /** Where the value is defined, as `FILE:LINE`. */
   readonly place: string
-  /** The variables that the value refers to that are unset (`unset`) or were taken from the shell (`fromShell`). */
+  /** The referenced variables that are not set (`unset`), and those that came from the shell (`fromShell`). */
   readonly unset: readonly string[]
   readonly fromShell: readonly string[]
 }

@@ -1,4 +1,4 @@
-// Keeps supporting deploy files that rely on version 0.2's unpacking of package sources such as app.jar.
+// fleetctl 0.2 unpacked package sources such as app.jar. This module supports deploy files that still rely on that.
 import { realpath, stat } from 'node:fs/promises'
 import { basename, posix } from 'node:path'
 import type { RunSettings } from '../../../protocol/index.ts'

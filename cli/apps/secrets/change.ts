@@ -75,7 +75,7 @@ const describe = (deliveries: readonly SecretDelivery[], group: string): string[
       `the secret was withheld from ${names} (not invited to group ${group}); to grant access, set the secret again with ${hosts.map(host => `--allow-host ${host}`).join(' ')}`,
   })
 
-/** Finds the nodes that founded the fleet. They need explicit access to secrets, as their invite names no group. */
+/** Finds the fleet's founding nodes. Their invite names no group, so they must be granted secrets explicitly. */
 function foundersAmong(members: readonly MemberView[], { chain }: Authority): NodeId[] {
   const founders = Object.values(chain[0]!.body.groups).flatMap(({ genesisVoters }) => genesisVoters)
   return members.map(({ id }) => id).filter(id => founders.includes(id))

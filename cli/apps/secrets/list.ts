@@ -24,7 +24,7 @@ export async function list(context: Context, options: GroupOption): Promise<unde
   return
 }
 
-/** The newest version of each of a group's secrets. Names that are not set are left out. */
+/** Returns the newest version of each of a group's secrets, omitting secrets that are not set. */
 export async function secretVersions(
   { client }: Context,
   group: string,

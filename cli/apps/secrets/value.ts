@@ -40,8 +40,8 @@ export async function readValue(context: Context, name: string, { fromFile, raw 
 }
 
 /**
- * Decodes and validates a secret's value. Unless `isRaw`, strips a byte order mark and a single line's trailing
- * newline, which editors and `echo` add. Multi-line text keeps its final newline, because OpenSSH keys need it.
+ * Decodes and validates a secret's value. Unless `isRaw`, strips what editors and `echo` add: a byte order mark, and
+ * the newline after a one-line value. Multi-line values keep their final newline, because OpenSSH keys need it.
  */
 export function parseValue(bytes: Uint8Array, isRaw: boolean): string {
   const text = decodeText(bytes, isRaw)
@@ -65,8 +65,8 @@ function decodeText(bytes: Uint8Array, isRaw: boolean): string {
 }
 
 /**
- * Reads the file given to --from-file. Errors omit the path, because a user who mistakenly writes `--from-file "$(cat
- * key)"` passes the secret itself as the path.
+ * Reads the file given to --from-file. Errors omit the path, because it could be the secret itself, as in the mistaken
+ * `--from-file "$(cat key)"`.
  */
 async function readFile(path: string, signal: AbortSignal): Promise<Buffer | undefined> {
   try {

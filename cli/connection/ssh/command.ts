@@ -8,7 +8,7 @@ const WORD = /.{1,200}(?:\s|$)|.{1,200}/gsu
 const quote = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
 const octal = (character: string): string => `\\0${character.charCodeAt(0).toString(8).padStart(3, '0')}`
 
-/** A command line that runs `script` with sh and `args`, and means the same to sh, bash, zsh, csh, tcsh and fish. */
+/** Builds a command line that runs `script` under sh with `args`. It works in sh, bash, zsh, csh, tcsh and fish. */
 export function remoteCommand(script: string, args: readonly string[]): string {
   const command = `exec sh -c ${[script, 'fleetctl', ...args].map(quote).join(' ')}`
   const words = command.match(WORD)!.map(word => `'${word.replaceAll(UNPORTABLE, octal)}'`)

@@ -1,5 +1,5 @@
-// Reaches other hosts through the system's ssh, so that the user's configuration, agent and known hosts apply. It is
-// loaded on demand, and knows nothing of fleets.
+// Connects to other hosts through the system's ssh, so that the user's configuration, agent and known hosts apply. This
+// module is loaded on demand, and contains no fleet logic.
 export { addressOf, nameOf, parseSshTarget, type SshTarget } from './address.ts'
 export { READY, type RemoteScript, type SshOptions, startScript } from './process.ts'
 export { AS_ROOT } from './relay.ts'

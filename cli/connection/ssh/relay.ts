@@ -33,7 +33,10 @@ as_root() {
   sudo -n "$@"
 }`
 
-/** A script that starts the relay program $1 for the optional socket $2. Uses sudo only if the socket requires it. */
+/**
+ * A script that starts the relay. $1 is the relay program, and $2 is an optional path to the daemon's socket. Uses sudo
+ * only if the user cannot access the socket.
+ */
 export const START_RELAY = `${AS_ROOT}
 socket=$2
 if [ -z "$socket" ]; then

@@ -24,7 +24,7 @@ export function createTunnel(target: SshTarget, options: SshOptions): Tunnel {
     if (isClosed) throw new FleetError('unavailable', `the SSH connection to ${nameOf(target)} is closed`)
     const started = startScript(target, START_RELAY, [RELAY_PROGRAM, target.socket ?? ''], options)
     script = started
-    // When ssh exits, let the next request reconnect, unless no login has ever succeeded.
+    // When ssh exits, let the next request reconnect, but only if an earlier login succeeded.
     void started.ended.then(() => {
       if (hasWorked) session = undefined
     })

@@ -12,7 +12,7 @@ const MAX_MEMBERS = 16
 
 export const isDeb = (head: Buffer): boolean => head.toString('latin1').startsWith(`${MAGIC}debian-binary`)
 
-/** Copies the package's archive of files to `destination`. */
+/** Copies the package's data.tar.* member, which holds the files to install, to `destination`. */
 export async function extractDataArchive(deb: string, destination: string, signal: AbortSignal): Promise<void> {
   await pipeline(createReadStream(deb, await findData(deb)), createWriteStream(destination), { signal })
 }

@@ -46,8 +46,8 @@ export async function upgradeGroup(
 }
 
 /**
- * Returns whether the group's first upgrade has failed, and aborts that rollout unless a voter already did. A first
- * upgrade has no image to roll back to, so it would otherwise stay paused and block the next upgrade.
+ * Returns true if the group's first upgrade has failed, after aborting that rollout if no voter has done so yet. A
+ * first upgrade has no image to roll back to, so it would otherwise stay paused and block the next upgrade.
  */
 async function abortFailedFirstUpgrade(context: Context, signer: Signer, group: string): Promise<boolean> {
   const params = { group }

@@ -41,7 +41,7 @@ export function verdictOf(host: Host, target: Target, force: boolean): Verdict {
   if (!hasAgentLayer(host)) return isSameVersion ? 'current' : 'no-layer'
   if (hasOtherArchitecture(host, target)) return isSameVersion ? 'current' : 'other-architecture'
   if (force) return 'outdated'
-  // A packaged fleetd has no digest, so only its version can be compared.
+  // A fleetd installed from a package has no image digest, so only its version can be compared.
   if (digest === null && isSameVersion) return 'current'
   return isOlder(target.version, host.version) ? 'newer' : 'outdated'
 }

@@ -19,7 +19,8 @@ type Unnamed<T> = T extends unknown ? Omit<T, 'path'> : never
 
 /** Normalizes an archive entry's name to a relative path. The root becomes the empty string. */
 function pathOf(name: string): string {
-  // Reject huge names early, since all are kept in memory. The doubled limit allows for an added "./" or slash.
+  // Reject huge names early, because all names are kept in memory. Allow twice the path limit here, because the raw
+  // name may contain a "./" or slashes that are removed below.
   if (name.length > 2 * MAX_PATH_BYTES) assertPath(name, name)
   const parts = name.split('/').filter(part => part !== '' && part !== '.')
   if (name.startsWith('/') || parts.includes('..'))

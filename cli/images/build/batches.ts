@@ -4,7 +4,7 @@ import { CHUNK, POSITION_BYTES, UPLOAD_LIMITS } from '../../../protocol/index.ts
 const TARGET_MS = 2_000
 const MIN_BATCH_BYTES = CHUNK.target
 const KEEP_ALIVE_MS = UPLOAD_LIMITS.idleMs / 10
-/** The maximum number of concurrent requests. It lets the daemon receive, write and sync batches in parallel. */
+/** The maximum number of concurrent requests. With several, the daemon can receive, write and sync in parallel. */
 const MAX_IN_FLIGHT = 3
 
 /** Batches chunks into upload requests. Several requests can be in flight while the next batch is filled. */
@@ -37,7 +37,7 @@ export class Batches {
     this.#chunkBytes += length
   }
 
-  /** Keeps the upload from expiring while a long stretch of the content has nothing to send. */
+  /** Sends a request if none was sent recently, so that the upload does not expire while many chunks are skipped. */
   async keepAlive(): Promise<void> {
     if (performance.now() - this.#sentAt > KEEP_ALIVE_MS) await this.#flush()
   }

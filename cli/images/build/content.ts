@@ -12,7 +12,8 @@ export interface ContentBlob {
 /** The source content of an image, as read on the user's machine. */
 export type Content = {
   /**
-   * Warnings about what the image omits or handles unexpectedly. Only complete after the content has been read once.
+   * Warnings about files that are omitted or handled in a way that may surprise the user. The list is complete only
+   * after the content has been read once.
    */
   readonly warnings: readonly string[]
   /** Removes temporary files. */

@@ -8,7 +8,10 @@ import { FleetError } from '../../../protocol/errors.ts'
 export type ArchiveCompression = 'gzip' | 'zstd' | 'xz' | 'bzip2'
 
 const PIECE_BYTES = 64 * 1024
-/** The limit on empty decoder results per input piece. Each zstd frame, of at least 8 bytes, may produce one. */
+/**
+ * The maximum number of empty outputs from the zstd decoder for one piece of input. More means that the decoder is
+ * stuck, because each frame takes at least 8 bytes and yields at most one empty output.
+ */
 const MAX_EMPTY_RESULTS = PIECE_BYTES / 8 + 2
 
 /** Detects the compression format from a file's first bytes. */
@@ -80,9 +83,9 @@ async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
   }
   try {
     for (const piece of decoder.decodeStreaming(input())) {
-      // The decoder is synchronous. Without a turn of the event loop, Ctrl-C would wait for the whole file.
+      // Yield to the event loop: the decoder is synchronous, and would delay Ctrl-C until the file is decoded.
       if (piece.byteLength > 0) yield await setImmediate(piece)
-      // The library does not report a decoding error. It retries the same input forever, with no output.
+      // Detect a stuck decoder. On a decoding error, the library retries the same input forever instead of throwing.
       else if (++emptyResults > MAX_EMPTY_RESULTS) throw new Error('the zstd decoder stopped producing output')
     }
   } catch (cause) {

@@ -13,9 +13,9 @@ const PATIENCE_MS = 1_000
 const ignore = (): void => undefined
 
 /**
- * Uploads chunks while their tree is still being read, so that the real upload can skip them. It is only an
- * optimization, and never fails. Because the deploy may still be refused or unnecessary, it gives up on slow links and
- * never makes the daemon evict an image.
+ * Uploads chunks while their tree is still being read, so that the real upload can skip them. This is only an
+ * optimization, and never fails. The deploy may yet turn out to be refused or unnecessary, so the early upload gives up
+ * on slow links and never makes the daemon evict an image.
  */
 export class EarlyUpload {
   readonly #client: ApiClient

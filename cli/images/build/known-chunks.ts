@@ -23,9 +23,9 @@ export function recordOf(parts: readonly Part[], refs: readonly ChunkRef[]): Bui
 
 /**
  * Returns a function that finds the previous build's chunk at a byte offset, if the chunk's bytes are unchanged.
- * Offsets must not decrease between calls. Reuse is safe because a chunk's own bytes determine where it ends. The final
- * chunk ends with the content instead, but is safe too: it ends in a part that comes last in every build, such as the
- * tar end marker.
+ * Offsets must not decrease between calls. Reuse is safe because a chunk's own bytes determine where it ends. The
+ * exception is the final chunk, which is cut off by the end of the content. It can still be reused, because its last
+ * part, such as the tar end marker, comes last in every build.
  */
 export function knownChunks(previous: BuildRecord, parts: readonly Part[]): (position: number) => ChunkRef | undefined {
   const runs = unchangedRuns(previous, parts)

@@ -78,7 +78,8 @@ async function measureTree(
   } finally {
     await early?.close()
   }
-  // Do not cache small sources. Rereading them is faster, and their records would evict more useful ones.
+  // Do not cache small sources. Rereading them is faster than using the cache, and they would evict more useful
+  // entries.
   if (tree.size >= MIN_CACHED_BYTES) await cache?.save(recordOf(tree.parts, refs))
   return { refs, tree, cache }
 }
@@ -109,7 +110,7 @@ function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFiel
   return { ...fields, blobs: content.blobs.map(({ digest }, at) => [digest, sizeOf(parts[at]!.refs)]) }
 }
 
-/** The content of an image that the fleet has already, such as one that was pushed to any member's registry. */
+/** Like `measure`, for an image that the fleet already stores, such as one pushed to a member's registry. */
 export async function measureStored(context: Context, reference: string): Promise<Measured> {
   const found = await findImage(context, reference).catch((error: unknown) => {
     // A version is ambiguous if several groups have a release of it. If those releases all have the same files, the

@@ -5,7 +5,7 @@ import { plain, stamp } from '../../output/text.ts'
 import { readAuthority } from '../../trust/authority.ts'
 import { RENEW_RECOVERIES } from '../quorum.ts'
 
-/** Re-signs ledger recoveries whose signers were all removed, because hosts that join later would not accept them. */
+/** Re-signs the ledger recoveries that only former operators signed. Hosts that join later would reject them. */
 export async function renewRecoveries(context: Context, key: () => Promise<KeyPair>): Promise<void> {
   const { statements } = await context.client.call('GET /v1/recoveries/orphaned').catch((error: unknown) => {
     // fleetd 0.1 lacks this route, so treat `not-found` as an empty list.

@@ -2,7 +2,7 @@ import type { RolloutHistory } from '../../../protocol/index.ts'
 
 type Past = RolloutHistory['generations'][number]
 
-/** Detects from the history whether the newest rollout repeats the previous image. A 0.1 daemon does not report it. */
+/** Uses the history to detect a repeat (a rollout of the image already deployed), which a 0.1 daemon does not flag. */
 export function repeatInHistory({
   generations,
 }: RolloutHistory): { layer: string; earlier: Past['image'] | undefined } | undefined {

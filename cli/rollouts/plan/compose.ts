@@ -27,7 +27,7 @@ export interface PlanRequest {
   readonly expires?: number
   readonly maxUnavailable?: number | string
   readonly canary?: number
-  /** Total hosts upgraded by the end of each wave, as counts or percentages. */
+  /** The total number of hosts upgraded by the end of each wave, as a count or a percentage. */
   readonly waves?: readonly (number | string)[]
   readonly soak?: number
   readonly analysis?: number
@@ -51,7 +51,7 @@ const DEFAULTS = {
   soak: { canary: 0, rolling: 0, waves: 5 * 60_000, surge: 0, 'at-once': 0 },
   waves: ['1%', '10%', '50%', '100%'],
 } as const
-/** The default lifetime of a plan. One that is unfinished after a week was probably forgotten, and must not resume. */
+/** The default lifetime of a plan. A plan still unfinished after a week was probably forgotten, and must not resume. */
 const DEFAULT_EXPIRY_MS = 7 * 24 * 60 * 60_000
 /** The default lifetime of a plan for intermittent hosts, which may be offline for much longer than a week. */
 export const DEVICE_EXPIRY_MS = 90 * 24 * 60 * 60_000
@@ -63,7 +63,7 @@ export interface PlanContext {
   /** How many hosts run the app. Set for a restart, whose roster may list only some of them. */
   readonly appSize?: number | undefined
   readonly now: Millis
-  /** A member's value of a tag. */
+  /** Returns a function that looks up the value of `tag` on a member. */
   readonly tagOf: (tag: string) => (node: NodeId) => string | undefined
   readonly classOf: (node: NodeId) => string | undefined
 }
@@ -195,7 +195,8 @@ function assertSurges({ layer, roster }: RolloutDraft): void {
  */
 function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy, context: PlanContext): number {
   const size = draft.roster.length
-  // The plan's budget becomes the app's, so restarting a few hosts must not shrink it to their number.
+  // The app keeps this plan's budget afterwards, so a restart of a few hosts must not cap the budget at the roster
+  // size.
   const most = Math.max(size, (context.appSize ?? 0) - 1)
   const allowed = budgetOf(context.policy, draft.group, context.groupSize) ?? most
   if (strategy === 'at-once') {

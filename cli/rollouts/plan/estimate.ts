@@ -34,7 +34,10 @@ export function estimate(plan: Plan, now: Millis): Estimate {
   }
 }
 
-/** The number of sequential batches in a stage, limited by the budget and by the zone cap in the largest zone. */
+/**
+ * Returns the number of sequential batches that a stage needs. The budget limits each batch, and so does the per-zone
+ * limit, applied to the largest zone.
+ */
 function roundsOf({ maxUnavailable, zones }: Plan, begin: number, end: number): number {
   const byBudget = Math.ceil((end - begin) / maxUnavailable)
   if (zones === null) return byBudget

@@ -77,7 +77,7 @@ export function alreadyDown({ maxUnavailable }: Plan, down: RolloutDraft['down']
   }`
 }
 
-/** Zones of several hosts that could be down entirely within the budget. Empty if there is only one zone. */
+/** Lists the multi-host zones whose hosts the plan could all take down at once. Empty if there is only one zone. */
 function zonesAtRisk({ maxUnavailable, zones }: Plan, { roster }: RolloutDraft): [string, number][] {
   const counts = new Map<string, number>()
   for (const { zone } of roster) counts.set(zone, (counts.get(zone) ?? 0) + 1)

@@ -151,7 +151,7 @@ export async function submitPolicy(context: Context, signed: Statement<Policy>, 
   context.show(view, () => `policy ${view.policy.version} is in force here, and is spreading to the other members`)
 }
 
-/** Re-signs revocations whose signers were all removed, because hosts that join later would not accept them. */
+/** Re-signs the revocations that only former operators signed. Hosts that join later would reject them. */
 async function renewRevocations(
   context: Context,
   { fleet, policy }: Pick<PolicyView, 'fleet' | 'policy'>,

@@ -12,7 +12,7 @@ import {
   submitPolicy,
 } from './apply.ts'
 
-/** Adds a signature to a policy saved by another operator. The last required signature submits it. */
+/** Adds a signature to a policy saved by another operator, and submits the policy once it has enough signatures. */
 export async function policyApprove(
   context: Context,
   file: string,

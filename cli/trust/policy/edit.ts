@@ -27,7 +27,7 @@ export async function policyEdit(context: Context, options: PolicyApplyOptions &
   else
     await applyPolicyFile(context, file, { ...options, after: authority.chain.at(-1)!.id }).catch((error: Error) => {
       const next =
-        toFleetError(error).code === 'conflict' ? 'policy edit, and redo your changes' : `policy apply ${file}`
+        toFleetError(error).code === 'conflict' ? 'policy edit  # then redo your changes' : `policy apply ${file}`
       context.terminal.stderr.write(`your edits are saved in ${file}; continue with: fleetctl ${next}\n`)
       throw error
     })

@@ -35,7 +35,7 @@ export type PolicyFile = z.output<typeof policyFileSchema>
 export const readPolicyFile = (context: Context, file: string): Promise<PolicyFile> =>
   readYaml(context, file, policyFileSchema)
 
-/** Formats a policy for editing and `readPolicyFile`. First voters are omitted, because they cannot be changed. */
+/** Formats a policy as an editable file for `readPolicyFile`. Omits the initial voters, which cannot be changed. */
 export function formatPolicyFile(policy: Policy): string {
   const { version, operators, threshold, publishers, deployers = [], pushes, signedOrders, groups } = policy
   const budgets = Object.fromEntries(

@@ -3,7 +3,7 @@ import { formatDuration } from '../../../protocol/input/duration.ts'
 import type { Context } from '../../context.ts'
 import { fields } from '../../output/table.ts'
 
-/** One deployer entry of a policy on one line. */
+/** Formats one of a policy's deployer entries as a single line. */
 export const grantText = ({ key, apps, groups, secrets }: Deployer): string =>
   `${key} deploys ${apps.join(', ')} to ${groups.join(', ')}; ${secrets.length === 0 ? 'no secrets' : `secrets ${secrets.join(', ')}`}`
 

@@ -1,5 +1,5 @@
-// Preserves policy fields from newer fleetd versions. A policy file cannot contain them, so every edit copies them
-// over.
+// Preserves the policy fields that newer fleetd versions added. The editable policy file cannot contain them, so every
+// edit copies them from the current policy.
 import { isDeepStrictEqual } from 'node:util'
 import {
   type Deployer,

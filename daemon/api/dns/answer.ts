@@ -8,8 +8,8 @@ export const ZONE = 'fleet'
 /** The TTL of every record. It is zero because answers change with health, so resolvers must not cache them. */
 const TTL = 0
 /**
- * The maximum records in a response, which bounds the work for one query. This many addresses fit into the 4,800 bytes
- * that musl reads over TCP.
+ * The maximum number of records in a response, which bounds the work for one query. This many addresses fit into the
+ * 4,800 bytes that musl reads over TCP.
  */
 const MAX_ANSWERS = 256
 

@@ -13,16 +13,16 @@ import { encodeCompressed, HEADER_BYTES } from './compress.ts'
 /** The maximum size of a UDP response to a client without EDNS (RFC 1035, 4.2.1). */
 const MIN_UDP_BYTES = 512
 /**
- * The maximum response size per transport. 1,232 bytes avoid IP fragmentation (DNS flag day 2020). Loopback allows
- * more, because fragmentation is harmless there.
+ * The maximum response size per transport. The UDP limit of 1,232 bytes avoids IP fragmentation (DNS flag day 2020).
+ * The limit on loopback is higher, because fragmentation is harmless there.
  */
 const MAX_BYTES = { udp: 1232, 'local-udp': 8192, tcp: 65_535 }
 export type Transport = keyof typeof MAX_BYTES
-/** The largest query packet that is parsed. A name has at most 255 bytes. */
+/** The maximum size of a query packet. It is ample, because a DNS name has at most 255 bytes. */
 export const MAX_QUERY_BYTES = 1024
 const QUERY_BITS = 0x0100 // The RD bit, which is copied into the response (RFC 1035, 4.1.1).
 
-/** Builds the response to a packet. Returns undefined for responses, and for packets that are too short or too long. */
+/** Builds the response to a query. Returns undefined if the packet is itself a response, too short or too long. */
 export function respond(
   packet: Uint8Array,
   transport: Transport,
@@ -74,10 +74,10 @@ export function respond(
 }
 
 /**
- * Decides whether a partial answer gets the TC (truncated) bit. It does, except for A and AAAA queries with EDNS.
- * HAProxy always uses EDNS, and discards A and AAAA answers with TC without retrying, though it accepts SRV answers
- * with TC. Other clients handle the bit: nginx and glibc (both without EDNS) and Go retry over TCP, and musl before
- * 1.2.4 uses the partial answer.
+ * Whether to set the TC (truncated) bit on a partial answer. It is set except for A and AAAA queries with EDNS. The
+ * exception is for HAProxy, which always uses EDNS and discards A and AAAA answers with TC without retrying, though it
+ * accepts SRV answers with TC. Other clients handle the bit: nginx and glibc (both without EDNS) and Go retry over TCP,
+ * and musl before 1.2.4 uses the partial answer.
  */
 const wantsTruncation = ({ type }: Question, hasEdns: boolean): boolean => !hasEdns || (type !== 'A' && type !== 'AAAA')
 

@@ -13,8 +13,8 @@ export interface DnsRateLimits {
 }
 
 /**
- * Limits queries per client and in total, so that one client cannot starve the others. Loopback has only the total
- * limit: a local resolver queries for the whole host, and local users are trusted with more than DNS anyway.
+ * Limits queries per client and in total, so that one client cannot starve the others. Loopback clients are exempt from
+ * the per-client limit: a local resolver queries on behalf of the whole host, and local users are already trusted.
  */
 export function createRateLimiter({ each, all, maxClients }: DnsRateLimits): {
   take(now: Millis, address: string): boolean

@@ -16,7 +16,7 @@ import type { Reboots } from '../../rollout/index.ts'
 import { assertNotFromAPage, loadFastify } from '../http/index.ts'
 
 const MAX_BODY_BYTES = 4 * 1024
-/** The time limit for a request. It is shorter than clients' timeouts, so that they get an explicit error and retry. */
+/** The time limit for a request. It is below clients' own timeouts, so a client gets an explicit error and retries. */
 const REQUEST_TIMEOUT_MS = 10_000
 
 const bodySchema = z.object({
@@ -36,7 +36,7 @@ export interface FleetLockInit {
 export interface FleetLock {
   /** Exposed so that tests can inject requests. */
   readonly app: FastifyInstance
-  /** Listens on a loopback `HOST:PORT` and returns it with the bound port. Throws `unavailable` on failure. */
+  /** Listens on a loopback `HOST:PORT`, and returns the bound address. Throws `unavailable` on failure. */
   listen(address: string): Promise<string>
   close(): Promise<void>
 }

@@ -16,7 +16,7 @@ export interface Access {
 
 export interface AccessInit {
   readonly tokenFile: string
-  /** Set both or neither. If unset, a certificate and key are generated in `directory`. */
+  /** Set both `certFile` and `keyFile`, or neither. If unset, a certificate and key are generated in `directory`. */
   readonly certFile: string | undefined
   readonly keyFile: string | undefined
   readonly directory: string

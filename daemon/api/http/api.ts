@@ -61,7 +61,7 @@ export function createApi(init: ApiInit): Api {
   let app: Promise<App> | undefined
   /** Handles a request. The routes are loaded on first use, because most daemons get no request for hours. */
   const answer = (request: IncomingMessage, response: ServerResponse, caller: Caller): void => {
-    // Do not import the routes while file descriptors are short: Node.js never retries a failed import.
+    // Do not import the routes while few file descriptors are free, because Node.js never retries a failed import.
     if (app === undefined && !hasFreeDescriptors(DESCRIPTORS_TO_LOAD))
       return refuse(response, new FleetError('unavailable', 'fleetd is out of file descriptors; try again'))
     app ??= loadApp(init)
@@ -135,7 +135,7 @@ export function createApi(init: ApiInit): Api {
 /** How a listener is created and how it authenticates requests. */
 interface ListenerKind {
   create(): Server | TlsServer
-  /** Throws if the request is refused. Returns the caller's key if it is limited to a deployer's routes. */
+  /** Authenticates a request, or throws. Returns the caller's key if it is a deployer key, which has limited access. */
   admit(request: IncomingMessage): PublicKey | undefined
   /** The prefix of the reported address. */
   readonly scheme: '' | 'https://'

@@ -222,8 +222,8 @@ const WAIT = /(?:^|[,;\s])wait=(\d{1,5})(?:$|[,;\s])/
 const RESPONSE_SHARE = 0.15
 
 /**
- * Aborts when the caller disconnects, or shortly before its timeout so that it still receives an error such as
- * `no-quorum`.
+ * Returns a signal that aborts when the caller disconnects. It also aborts shortly before the caller's timeout, so that
+ * the caller still receives a specific error such as `no-quorum`.
  */
 function deadlineSignal(request: FastifyRequest, reply: FastifyReply): AbortSignal {
   const [, seconds] = WAIT.exec(String(request.headers.prefer ?? '')) ?? []

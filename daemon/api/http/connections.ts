@@ -4,8 +4,8 @@ import type { Server, Socket } from 'node:net'
 /**
  * Limits an HTTP server to `limit` connections by closing an old one for each new one, so that a client that leaks
  * connections cannot lock out the others. It evicts the oldest idle connection, or else the oldest with only GET
- * requests, such as a stream. `sparesBusy` protects connections with a request in progress; set it where
- * unauthenticated clients can connect.
+ * requests (such as a stream), or else the oldest of all. `sparesBusy` protects connections with a request in progress;
+ * set it where unauthenticated clients can connect.
  */
 export function evictBeyond(server: Server, limit: number, { sparesBusy }: { readonly sparesBusy: boolean }): void {
   /** Maps each open connection, oldest first, to its requests in progress. */

@@ -59,8 +59,8 @@ export async function ownImage(
 }
 
 /**
- * Throws unless the manifest is a release of one of the deployer's apps. Otherwise a deployer could take one of another
- * app's version names, even with an upload that is never signed.
+ * Throws unless the manifest is a release of one of the deployer's apps. Otherwise a deployer could occupy another
+ * app's `name:version`, even with an upload that is never signed.
  */
 export function assertOwnRelease(scope: DeployerScope, bytes: Uint8Array): void {
   const manifest = openManifest(bytes, sha256(bytes))
@@ -70,8 +70,8 @@ export function assertOwnRelease(scope: DeployerScope, bytes: Uint8Array): void 
 }
 
 /**
- * Throws unless the source image belongs to one of the deployer's apps, because a release can read the files that it
- * reuses. For a registry image, the app is the last segment of the repository name.
+ * Throws unless the image on which a release is based belongs to one of the deployer's apps, because the release's
+ * program can read that image's files. For a registry image, the app is the last segment of the repository name.
  */
 export const assertOwnSource = (scope: DeployerScope, manifest: Manifest): void =>
   scope.demandImage({ ...manifest, name: manifest.name.split('/').at(-1)! })
@@ -93,7 +93,7 @@ export async function assertSigner<T>(
 
 type Guard = <U>(update: (value: U) => Promise<void>) => (value: U) => Promise<void>
 
-/** Runs a stream and repeats the access check `demand` before each update. If it throws, its error ends the stream. */
+/** Runs a stream, and calls the access check `demand` before each update. An error from `demand` ends the stream. */
 export async function whileAllowed<R>(
   demand: () => void,
   signal: AbortSignal,

@@ -57,7 +57,7 @@ async function listenUnix(server: Server, path: string): Promise<string> {
   await removeStale(path)
   // listen() binds synchronously, so with this umask the socket is never open to other users.
   await started(server, `unix:${path}`, '--api', () => {
-    // No stricter than 077: the umask is process-wide, and an image being unpacked must keep its execute bits.
+    // Use no stricter umask than 077: it is process-wide, and files being unpacked meanwhile need their execute bits.
     const mask = process.umask(0o077)
     try {
       server.listen(path)

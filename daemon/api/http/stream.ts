@@ -1,7 +1,10 @@
 import type { ServerResponse } from 'node:http'
 import { FleetError, HTTP_STATUS, PROBLEM_TYPE, toFleetError, toProblem } from '../../../protocol/index.ts'
 
-/** How long to wait for a first event before sending the headers. Until then, an error is a plain HTTP status. */
+/**
+ * How long to delay the headers while waiting for the first event. Until they are sent, an error can still be reported
+ * as an HTTP status.
+ */
 const HEADERS_DELAY_MS = 1_000
 /** The minimum time between updates of a lossy stream. The newest update is always delivered. */
 const UPDATE_INTERVAL_MS = 100
@@ -13,7 +16,7 @@ const MAX_BACKLOG_BYTES = 4 * 1024 * 1024
 const DRAIN_TIMEOUT_MS = 10_000
 
 export interface StreamOptions {
-  /** Every update is written, none skipped. */
+  /** If set, every update is sent, even to a slow reader. */
   readonly lossless?: boolean
   /** The event id of an update or result, for callers that resume. Defaults to a counter. */
   readonly idOf?: (data: unknown) => number | undefined

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream'
 import { FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
 
 const PATH = /^\/v1\/run\/([A-Za-z0-9._-]{1,128})$/
-/** The TCP keep-alive delay. Without it, a remote command would keep running long after its client lost the network. */
+/** The TCP keep-alive delay. Without keep-alive, a remote command would run on long after its client went offline. */
 const KEEP_ALIVE_MS = 15_000
 
 /** Connects to the requested node, and returns a function that attaches the client's stream to that connection. */

@@ -5,8 +5,8 @@ import { run } from './push-chunker.job.ts'
 /** How long the idle thread waits for more work before it exits. A push is a series of requests with gaps. */
 const LINGER_MS = 2_000
 /**
- * The maximum upload buffers sent to the thread at once. Small batches leave the thread waiting for messages, and large
- * ones leave the store waiting for chunks.
+ * The maximum number of upload buffers sent to the thread at once. Small batches leave the thread waiting for messages,
+ * and large ones leave the store waiting for chunks.
  */
 const BATCH_WINDOWS = 4
 

@@ -39,8 +39,8 @@ export const pushedAs = ({ manifest, sha512 }: Pushed): OciDigest =>
   sha512 === undefined ? `sha256:${manifest}` : `sha512:${sha512}`
 
 /**
- * The key under which a push record stores a manifest's `subject`. A sha512 digest is itself hashed, because the
- * subject need not exist and its SHA-256 may be unknown.
+ * Returns the key under which a push record stores a manifest's `subject`. For a sha512 digest, the key is the SHA-256
+ * of the digest string, because the subject need not exist and so its own SHA-256 may be unknown.
  */
 export const subjectKeyOf = (subject: OciDigest): Digest =>
   algorithmOf(subject) === 'sha256' ? (hexOf(subject) as Digest) : sha256(Buffer.from(subject))

@@ -24,8 +24,8 @@ export interface HeldManifest {
 export function expiredOf<T extends HeldManifest>(all: readonly T[], keep: number, now: number): T[] {
   const dependants = dependantsOf(all)
   const dependent = new Set([...dependants.values()].flat())
-  // An unreadable image may be an index that lists other manifests. If there is one, keep every manifest that was
-  // pushed by digest.
+  // If any image is unreadable, keep every manifest that was pushed by digest, because that image may be an index that
+  // lists them.
   const isUnsure = all.some(({ content }) => content === undefined)
   const mayBeListed = (each: T): boolean =>
     each.cameByDigest && (isUnsure || (!dependent.has(each) && now - each.at < INDEX_GRACE_MS))

@@ -12,7 +12,7 @@ const LEARN_TIMEOUT_MS = 5_000
 
 /** The value of `--oci-keep`, and the callbacks needed to enforce it. */
 export interface ExpiryPolicy {
-  /** Untagged manifests to keep in each repository. */
+  /** The number of untagged manifests to keep in each repository. */
   readonly keep: number
   /**
    * Returns a predicate for the images that hosts run or that a rollout or rollback may install. Returns undefined
@@ -79,7 +79,10 @@ export class Expiry {
     })
   }
 
-  /** Fetches the repository's unknown image manifests: an index pushed elsewhere may list manifests pushed here. */
+  /**
+   * Fetches the repository's image manifests that this node lacks. They are needed because an index pushed to another
+   * node may list manifests that were pushed to this one.
+   */
   private async learnImages(repository: string): Promise<void> {
     const { pushes, images, signal } = this.init
     const all = new Set(pushes.of(repository).map(({ body }) => body.pushed.image))
@@ -92,8 +95,8 @@ export class Expiry {
     const isTag = ({ body }: LivePush): boolean => !body.reference.includes(':')
     const tags = live.filter(isTag)
     const tagged = new Set(tags.map(({ body }) => body.pushed.manifest))
-    // A manifest has a push record for its digest and one for each tag. Prefer the digest's record, and use a tag's
-    // record until it arrives.
+    // A manifest has one push record for its digest and one for each tag. Prefer the digest's record, but fall back to
+    // a tag's record if the digest's has not arrived yet.
     const records = new Map(
       [...tags, ...live.filter(push => !isTag(push))].map(({ body }) => [body.pushed.manifest, body]),
     )

@@ -53,7 +53,7 @@ export interface Library {
   resolve(repository: string, reference: string): LivePush | undefined
   /** True if the blob is complete on this disk, or a reachable member has its image. */
   isAvailable(blobAt: BlobLocation): boolean
-  /** Streams the bytes from `start` up to, excluding, `end`. A full read verifies the digest before the last chunk. */
+  /** Streams the byte range [start, end). A read of the whole blob verifies the digest before its last chunk. */
   read(blobAt: BlobLocation, start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array>
   /** Fetches the blob's missing chunks. */
   fetch(blobAt: BlobLocation, signal: AbortSignal): Promise<void>
@@ -118,7 +118,7 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     return findHere(blob, among)
   }
 
-  /** Fetches the segment of the blob that contains a chunk, unless it is complete here. */
+  /** Fetches the blob segment that contains `chunk`, unless this node already has the whole segment. */
   const fetchSegment = async ({ image, span }: BlobLocation, chunk: number, signal: AbortSignal): Promise<void> => {
     const part = segmentOf(span, chunk)
     if (isHere({ image, span: { ...span, ...part } })) return

@@ -188,7 +188,7 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
   }
 }
 
-/** Lists each blob once, in order, with its sha512 digest as an alias if a manifest uses that. */
+/** Lists each blob once, in order. If a manifest refers to a blob by sha512, that digest becomes the blob's alias. */
 function distinct(named: ReadonlyMap<OciDigest, OciBlob>): OciBlob[] {
   const blobs = new Map<Digest, OciBlob>()
   for (const [name, { digest, refs }] of named)

@@ -11,7 +11,7 @@ import { page } from './pages.ts'
 import { parseRange } from './ranges.ts'
 import { type Staging, sizeOf } from './staging.ts'
 
-/** The page size for referrers. Each one is a manifest that may have to be fetched from a peer. */
+/** The page size for referrers. It is limited because each referrer may have to be fetched from a peer. */
 const MAX_REFERRERS = 100
 /** Content addressed by digest never changes, so it may be cached for a year. */
 const CACHE_FOREVER = 'max-age=31536000, immutable'

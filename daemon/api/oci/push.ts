@@ -10,7 +10,7 @@ import { uploadRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
 import type { BlobUpload, BlobUploads, UploadBody } from './uploads.ts'
 
-/** The maximum number of tags that one push may set, because every member stores a record for each tag. */
+/** The maximum number of tags that one push may set. It is limited because every member stores a record per tag. */
 const MAX_TAG_PARAMETERS = 32
 
 export interface PushInit {

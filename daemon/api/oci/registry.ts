@@ -44,7 +44,7 @@ export interface RegistryInit {
 export interface Registry {
   /** Exposed so that tests can inject requests. */
   readonly app: FastifyInstance
-  /** Listens on a loopback `HOST:PORT` and returns it with the bound port. */
+  /** Listens on a loopback `HOST:PORT`, and returns the bound address. */
   listen(address: string): Promise<string>
   close(): Promise<void>
 }

@@ -41,7 +41,7 @@ export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry |
   return registry
 }
 
-/** Records pushes to, and deletes from, this registry in the audit log. */
+/** Wraps `pushes` so that this registry's pushes and deletions are recorded in the audit log. */
 const auditedPushes = (pushes: Pushes, audit: Audit, by: string): Pushes => ({
   ...pushes,
   async publish(push) {

@@ -24,7 +24,7 @@ export interface Staging {
   get(name: OciDigest): OciBlob | undefined
   /** Durably records a blob whose chunks are stored, and protects them from garbage collection. */
   add(name: OciDigest, blob: OciBlob): Promise<void>
-  /** Streams the bytes from `start` up to, excluding, `end`. */
+  /** Streams the byte range [start, end). */
   read(refs: readonly ChunkRef[], start: number, end: number): AsyncGenerator<Uint8Array>
   remove(name: OciDigest): Promise<void>
   /** The total size of all staged blobs. */

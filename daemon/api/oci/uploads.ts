@@ -53,7 +53,8 @@ export interface BlobUploads {
   /** Appends a body, which must start at the upload's end. If the client disconnects, the received part is kept. */
   append(upload: BlobUpload, incoming: UploadBody): Promise<void>
   /**
-   * Appends the final body and durably stages the blob. On a mismatch, drops the upload and throws `DIGEST_INVALID`.
+   * Appends the final body and durably stages the blob. If the content does not match the digest `name`, drops the
+   * upload and throws `DIGEST_INVALID`.
    */
   finish(upload: BlobUpload, name: OciDigest, incoming: UploadBody): Promise<void>
   cancel(upload: BlobUpload): Promise<void>
@@ -161,7 +162,7 @@ export function createUploads(
         }
       } catch (error) {
         if (error instanceof OciError) throw error
-        // End normally, so that the received part is kept.
+        // End the stream without throwing, so that the bytes received so far are stored.
         interruption = error as Error
       } finally {
         session.isReceiving = false

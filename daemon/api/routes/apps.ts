@@ -64,9 +64,9 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     signal: AbortSignal,
   ): Promise<Verdict> {
     const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
-    // Whether the host can be skipped now and update itself later. It cannot for a restart, which applies only to the
-    // plan's roster. It also cannot for an app with replicas, because a new replica must be healthy before the old one
-    // stops.
+    // Whether the host can be skipped now and update itself later. That is not possible for a restart, which applies
+    // only to the plan's roster. Nor is it possible for an app with replicas, because a new replica must be healthy
+    // before the old one stops.
     const catchesUp = member.features.includes('converge') && !question.restart && !hasReplicas
     if (!isReachable(member))
       return {
@@ -215,7 +215,7 @@ function withoutAnswer({ code, message }: FleetError, mayLeaveOut: boolean): Omi
   return { problem: null, notes, ...(mayLeaveOut ? { leftOut: 'out-of-range' } : {}) }
 }
 
-/** Whether a member may accept releases. Assumed for fleetd 0.2, which does not announce this. */
+/** Whether a member may accept releases. fleetd 0.2 does not announce that feature, so it is assumed to have it. */
 const mayRunReleases = (member: MemberSnapshot): boolean =>
   canBeAsked(member) && (member.features.includes(RUNS_RELEASES) || !readsAppLedger(member))
 

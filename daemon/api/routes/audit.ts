@@ -10,7 +10,7 @@ interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'auditor'>
 }
 
-/** Routes for audit logs. Without a node, they read the local log and verify the logs of all live members. */
+/** Routes for audit logs. If no node is given, reads use the local log, and verification covers all live members. */
 export function auditHandlers({ cluster }: Deps) {
   const { auditor } = cluster
   const { self } = cluster.network

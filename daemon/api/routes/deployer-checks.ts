@@ -1,4 +1,5 @@
-// Checks for deployer keys. They reject early what hosts would reject later, so that it cannot block a group.
+// Checks for deployer keys. They reject at submission a statement that hosts would reject later, so that the statement
+// cannot block a group.
 
 import {
   assertMayRun,

@@ -5,7 +5,7 @@ import type { Images } from '../../images/index.ts'
 import type { ImageDeps } from '../deps.ts'
 
 const LOOKUP_TIMEOUT_MS = 30_000
-/** How long to wait for a member to offer an image. The offer of a new image takes a while to spread. */
+/** How long to wait for a member to advertise that it has an image. News of a new image takes a while to spread. */
 const OFFER_TIMEOUT_MS = 30_000
 /** The delay between polls for an offer: a share of the time waited so far, within bounds. */
 const OFFER_POLL = { share: 0.1, minMs: 10, maxMs: 250 } as const

@@ -63,7 +63,7 @@ export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signa
   return { fleet: cluster.trust.demand().fleet, reached, failed }
 }
 
-/** Parses an invite token. An expired token is also logged and reported to `fleetctl doctor`, as a refused join is. */
+/** Parses an invite token. Treats an expired token like a refused join: logs it and reports it to `fleetctl doctor`. */
 function readToken(cluster: MemberActionDeps['cluster'], text: string): InviteToken {
   try {
     return parseToken(text, wallClock())

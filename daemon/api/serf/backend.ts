@@ -46,7 +46,7 @@ export interface SerfBackend {
   members(): readonly MemberSnapshot[]
   /** Joins through member addresses or invite tokens. Returns how many members were reached, and throws if none was. */
   join(addresses: readonly string[], signal: AbortSignal): Promise<number>
-  /** Passes the user events from before this node joined to handlers and listeners, in the background. */
+  /** Replays the user events that were sent before this node joined. Handlers and listeners get them asynchronously. */
   replay(): void
   /** Leaves the fleet gracefully. */
   leave(): Promise<void>

@@ -13,7 +13,7 @@ export interface Gate {
   open(): boolean
 }
 
-/** Creates the handshake and authentication state for one client. Without a `token`, it need not authenticate. */
+/** Creates the handshake and authentication state for one client. Authentication is required only if `token` is set. */
 export function createGate(token: string | undefined): Gate {
   let hasHandshake = false
   let isAuthenticated = token === undefined

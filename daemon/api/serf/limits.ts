@@ -10,7 +10,7 @@ export const SERF_LIMITS = {
   message: 128 * 1024,
   /** The maximum nesting depth of arrays and maps. The protocol needs only 2. */
   depth: 4,
-  /** The maximum unread output per client. A client that exceeds it is disconnected. */
+  /** The maximum number of unread output bytes per client. A client that exceeds it is disconnected. */
   queued: 4 * 1024 * 1024,
   /** The maximum number of event streams per client. */
   streams: 64,

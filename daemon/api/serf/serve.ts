@@ -48,7 +48,7 @@ export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<Ser
   return rpc
 }
 
-/** Implements Serf's commands on the daemon. Those that need a fleet throw `unclaimed` until it has joined one. */
+/** Implements Serf's commands. Those that need a fleet throw `unclaimed` until the daemon has joined one. */
 function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
   const { node: self, cluster } = init
   const { queries, eventBus } = cluster
@@ -85,7 +85,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
     },
     stop: () => self.requestStop({ leave: true }),
     async forceLeave(node, prune) {
-      // Unlike fleetctl, Serf takes no prefixes: a script that names web1 must not dismiss web10.
+      // Require an exact name or id, as Serf does. With fleetctl's prefix matching, `web1` could mark `web10` as left.
       const all = members().members()
       if (!all.some(({ id, name }) => name === node || id === node))
         throw new FleetError('not-found', `no member ${JSON.stringify(node)}; see "fleetctl members"`)

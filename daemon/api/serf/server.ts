@@ -23,7 +23,7 @@ export interface SerfRpcInit {
   readonly log: Logger
 }
 
-/** Serves Serf's RPC protocol, version 1. Throws `unavailable` when it cannot listen there. */
+/** Serves Serf's RPC protocol, version 1. Throws `unavailable` if it cannot listen on `host` and `port`. */
 export async function createSerfRpc({ host, port, token, backend, log }: SerfRpcInit): Promise<SerfRpc> {
   const clients = new Set<Promise<void>>()
   const stopping = new AbortController()

@@ -94,8 +94,8 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
   } finally {
     clearTimeout(handshakeTimer)
     stopping.removeEventListener('abort', end)
-    // The client gets to close first. If a reply and the end of the stream arrive together, Serf's client picks one of
-    // them at random, and may report "client closed" instead of the reply.
+    // Let the client close the connection first. If a reply and the end of the stream arrive together, Serf's client
+    // picks one of them at random, and may report "client closed" instead of the reply.
     closeSoon()
     for (const endStream of client.streams.values()) endStream()
     client.monitor?.end()

@@ -2,7 +2,7 @@ import type { BusEvent } from '../../cluster/event-bus.ts'
 import { SERF_LIMITS } from './limits.ts'
 import { memberRecord } from './members.ts'
 
-/** One of the types of a `stream` command: `member-join`, `user`, `user:deploy`, `query:load`, `*`. */
+/** One event filter of a `stream` command, such as `member-join`, `user`, `user:deploy`, `query:load` or `*`. */
 export interface EventFilter {
   readonly type: string
   /** The name of the user event or query. Undefined matches any. */
@@ -45,7 +45,7 @@ function nameOf(notice: BusEvent): [type: string, name: string | undefined] {
   }
 }
 
-/** The record that a stream sends. `idOf` numbers a query, so that the client can respond to it. */
+/** Builds the stream record for an event. `idOf` assigns an id to a query, so that the client can respond to it. */
 export function recordOf(
   notice: BusEvent,
   idOf: (query: Extract<BusEvent, { type: 'query' }>['query']) => number,

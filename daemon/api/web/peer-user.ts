@@ -15,8 +15,8 @@ const ESTABLISHED = '01'
 const ATTEMPTS = 2
 
 /**
- * Looks up local clients' uids in Linux's socket tables (proc_net(5)). A read walks every socket on the host, so only
- * one runs at a time, and connections that arrive meanwhile share the next read.
+ * Looks up local clients' uids in Linux's socket tables (proc_net(5)). Reading the tables scans every socket on the
+ * host, so only one read runs at a time, and connections that arrive meanwhile share the next read.
  */
 export function createPeerUsers(proc = '/proc'): PeerUsers {
   let running: Promise<unknown> = Promise.resolve()

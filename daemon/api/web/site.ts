@@ -25,7 +25,7 @@ const FILES: Readonly<Record<string, { file: string; type: string }>> = {
   '/icon.svg': { file: 'icon.svg', type: 'image/svg+xml' },
 }
 
-/** One path parameter. Excludes anything that a router might read as several segments. */
+/** Matches one path parameter. It excludes any character that a router might read as a segment separator. */
 const SEGMENT = '[A-Za-z0-9._:-]+'
 const READABLE_PATH = new RegExp(
   `^(?:${READABLE.map(name => name.slice('GET '.length).replaceAll(/:\w+/g, SEGMENT)).join('|')})$`,

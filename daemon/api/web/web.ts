@@ -7,7 +7,7 @@ import { type Api, listen } from '../http/index.ts'
 import type { WebAccess } from './access.ts'
 
 export const DEFAULT_WEB = '127.0.0.1:7980'
-/** The limit on concurrent connections. A browser opens six, and a daemon has few viewers at a time. */
+/** The maximum number of concurrent connections. It allows for about 20 browsers, at six connections each. */
 const MAX_CONNECTIONS = 128
 
 export interface Web {

@@ -30,7 +30,7 @@ export interface DaemonContext {
   readonly config: Config
   readonly live: LiveConfig
   readonly version: string
-  /** `node.now` with fractions of a millisecond, for round-trip times. */
+  /** Like `node.now`, but with sub-millisecond precision, for measuring round-trip times. */
   readonly exactNow: () => Millis
   /**
    * Like `node.network`, but it also reaches members that are not neighbours, by dialling their advertised addresses.

@@ -64,7 +64,7 @@ export interface HostParts {
   start(): void
   /** Prepares the host for membership in `group`. Call it before the host joins its fleet. */
   enterGroup(group: string): Promise<void>
-  /** Drains the host and stops its programs. Only `stop` may follow. Resolves to a list of any problems. */
+  /** Drains the host, stops its programs, and returns any problems. Afterwards, only `stop` may be called. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
   /** Ends the host's jobs and releases its ledger permit. Call it before the host leaves the fleet. */
   giveUpPermit(): Promise<void>

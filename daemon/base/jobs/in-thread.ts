@@ -12,8 +12,8 @@ import {
 } from './messages.ts'
 
 /**
- * Runs the job in `bundle` in a new thread for each call, so that an idle daemon holds no memory for it. A call settles
- * only after the thread and its calls to the daemon have ended.
+ * Returns a function that runs the job in `bundle`. Each run uses a new thread, so that an idle daemon holds no memory
+ * for the job. The promise settles only after the thread has exited and its calls to the daemon have finished.
  */
 export const inThread =
   (bundle: URL): Job =>

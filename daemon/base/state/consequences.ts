@@ -5,7 +5,10 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/fleet/, 'this node is in no fleet until it joins again with a new invite'],
   [/^state\/ledger\//, 'this node does not vote in the affected group until the other voters have restored its state'],
   [/^state\/(revocations|documents\/|roll)/, "other members will send the file's content again"],
-  [/^state\/voter-offers/, 'if this node leaves the fleet, a pending voter change may still make it a voter'],
+  [
+    /^state\/voter-offers/,
+    'this node forgot whether it agreed to become a voter, so it could be made one after it leaves the fleet',
+  ],
   [
     /^state\/handovers/,
     'while this file is damaged, this node cannot become a new voter; delete it only if the file "format" in the data directory contains 1',

@@ -19,7 +19,7 @@ export interface DamageLog {
   setAside(path: string, options?: { readonly restored?: boolean; readonly leave?: boolean }): Promise<void>
   /** Records a missing or damaged file without saving a copy of it. */
   note(path: string, problem: Problem, options?: { readonly restored?: boolean }): Promise<void>
-  /** Whether this run has found an unrecoverable file under `prefix`, which is relative to the data directory. */
+  /** Whether an unrecoverable file has been found under `prefix` (relative to the data directory) since startup. */
   hasLost(prefix: string): boolean
   /** Lists recently damaged or missing files, once each. Deleting `damaged/` clears the list. */
   list(): Promise<DamagedFile[]>

@@ -135,7 +135,7 @@ export async function viewDataDir(dir: string): Promise<DataDirView> {
   return { path, key: await readKey(path), acceptsReleases: existsSync(join(path, ACCEPTS_RELEASES)), fleet, ...files }
 }
 
-/** Refuses to run as root in a service user's directory: that user could not read the files that root writes. */
+/** Refuses to run as root in a service user's directory, as that user would be unable to read root's new files. */
 async function assertOwn(path: string): Promise<void> {
   const key = await stat(join(path, 'node.key')).catch(() => undefined)
   // Only refuse a manual start. Under systemd the unit sets the user, so running as root is intentional.

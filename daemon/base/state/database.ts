@@ -112,7 +112,10 @@ export async function openDatabase(folder: string, damage: DamageLog): Promise<O
   }
 }
 
-/** Matches LevelDB errors that mean damage: a truncated table is "invalid argument", a lost manifest "no such file". */
+/**
+ * Matches LevelDB errors that mean damage. LevelDB reports a truncated table as "invalid argument", and a lost manifest
+ * as "no such file".
+ */
 const DAMAGE = /corruption|invalid argument|no such file/i
 
 function asDatabaseError(error: unknown, folder: string): FleetError {

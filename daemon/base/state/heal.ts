@@ -47,8 +47,8 @@ export async function reportShortfall(
     const isHealed = path.startsWith(join(root, 'state')) && (existsSync(path) || problem === 'damaged')
     if (!isHealed) await damage.note(path, problem)
   }
-  // If `voted` was lost too, a missing ledger file would look as if this node had never voted. Recreate the file empty,
-  // so that it reads as damaged.
+  // If `state/voted` was lost too, a missing ledger file would suggest that this node had never voted. Create an empty
+  // ledger file in its place, which is then treated as damaged.
   for (const { path, problem } of damage.hasLost('state/voted') ? files : [])
     if (problem === 'missing' && dirname(path) === join(root, 'state/ledger')) await writeDurably(path, '')
   await removeInventory(root)

@@ -7,9 +7,9 @@ import { diskError, isUnwritable } from './disk-error.ts'
 import { pidFileOf, readLivePid, removePidFile, writePidFile } from './pid-file.ts'
 
 /**
- * Locks a data directory by opening its database. LevelDB's fcntl(2) lock ends with the process, so there are no stale
- * locks, and no pids to confuse across containers or reboots. Throws `conflict` if the directory is in use; the pid
- * file serves to name the holder.
+ * Locks a data directory by opening its database. LevelDB's fcntl(2) lock is released when the process exits, so it
+ * never goes stale, and does not rely on pids, which are ambiguous across containers and reboots. Throws `conflict` if
+ * the directory is in use. The error names the holder, which is read from the pid file.
  */
 export async function lock(path: string, damage: DamageLog): Promise<OpenDatabase> {
   const place = await realpath(path)
@@ -39,8 +39,8 @@ export async function lock(path: string, damage: DamageLog): Promise<OpenDatabas
   }
 }
 
-// The directories that this process has locked. Opening a database twice would drop its fcntl(2) lock, which a process
-// loses when it closes any descriptor of the file.
+// The directories that this process has locked. This prevents opening a database twice, which would release its lock: a
+// process loses an fcntl(2) lock when it closes any descriptor of the locked file.
 const held = new Set<string>()
 
 function inUse(path: string, pid: number | undefined): FleetError {

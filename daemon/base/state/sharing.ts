@@ -10,8 +10,8 @@ const LIST = 0o004
 
 /**
  * Lets programs that run as another user reach their slots and FLEET_DATA, and nothing else in the data directory.
- * Layers for which `isShared` is false stay inaccessible, because an image from an older fleetd makes even its private
- * files world-readable.
+ * Layers for which `isShared` is false stay inaccessible, because in an image from an older fleetd, even private files
+ * are world-readable.
  */
 export async function shareWithPrograms(dataDir: string, isShared: (layer: string) => boolean): Promise<void> {
   const { mode } = await stat(dataDir)

@@ -28,8 +28,8 @@ export const PLAIN_FILES: SparedFiles = {
 }
 
 /**
- * Keeps a checksummed copy of each file in `spare/`. The copy is durably deleted before the file changes, so an
- * existing copy is never out of date. A file that differs from its copy is therefore damaged.
+ * Keeps a checksummed copy of each file in `spare/`. The copy is deleted, and the deletion synced, before the file
+ * changes, so an existing copy is never out of date. A file that differs from its copy is therefore damaged.
  */
 export interface Spares extends SparedFiles {
   /** Creates the spare copy of a verified file, unless one exists. */

@@ -55,7 +55,7 @@ export interface AuditInit {
   /** The clock for entry timestamps. Defaults to `now`. */
   readonly wall?: () => Millis
   readonly log: Logger
-  /** Called after new entries are on disk. */
+  /** Called once new entries have been written to disk. */
   readonly onGrown: (kinds: readonly string[]) => void
 }
 

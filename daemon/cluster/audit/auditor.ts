@@ -36,10 +36,10 @@ import type { Witness } from './witness.ts'
  * node would need all of them to collude.
  */
 const MAX_WITNESSES = 8
-/** Limit on logs verified concurrently. */
+/** The maximum number of logs that are verified at once. */
 const MAX_CONCURRENT = 4
 const REQUEST_TIMEOUT_MS = 5_000
-/** Rate limit, in pages, on serving this node's log. */
+/** The rate limit on serving this node's audit log to peers, in pages per second. */
 const PAGE_RATE = { burst: 512, rate: 16 }
 
 const BEGINNING: AuditPosition = { entry: 1, line: 0 }
@@ -65,7 +65,7 @@ export interface Auditor {
   page(node: NodeId, from: AuditPosition, signal: AbortSignal): Promise<AuditLogPage>
   /** All parsable entries of a node's log, starting at `from`. */
   entries(node: NodeId, from: AuditPosition, signal: AbortSignal): AsyncGenerator<AuditEntry & { hash: Digest }>
-  /** Collects the signed heads of a node's log from this node and from other members. */
+  /** Collects the signed checkpoints (heads) of `node`'s audit log, from the local store and from other members. */
   headsOf(node: NodeId, signal: AbortSignal): Promise<{ witnesses: number; envelopes: readonly Uint8Array[] }>
   examine(nodes: readonly NodeId[], signal: AbortSignal): Promise<VerifiedLog[]>
 }

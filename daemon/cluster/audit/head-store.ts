@@ -18,7 +18,7 @@ import { messageParser } from '../incoming.ts'
 
 /** How long received audit log heads are buffered, so that they are stored in one write. */
 const WRITE_DELAY_MS = 5_000
-/** The number of pending changes that triggers an immediate write, since a larger write would block the event loop. */
+/** With this many pending changes, they are written at once. A larger batch would block the event loop. */
 const MAX_PENDING = 256
 const PREFIX = 'audit-heads/'
 

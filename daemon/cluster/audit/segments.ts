@@ -25,8 +25,9 @@ export interface TailDamage {
 }
 
 /**
- * A read position: `line` lines into the segment that starts at `entry`, or the entry itself if no segment starts
- * there. It counts lines and not entries, so that damaged lines are neither skipped nor repeated.
+ * A read position in the log. If a segment starts at `entry`, the position is `line` lines into that segment. Otherwise
+ * it is the entry numbered `entry`. Counting lines instead of entries ensures that damaged lines are neither skipped
+ * nor repeated.
  */
 export interface AuditPosition {
   readonly entry: number
@@ -43,7 +44,7 @@ export interface AuditSegments {
   tail(): AuditTail
   /** Resolves once the lines are on disk. Calls must not overlap, and a failed call may be retried. */
   append(lines: readonly string[], tail: AuditTail): Promise<void>
-  /** Yields the lines from a position, each with the position after it, up to the end of the log when reading began. */
+  /** Yields each line from `from` onwards, with the next line's position. Lines appended meanwhile are not read. */
   read(from: AuditPosition): AsyncGenerator<{ readonly line: string; readonly next: AuditPosition }>
   /**
    * Finds the oldest segments to delete: those entirely older than `before`, and those that take the log over `bytes`.
@@ -183,7 +184,7 @@ async function contentOf(path: string): Promise<Buffer> {
   }
 }
 
-/** The index of the first line with this entry or a later one. */
+/** Returns the index of the first line whose entry's seq is at least `from.entry`. */
 function indexOf(lines: readonly string[], from: AuditPosition): number {
   const found = lines.findIndex(line => (readLine(line).entry?.seq ?? 0) >= from.entry)
   return found < 0 ? lines.length : found
@@ -199,8 +200,8 @@ interface End {
 const NOTHING: Omit<End, 'tail'> = { torn: undefined, damaged: undefined, length: 0 }
 
 /**
- * Finds the end of a segment. An unreadable line still counts as one entry, using the hash written on that line. The
- * hash chain can then continue after it without hiding the damage.
+ * Finds the end of a segment. An unreadable line still counts as one entry, and the hash written on it is taken as that
+ * entry's hash. This lets the hash chain continue without hiding the damage.
  */
 function endOf(content: Buffer, start: number): End {
   const length = content.lastIndexOf(10) + 1

@@ -19,8 +19,8 @@ import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
 
 /**
  * The timing for gossiping this node's log head. `every` is the minimum interval. `after` is the delay after a new
- * entry, so that one head covers a whole rollout step. `each` times the number of known nodes is the maximum jitter,
- * which avoids a burst when all nodes log a new policy at the same moment.
+ * entry, so that one head covers a whole rollout step. `each` is the maximum jitter per known node. The jitter avoids a
+ * burst when all nodes log a new policy at the same moment.
  */
 const PUBLISH_MS = { every: 30_000, after: 2_000, each: 50 }
 /** The minimum interval at which this node republishes its audit log head for new neighbours. */
@@ -73,10 +73,14 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
   let publishedSeq = 0
   let growing = false
   let publishAt = 0
-  /** True while a new neighbour still needs the head as a separate message, as it may be unable to decode a delta. */
+  /**
+   * True until the head has been sent as a separate message for new neighbours, which may be unable to decode deltas.
+   */
   let isAwaited = true
 
-  /** Makes room if needed, by evicting the former member with the oldest head. */
+  /**
+   * Whether another node's heads can be stored. If the store is full, evicts the least recently heard former member.
+   */
   const hasRoom = (): boolean => {
     if (known.size < MAX_NODES) return true
     const heardAt = (node: NodeId): number => known.unverified(node).heads.at(-1)?.at ?? 0

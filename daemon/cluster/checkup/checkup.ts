@@ -18,14 +18,14 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { answerOf, CHECKUP, clockOf, MIN_REQUEST_INTERVAL_MS, serveCheckup, TCP_PROBE_TIMEOUT_MS } from './peer.ts'
 
-/** How many live members, and how many failed or overdue ones, are checked. */
+/** The maximum number of live members, and of failed or overdue members, that one checkup contacts. */
 const MAX_LIVE_PEERS = 24
 const MAX_FAILED_PEERS = 8
 /** The timeout for a checkup request. It must exceed the time that the peer takes to probe this host. */
 const REQUEST_TIMEOUT_MS = 2 * TCP_PROBE_TIMEOUT_MS
 /**
- * How long the peers' answers are reused. A peer refuses requests less than MIN_REQUEST_INTERVAL_MS apart, which would
- * look like a failure. The margin covers varying latency.
+ * How long the peers' answers are cached. A peer refuses requests less than MIN_REQUEST_INTERVAL_MS apart, and the
+ * refusal would look like a failure. The extra 250 ms allows for varying latency.
  */
 const CACHE_MS = MIN_REQUEST_INTERVAL_MS + 250
 

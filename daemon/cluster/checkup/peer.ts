@@ -15,7 +15,7 @@ import type { Network, RequestHandler } from '../../network/index.ts'
 export const CHECKUP = 'checkup'
 
 export const TCP_PROBE_TIMEOUT_MS = 2_000
-/** Limit on concurrent checks for other members. */
+/** The maximum number of checkup requests from other members that are handled at once. */
 const MAX_CONCURRENT = 8
 /** Minimum interval between requests from one member. */
 export const MIN_REQUEST_INTERVAL_MS = 1_000
@@ -41,7 +41,8 @@ export function clockOf(asked: Millis, heard: Millis, [came, went]: PeerAnswer):
 }
 
 /**
- * Handles a peer's checkup request. It probes only the caller's advertised addresses, so it cannot scan other hosts.
+ * Handles a peer's checkup request. It probes only the caller's advertised addresses, so that a caller cannot use it to
+ * scan other hosts.
  */
 export function serveCheckup(init: {
   readonly network: Pick<Network, 'tcpProbe'>

@@ -27,7 +27,7 @@ export interface JournalSegment {
   readonly bodies: readonly Uint8Array[]
   /** The offset at which the last valid batch ends. */
   readonly length: number
-  /** The invalid data had been fsynced, so it is corruption and not a torn write. */
+  /** True if the first invalid batch had been fsynced, which means corruption and not a torn write. */
   readonly damaged: boolean
 }
 

@@ -44,7 +44,7 @@ export interface Events {
    * throws `not-found` instead of skipping it.
    */
   since(cursor: number | undefined, options: ReplayOptions, signal: AbortSignal): AsyncIterable<UserEvent>
-  /** Yields the buffered events from before this node joined, once it has learned them. */
+  /** Yields the buffered events from before this node joined, after waiting until peers have supplied them. */
   history(signal: AbortSignal): AsyncIterable<UserEvent>
   /** The Lamport time of the newest known event. */
   ltime(): number

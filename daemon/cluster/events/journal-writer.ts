@@ -8,7 +8,7 @@ import type { Journal } from './journal.ts'
 const RETRY_MS = 1_000
 /** How long other nodes' events may wait for an fsync. After a power cut, unsynced events may be delivered again. */
 const FSYNC_DELAY_MS = 1_000
-/** With more unwritten bytes than this, incoming events are dropped. Anti-entropy fetches them later. */
+/** Incoming events are dropped while more than this many bytes await writing. Anti-entropy fetches them later. */
 const MAX_BACKLOG_BYTES = 16 * 1024 * 1024
 
 export interface JournalWriter {

@@ -25,7 +25,7 @@ const ASYNC_WRITES_MS = 60_000
  * however many events it holds, so an event storm costs little more than a single event.
  */
 export interface Journal {
-  /** The newest segment was lost, so this node does not know which sequence numbers it has used. */
+  /** True if the newest segment was lost, so that this node does not know which sequence numbers it has used. */
   readonly wasReset: boolean
   readonly state: EventsState
   readonly kept: readonly BufferedEvent[]
@@ -197,7 +197,7 @@ async function openSegments(
       try {
         if (options.sync) await sync()
       } catch (error) {
-        // The retry rewrites the whole batch.
+        // Discard the batch, because the caller's retry writes all of it again.
         length = before
         needsTruncate = true
         throw error

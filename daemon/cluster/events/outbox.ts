@@ -7,7 +7,7 @@ import type { JournalWriter } from './journal-writer.ts'
 
 /** The fraction of the per-author rate limit that this node uses, to stay below what its peers accept. */
 const OWN_SHARE = 0.9
-/** Limit on events waiting to be fired. */
+/** The maximum number of events waiting to be fired. */
 const MAX_QUEUED = 4_096
 /** How often a pending `fire` on a new node checks whether the event history has been learned. */
 const HISTORY_POLL_MS = 20
@@ -30,7 +30,7 @@ interface EventOutboxInit {
   readonly machine: Pick<EventsMachine, 'isSettled' | 'nextSeq'>
   readonly writer: Pick<JournalWriter, 'failure'>
   readonly input: (input: EventsInput) => void
-  /** The journal was reset, and no peer can tell this node its last sequence number. */
+  /** Whether this node's last sequence number is unknown: the journal was reset, and no peer can supply the number. */
   readonly hasLostSequence: () => boolean
   readonly now: () => Millis
   readonly signal: AbortSignal

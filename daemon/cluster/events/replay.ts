@@ -6,9 +6,9 @@ const BATCH_EVENTS = 64
 
 export interface ReplaySource {
   readonly buffer: EventsMachine['buffer']
-  /** The newest cursor on disk. Later events may get different cursors after a crash. */
+  /** The cursor of the newest event on disk. Later events may get different cursors after a crash. */
   durable(): number
-  /** The events from before this node joined are on disk. */
+  /** Whether the events from before this node joined have been written to disk. */
   hasHistory(): boolean
   /** Called when there may be new events. */
   readonly listeners: Set<() => void>
@@ -55,8 +55,8 @@ export async function* replay(
 }
 
 /**
- * Yields the buffered events from before this node joined, which were never announced. A new node first waits until it
- * has learned them.
+ * Yields the buffered events from before this node joined, which were never announced to listeners. A new node first
+ * waits until it has received them from its peers.
  */
 export async function* history(source: ReplaySource, signal: AbortSignal): AsyncGenerator<UserEvent> {
   while (!source.hasHistory() && !signal.aborted) await more(source, source.durable(), signal)

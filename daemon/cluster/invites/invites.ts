@@ -22,7 +22,7 @@ import { createSaver, type InviteFiles, type Item, loadItems, toItem } from './s
 import { createInviteSync } from './sync.ts'
 import { listInvites } from './view.ts'
 
-/** The minimum interval for recomputing which peers to sync with, because member events come in bursts. */
+/** The minimum interval between recomputing which peers to sync with. It coalesces bursts of member events. */
 const PEER_REVIEW_MS = 2_000
 /** The maximum number of statement hashes cached to skip duplicates. */
 const MAX_REMEMBERED = 4_096

@@ -21,8 +21,8 @@ export type InviteStatus = 'holder' | 'revoked' | 'used' | 'open'
 export type AddResult = 'added' | 'known' | 'stale' | 'full'
 
 /**
- * A bounded set of statements about invites. The order of additions does not matter, and every daemon drops an invite
- * at the same time, so copies converge.
+ * A bounded set of statements about invites. All daemons' copies converge, because the order of additions does not
+ * matter, and every daemon drops an expired invite at the same time.
  */
 export interface InviteRegistry {
   add(fact: InviteFact, now: Millis): AddResult
@@ -50,8 +50,8 @@ export function createInviteRegistry(): InviteRegistry {
   }
 
   /**
-   * Records a use of an invite, keeping the earliest if space is short. A single-use invite always has room for two
-   * uses: the first enforces the limit, and the second reveals a violation.
+   * Records a use of an invite. If there is no room, the invite's newest use is dropped. A single-use invite always has
+   * room for two uses: the first marks the invite as spent, and a second proves that it was used twice.
    */
   const addUse = ({ invite, uses }: InviteEntry, use: Fact<'use'>): boolean => {
     const { node } = use.statement.body

@@ -38,7 +38,9 @@ export async function loadItems(files: InviteFiles, restore: (item: Item) => boo
   log.warn(`failed to load some invites from state/${FILE}: ${cause}; fetching the list of invites again from peers`)
 }
 
-/** Returns a function that saves `items()`. Calls made during a write share the next one, and failures are retried. */
+/**
+ * Returns a function that saves `items()`, retrying on failure. Calls during a write are merged into one more write.
+ */
 export function createSaver(files: InviteFiles, items: () => readonly Item[], log: Logger): () => Promise<void> {
   const inTurn = createSerialQueue()
   let queued: Promise<void> | undefined

@@ -90,7 +90,8 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
   /** Starts a separate sync loop for a peer, so that a slow peer cannot delay sending a revocation to the others. */
   function startRounds(peer: NodeId): void {
     const retryMs = (_failures: number, { code }: FleetError): number | undefined => {
-      // Do not retry fleetd 0.1, which answers `not-found`, or a disconnected peer, which pulls when it reconnects.
+      // Do not retry if the peer runs fleetd 0.1 (it answers `not-found`) or has disconnected (it pulls on
+      // reconnecting).
       if (code !== 'not-found' && peers().includes(peer)) return RETRY_MS
       work.delete(peer)
       return undefined
@@ -107,7 +108,7 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
   }
 
   const unsent: { readonly fact: InviteFact; readonly from: NodeId | undefined }[] = []
-  /** The timer that batches uses of reusable invites. While it is set, they are queued instead of sent. */
+  /** The timer for batching uses of reusable invites. While it is running, new uses are queued instead of sent. */
   let timer: NodeJS.Timeout | undefined
   function flush(): void {
     clearTimeout(timer)
@@ -123,8 +124,8 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
     pull: peer => schedule(peer, 1, []),
     push(facts, from) {
       unsent.push(...facts.map(fact => ({ fact, from })))
-      // An urgent statement also flushes the queued uses. On a revocation, peers need them to know which hosts have
-      // already used the invite and so remain members.
+      // An urgent statement also flushes the queued uses. When an invite is revoked, peers need its uses to tell which
+      // hosts have already joined with it, because those hosts remain members.
       if (timer === undefined || !facts.every(canWait)) flush()
     },
   }

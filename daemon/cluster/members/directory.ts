@@ -27,7 +27,7 @@ export interface MemberDirectory
   knows(node: NodeId): boolean
   /** Neighbours that are alive, in random order. */
   alivePeers(): NodeId[]
-  /** True for a replacement host whose predecessor is still up. A spare is not needed yet and may be terminated. */
+  /** Whether a member is a spare: a replacement host whose predecessor is still up. A spare may yet be terminated. */
   isSpare(member: MemberSnapshot): boolean
   /** The group's failed members. They count against its budget whether or not a plan names them. */
   down(group: string): readonly UnavailableMember[]
@@ -38,7 +38,9 @@ export interface MemberDirectory
    * layers running.
    */
   notServing(group: string, asker: NodeId, app?: string): readonly UnavailableMember[]
-  /** Like `notServing`, for a ledger with a budget per app. Each member counts only against its returned `apps`. */
+  /**
+   * Like `notServing`, for a ledger with a budget per app. Each result lists in `apps` the budgets it counts against.
+   */
   notServingByApp(group: string, asker: NodeId): readonly UnavailableMember[]
   /** Stores a document and gossips it to all members. Throws `unclaimed` if the daemon belongs to no fleet. */
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
@@ -51,7 +53,7 @@ export function createMemberDirectory(random: Random): MemberDirectory {
   let members: Members | undefined
   const indexAnew = (): MemberIndex => new MemberIndex(members?.members())
   let index = indexAnew
-  /** The group's failed members, and those of its drained or failing ones that pass `isOut`. */
+  /** Returns the group's failed members, plus any drained or unhealthy members for which `isOut` is true. */
   const downOr = (group: string, isOut: (member: MemberSnapshot) => boolean): UnavailableMember[] => {
     const current = index()
     // A failed member does not count as down if a rebuilt host with the same name has replaced it.

@@ -6,7 +6,10 @@ import { nextTurn } from '../../base/turns.ts'
 const SMALL_BYTES = 4 * 1024
 /** How many statements are verified before yielding to the event loop. */
 const PIECE_ITEMS = 4
-/** The queue limit per peer: twice an honest peer's response to one request. Dropped frames are requested again. */
+/**
+ * The maximum number of bytes queued per peer, which is twice what a correct peer sends in response to one request.
+ * Frames over the limit are dropped, and requested again later.
+ */
 const MAX_QUEUED_BYTES = 4 * 1024 * 1024
 
 /** Queues large anti-entropy frames and processes them in pieces, so that they do not block the event loop. */

@@ -10,9 +10,9 @@ const BUSY_MS = 100
 const SAMPLING_MS = 10_000
 
 /**
- * Measures event loop stalls. Timer lateness reveals the stalls that could make a probe time out.
- * `monitorEventLoopDelay` reveals all stalls, but would double an idle daemon's wake-ups, so it runs only while the
- * loop is busy.
+ * Measures event loop stalls in two ways. Checking how late a timer fires detects the stalls that could make a probe
+ * time out. `monitorEventLoopDelay` detects all stalls, but would double an idle daemon's wake-ups, so it runs only
+ * while the loop is busy.
  */
 export interface LoopDelay {
   /**

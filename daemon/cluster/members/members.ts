@@ -36,7 +36,7 @@ import { type Runner, type RunnerInit, runOnNetwork } from './runner.ts'
 import { createVerifier, type VerifierInit } from './verifier.ts'
 
 const LEAVE_GRACE_MS = 500
-/** How long after its start a daemon expects to reach the peers of its last run. */
+/** The time after startup within which a daemon expects to reconnect to the peers of its previous run. */
 export const RECONNECT_MS = 5_000
 
 /** Another daemon that uses this node's key: when it was last heard, and the addresses in its record. */
@@ -115,7 +115,8 @@ export interface MembersInit extends VerifierInit, RunnerInit {
  */
 const GOSSIP_RATE = { perSecond: 5, burst: 50, authors: 4_096 }
 /**
- * Minimum interval for logging a duplicate identity, since the two daemons refute each other for as long as both run.
+ * The minimum interval between log messages about a duplicate identity. Two daemons with the same key keep refuting
+ * each other's records for as long as both run, which would flood the log.
  */
 const DUPLICATE_LOG_INTERVAL_MS = 60_000
 /** Delay before retrying a document that could not be stored or applied. */
@@ -177,7 +178,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     const author =
       item.kind === 'document' ? undefined : 'node' in item.statement.body ? item.statement.body.node : undefined
     const news = machine.news(item)
-    // Charge only new statements, so that replaying a member's old ones cannot use up its rate limit.
+    // Count only new statements against a member's rate limit, so that replays of its old ones cannot use it up.
     if (news && author !== undefined && !withinRateLimit(author, now())) return 'ignore'
     input({ type: 'gossip', heard: item })
     return news ? 'accept' : 'ignore'

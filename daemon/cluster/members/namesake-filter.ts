@@ -3,9 +3,9 @@ import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { EventBus, MembersEvent } from '../event-bus.ts'
 
 /**
- * Delays the event for a member that has already failed when first seen. A starting daemon learns members in any order,
- * so a live replacement with the same name may still appear. The delay ends once no new member has appeared for
- * `quietMs`, or after `longestMs`.
+ * How long the failure event is delayed for a member that has already failed when first seen. A starting daemon learns
+ * of members in any order, so a live replacement with the same name may still appear. The delay ends once no new member
+ * has appeared for `quietMs`, or after `longestMs`.
  */
 const HOLD = { quietMs: 3_000, longestMs: 60_000 }
 

@@ -11,8 +11,8 @@ import {
 } from '../../../protocol/index.ts'
 
 /**
- * Decides whether a document that is too new to read means that this node needs an upgrade. Returns undefined if the
- * document does not affect the node, or if its signers lack authority: any member can sign unreadable data.
+ * Decides whether this node needs an upgrade, given a document whose format is too new to read. Returns undefined if
+ * the document does not affect the node, or if its signers lack authority, because any member can sign unreadable data.
  */
 export function upgradeNeededFor(
   { policy }: Authority,

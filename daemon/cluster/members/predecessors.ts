@@ -1,7 +1,7 @@
 import type { NodeId } from '../../../protocol/index.ts'
 import type { MemberLookup } from './lookup.ts'
 
-/** The hosts that this one replaced, newest first, as far as the member list has them. */
+/** Yields the chain of hosts that `node` replaced, newest first, as far back as the member list records it. */
 export function* predecessors(node: NodeId, members: Pick<MemberLookup, 'find'>): Iterable<NodeId> {
   const line = [node]
   for (let at = members.find(node)?.replaces?.node; at !== undefined && !line.includes(at); ) {
@@ -13,8 +13,8 @@ export function* predecessors(node: NodeId, members: Pick<MemberLookup, 'find'>)
 
 /**
  * Returns the roster entry that becomes vacant if the replacement host `node` is written off, so that a rollout does
- * not wait for that entry forever. Returns undefined if another host may still fill the entry. That includes an
- * unreachable host, which may still hold a permit.
+ * not wait for that entry forever. Returns undefined if another host may still fill the entry. Even an unreachable host
+ * counts, because it may still hold a permit.
  */
 export function positionVacatedBy(node: NodeId, roster: readonly NodeId[], members: MemberLookup): NodeId | undefined {
   if (roster.includes(node)) return undefined

@@ -21,7 +21,8 @@ import { messageParser, verdictOf } from '../incoming.ts'
 
 const delta = fields.bytes(2 * LIMITS.vitals)
 /**
- * The message: author, the report's epoch and seq, the previous report's id, the report delta, the audit head delta.
+ * A delta message holds the author, the report's epoch and seq, the previous report's id, the report's delta, and the
+ * audit log head's delta.
  */
 const schema = z.tuple([
   fields.nodeId,
@@ -34,8 +35,8 @@ const schema = z.tuple([
 const parse = messageParser('health report delta', 4 * LIMITS.vitals)
 
 /**
- * If a report arrives by anti-entropy before its gossiped delta, this node waits this long for the delta and then
- * gossips the full report. The wait grows with the fleet size, as gossip latency does.
+ * How long to wait for a report's gossiped delta if the report arrived by anti-entropy first. If no delta arrives, this
+ * node gossips the full report. The wait grows with the fleet size, as gossip latency does.
  */
 const OVERTAKEN_MS = { perMember: 100, most: 10_000 }
 
@@ -60,8 +61,9 @@ export interface ReportDeltasInit {
 
 export interface ReportDeltas {
   /**
-   * Gossips a membership message. This node's own health reports are sent as deltas. A report of another member
-   * (`nextReportOf`) is delayed, and sent only if its delta does not arrive in the meantime.
+   * Gossips a membership message. This node's own health reports are sent as deltas. If the message is another member's
+   * report, `nextReportOf` names that member. Such a report is delayed, and is sent only if its delta does not arrive
+   * by gossip in the meantime.
    */
   publish(message: Uint8Array, nextReportOf?: NodeId): void
   receive(message: Uint8Array, from: NodeId): GossipVerdict

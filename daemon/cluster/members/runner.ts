@@ -44,7 +44,7 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
   let timer: NodeJS.Timeout | undefined
   let dueAt = exactNow()
   let steps = 0
-  /** The step that last set the timer. */
+  /** The number of the state machine step that last set the timer. */
   let wokenBy = 0
   const input = (next: MembershipInput): void => {
     if (stopping.signal.aborted) return

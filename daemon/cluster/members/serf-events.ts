@@ -6,8 +6,9 @@ import type { MembersEvent } from '../event-bus.ts'
  * Translates membership events into Serf's member events, or into undefined where Serf has none to report.
  *
  * Suspicions are not reported, since most are refuted. Nor is `away`, which is normal for an intermittent member;
- * `overdue` is reported as `failed`. A member that returns is a `join` only if its absence was reported. An `update`
- * needs changed labels or addresses. Failures from before `since` are not reported, because handlers may page people.
+ * `overdue` is reported as `failed`. A returning member is reported as a `join` only if its absence was reported. An
+ * `update` is reported only if labels or addresses changed. Failures from before `since` are not reported, because
+ * handlers may page people.
  */
 export function createSerfEventMapper(
   since: Millis,

@@ -16,7 +16,7 @@ import { filterInTurns, type Matcher, matcherOf } from '../../../protocol/patter
 import type { MemberReader } from '../members/index.ts'
 import type { Trust } from '../trust/index.ts'
 
-/** Limit on this daemon's concurrent queries. */
+/** The maximum number of queries that this daemon runs at once. */
 const MAX_RUNNING = 64
 
 export interface OutgoingQuery {
@@ -41,7 +41,7 @@ export interface QueryAnswer {
   readonly payload: Uint8Array
 }
 
-/** This node's own queries, and the answers to them. */
+/** Sends this node's queries and collects their answers. */
 export interface Asker {
   /**
    * Sends a query, calls `on` for each answer, and resolves with the totals at the deadline. Throws `bad-input`,

@@ -23,7 +23,10 @@ import { ANSWERS, BATCHES, type Batch, encodeBatch } from './wire.ts'
 
 /** Timeout for one delivery attempt. It is also capped at half the remaining time, to leave room for a fallback. */
 const ATTEMPT_TIMEOUT_MS = 4_000
-/** With at most this many responders, each dials the asker directly. It is a quarter of the connection limit. */
+/**
+ * If at most this many members answer a query, each dials the querying node directly. The value is a quarter of a
+ * node's connection limit.
+ */
 const MAX_DIRECT = 256
 
 export interface Replies {

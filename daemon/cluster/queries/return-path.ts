@@ -5,10 +5,13 @@ import { type Batch, MAX_BATCH } from './wire.ts'
 
 /** The size limit of a batch of answers, so that it does not delay probes on the same connection. */
 const BATCH_BYTES = 128 * 1024
-/** Limit on queued answers across all queries, each counted with OVERHEAD_BYTES. The acks of 20,000 members fit. */
+/**
+ * The maximum size of the queued answers across all queries, enough for the acks of 20,000 members. Each answer counts
+ * as its own size plus OVERHEAD_BYTES.
+ */
 const MAX_QUEUED_BYTES = 12 * 1024 * 1024
 const OVERHEAD_BYTES = 200
-/** The limit on queued answers per sender and query. A sender over the limit contacts the querying node directly. */
+/** The maximum size of one sender's queued answers to one query. Beyond it, the sender contacts the asker directly. */
 const MAX_SENDER_BYTES = 512 * 1024
 /** Delay before the second and last attempt to reach the asker. */
 const RETRY_MS = 250
@@ -68,7 +71,7 @@ export function createReturnPath({ inbox, now, handOver, stranded }: ReturnPathI
       if (origin === undefined)
         throw new FleetError('not-found', 'cannot forward answers: the query has expired or is unknown on this node')
       const queues: Queues = waiting.get(query) ?? new Map()
-      // Copy the answers, so that they do not keep a larger, uncounted buffer alive.
+      // Copy the answers. They may be views that keep a larger buffer alive, which the queue limits would not count.
       const queue = [...(queues.get(from) ?? []), ...answers.map(answer => new Uint8Array(answer))]
       if (!hasRoom(answers) || weightOf(queue) > MAX_SENDER_BYTES)
         throw new FleetError('unavailable', 'cannot forward query answers: too many are queued on this node')
@@ -88,7 +91,7 @@ const weightOf = (answers: readonly Uint8Array[]): number =>
 function takeBatch(queues: Queues): Uint8Array[] {
   const answers: Uint8Array[] = []
   let bytes = 0
-  // A reinserted key is visited again, after the others.
+  // Map iteration visits a reinserted key again after the other keys, which gives the round-robin order.
   for (const [from, queue] of queues) {
     const answer = queue.shift()!
     queues.delete(from)

@@ -15,7 +15,7 @@ import {
 export const ANSWERS = 'query-answer'
 /** The RPC service on which the asker, or a node on the return path, receives a batch of answers. */
 export const BATCHES = 'query-answers'
-/** Limit on answers per batch. Verifying them blocks the asker's event loop for about 20 ms. */
+/** The maximum number of answers per batch. Verifying this many blocks the asker's event loop for about 20 ms. */
 export const MAX_BATCH = 64
 
 /** Signed answers to one query, not yet verified. */

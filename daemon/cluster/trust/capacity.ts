@@ -12,7 +12,7 @@ import {
 // Limits on the policies and revocations that operators submit. Documents received from peers are exempt, so that
 // members never disagree about the policy or about who is revoked.
 
-/** The maximum number of revocations. Together with the longest policy chain, they fit a member's document quota. */
+/** The maximum number of revocations. A member has room to store this many alongside the longest policy chain. */
 export const MAX_REVOCATIONS = 16_000
 
 /**

@@ -8,7 +8,7 @@ import {
   type Rejection,
 } from '../../../protocol/index.ts'
 
-/** A refused host keeps redialling, so it logs each cause at most this often. */
+/** The minimum interval between log lines for one refusal reason. A refused host redials and is refused repeatedly. */
 const LOG_INTERVAL_MS = 60_000
 
 /** Tells the operator why members refuse this node. */

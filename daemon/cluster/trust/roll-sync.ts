@@ -14,7 +14,10 @@ const summarySchema = z.array(z.number().int().min(0)).length(BUCKETS)
 /** The maximum number of node ids in a reply, which keeps it within LIMITS.rpcMessage. */
 const IDS_PER_REPLY = 16_000
 const MAX_REQUESTS_PER_PEER = 16
-/** A round ends after two successful syncs. A sync with a fleetd 0.1 peer always fails. Rounds run only on request. */
+/**
+ * The settings for sync rounds, which run only on request. A round tries peers until two syncs have succeeded. A sync
+ * with a fleetd 0.1 peer always fails, so it does not count.
+ */
 const ROUNDS = { maxAnswers: 2, pauseMs: 5_000 }
 const REQUEST_TIMEOUT_MS = 30_000
 

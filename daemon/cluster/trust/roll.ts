@@ -16,12 +16,12 @@ const SAVE_RETRY_MS = 10_000
 
 /**
  * The ids of all nodes that have ever been members, used to tell a returning member from a new host with an expired
- * invite. A certificate's date cannot prove the difference, because the invited host signs it.
+ * invite. The date in a certificate cannot be trusted for this, because the invited host signs the certificate itself.
  */
 export interface Roll {
   has(node: NodeId): boolean
   size(): number
-  /** Adds a node that this daemon lists as a member. If the roll is full, the oldest entry makes room. */
+  /** Adds a node that this daemon lists as a member. If the roll is full, the oldest entry is evicted. */
   add(node: NodeId): void
   /** Adds ids from a peer's roll while there is room, never evicting any. Returns how many were added. */
   merge(nodes: readonly NodeId[]): number

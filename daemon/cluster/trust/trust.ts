@@ -57,9 +57,9 @@ export interface Trust extends ExplainedAdmission {
   demand(): Authority
   /**
    * Joins a fleet with an invite, and returns true if the certificate changed. Throws if this node belongs to another
-   * fleet. If this node is already a member, it switches to the new invite only if the old one has expired or did not
-   * get it admitted. The switch lets it connect to members that have never seen it. The new invite must be valid and
-   * allow `labels`.
+   * fleet. A node that already has a certificate switches to the new invite only if its old invite has expired, a peer
+   * has refused the node, or it has never met a member. Switching lets the node connect to members that have never seen
+   * it. The new invite must be valid and allow `labels`.
    */
   enter(token: InviteToken, labels: NodeLabels): Promise<boolean>
   /** Applies the constraints of this node's invite to its configured labels. Throws if they conflict. */
@@ -70,7 +70,7 @@ export interface Trust extends ExplainedAdmission {
   acceptRevocation(bytes: Uint8Array): Promise<NodeId | undefined>
   /** Records that a node is a member, so that it is admitted after its invite has expired. */
   remember(node: NodeId): void
-  /** Reports that this host was given a token that has expired by its own clock. */
+  /** Reports that this host was given an invite token that has expired according to the host's clock. */
   tokenExpired(): void
   /** Signs a statement as this node. */
   sign<T>(kind: StatementKind<T>, body: T): Statement<T>
@@ -84,18 +84,18 @@ export interface TrustInit {
   readonly now: () => Millis
   /** True for a node that was admitted before. Its certificate stays valid after its invite expires. */
   readonly known: (node: NodeId) => boolean
-  /** True if this node has met no member in this run. */
+  /** True if this node has not met any member since the daemon started. */
   readonly alone: () => boolean
-  /** True if this node has never met a member, in any run. */
+  /** True if this node has never met a member, even before the daemon last started. */
   readonly isNewcomer?: () => boolean
   readonly inviteStatus?: InviteRegistry['status']
   /** Called when a node is admitted with an invite. `inviteStatus` must reflect the use immediately. */
   readonly onUse?: (use: InviteFact) => void
   readonly remember?: (node: NodeId) => void
   readonly onChange: () => void
-  /** Called when an unknown peer is refused for an unusable invite. Other members may know it as a past member. */
+  /** Called when an unknown peer is refused for an unusable invite. The peer may be a past member known to others. */
   readonly onUnknown?: () => void
-  /** A member refused this node. */
+  /** Called when a member refuses this node. */
   readonly onRefused?: (peer: NodeId, rejection: Rejection) => void
 }
 
@@ -139,11 +139,12 @@ export function createTrust(init: TrustInit): Trust {
     const status = inviteStatus(invite.id, node)
     if (status === 'holder' || known(node)) return undefined
     if (status !== 'open') return `invite-${status}`
-    // Refuse a peer that used the same single-use invite as this node. They may meet before either reaches the fleet.
+    // Refuse a peer that used the same single-use invite as this node. The two hosts may connect to each other before
+    // either has reached a member that records the use.
     if (invite.body.once === true && invite.id === ownInvite().id) return 'invite-used'
     // A node that knows no members yet accepts an expired invite from a peer that it dialled, because the invites of
-    // long-standing members have expired. It refuses one on an inbound connection, which could come from an attacker
-    // with an old invite.
+    // long-standing members have expired. On an inbound connection, an expired invite is refused, because the peer
+    // could be an attacker with an old invite.
     return fresh || (dialled && alone()) ? undefined : 'expired'
   }
 

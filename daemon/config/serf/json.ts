@@ -14,7 +14,7 @@ interface Token {
 }
 
 const MAX_FILE_BYTES = 1024 * 1024
-/** A string (closed or not), a comment, a text in the wrong quotes, punctuation, or any other run of characters. */
+/** Matches one token: a string (even if unterminated), a comment, text in non-JSON quotes, punctuation, or a word. */
 const TOKEN =
   /"(?:[^"\\\n]|\\.)*"?|\/\*.*?\*\/|(?:\/\/|#)[^\n]*|['\u2018\u201c][^'\u2019\u201d\n]*['\u2019\u201d]|[{}[\],:]|[^ \t\n{}[\],:"]+/gs
 

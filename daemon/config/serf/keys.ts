@@ -4,7 +4,7 @@ export interface SerfKey {
   readonly flag?: string
   /** The setting's effect in fleetd, shown in --help. */
   readonly effect?: string
-  /** Set if fleetd accepts but ignores the setting: the reason, which is printed as a notice. */
+  /** Why fleetd ignores the setting, if it does. The setting is still accepted, and this is printed as a notice. */
   readonly ignored?: string
 }
 
@@ -90,7 +90,7 @@ export interface Setting {
   readonly where: string
 }
 
-/** Collects messages of one line each. A problem stops the start, and a notice does not. */
+/** Collects one-line messages. A problem prevents the daemon from starting, and a notice does not. */
 export interface Report {
   readonly problems: string[]
   readonly notices: string[]

@@ -51,7 +51,7 @@ export async function translate(settings: readonly Setting[], report: Report): P
   }
 }
 
-/** Checks a value against fleetd's setting, and reports a problem under Serf's name for it. */
+/** Validates a value against the schema of a fleetd setting. Any problem is reported under the setting's Serf name. */
 function isValid(name: Name, value: unknown, setting: Setting, { problems }: Report): boolean {
   const [issue] = configSchema.shape[name].safeParse(value).error?.issues ?? []
   if (issue === undefined) return true

@@ -15,7 +15,7 @@ import { LOG_TAIL_BYTES, shrinkToLimit, withContent } from '../evidence/index.ts
 import { createScanner, type Scanner, type ScannerInit } from './scanner.ts'
 import { createTainter, type MonitoredLayer, type TainterInit } from './tainter.ts'
 
-/** The longest timer delay. Very long delays overflow, and the clock may jump. */
+/** The maximum timer delay. Delays are capped because very long ones overflow, and because the clock may jump. */
 const MAX_DELAY_MS = 60 * 60_000
 
 /** An operating system image that failed, and that the host has rolled back from. */
@@ -35,7 +35,8 @@ export interface DriftMonitor {
   /** Scans all layers for drift now. */
   scan(signal: AbortSignal): Promise<void>
   /**
-   * Collects evidence before a slot is replaced, with a drift scan if it is tainted. Undefined if nothing is installed.
+   * Collects evidence before a slot is replaced, including a drift scan if the slot is tainted. Returns undefined if
+   * nothing is installed.
    */
   evidence(
     layer: string,

@@ -5,7 +5,7 @@ import { driftOf, type ImageStore } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { MonitoredLayer, Tainter } from './tainter.ts'
 
-/** The read rate of a drift scan. It takes about 1% of a disk and of a core. */
+/** The read rate of a drift scan. At this rate, a scan uses about 1% of a disk's bandwidth and 1% of a CPU core. */
 const SCAN_BYTES_PER_SECOND = 8 * 1024 * 1024
 /** How much is read between two sleeps. */
 const BATCH_BYTES = 1024 * 1024

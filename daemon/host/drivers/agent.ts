@@ -6,10 +6,10 @@ import type { Driver } from './driver.ts'
 import { createLauncherFiles, type LauncherRollback } from './launcher-files.ts'
 
 /**
- * The `agent` driver, with which fleetd replaces itself. A flip points the launcher at the other slot and exits; the
- * next daemon reads the stored intent and continues under the same permit. An unhealthy new daemon rolls back in the
- * same way. If it cannot, the launcher rolls it back. In both cases, the restored daemon finds the permit in the ledger
- * and releases it.
+ * The `agent` driver, with which fleetd replaces itself. A flip points the launcher at the other slot and exits. The
+ * new daemon reads the stored state of the replacement (the intent), and continues under the same permit. If the new
+ * daemon is unhealthy, it rolls back in the same way, or else the launcher rolls it back. In both cases, the restored
+ * daemon finds the permit in the ledger and releases it.
  */
 export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver =>
   createBaseDriver(config, init, ({ slots, changed }) => {
@@ -69,7 +69,8 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
           throw new FleetError('refused', `the launcher rolled back the new fleetd: ${refused.reason}`)
         const trial = await launcher.trial()
         settled = false
-        // A rollback has nothing to fall back to, so it starts no trial. End the old trial only after switching slots.
+        // Start no trial for a rollback, which has no version to fall back to. A rollback instead ends the running
+        // trial, but only after the launcher points at the old slot.
         const isRollback = trial?.back === slot
         if (!isRollback)
           await launcher.beginTrial({
@@ -88,8 +89,8 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
       },
 
       async settle(failed) {
-        // With no previous slot, leave the trial running: when it expires, the launcher falls back to the packaged
-        // fleetd.
+        // If the new fleetd failed and there is no previous slot, leave the trial running. When the trial expires, the
+        // launcher falls back to the packaged fleetd.
         givenUp ||= failed && slots.current().previous === undefined && (await launcher.trial()) !== undefined
         if (settled || givenUp) return
         await launcher.endTrial()

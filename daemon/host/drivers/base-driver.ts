@@ -96,7 +96,7 @@ export interface DriverRunner {
   resume?(): Promise<void>
   /** Prepares an image after it is unpacked and before its slot is sealed. */
   prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
-  /** `run` changes with each start, so that check results of an earlier run are discarded. */
+  /** Returns the program's state. `run` changes with each start, so that earlier check results can be discarded. */
   state(): ProgramState & { readonly run: number }
   warnings?(): Promise<string[]>
   output(bytes: number): Promise<string>
@@ -111,7 +111,7 @@ export interface PerImageSettings {
   verify(image: Digest, signal: AbortSignal): Promise<void>
   /** Describes how the image's slot can share files with the current slot. Undefined if it must not share any. */
   sharing(image: Digest): Promise<Sharing | undefined>
-  /** Returns an error message if a different process answered a passing check. Never rejects. */
+  /** Returns an error message if a check passed because a process other than the program answered. Never rejects. */
   foreignAnswer(check: CheckConfig): Promise<string | undefined>
   /** The writable paths in the image's slot, which its program may have changed when it last ran. */
   scratch(image: Digest): readonly string[]
@@ -218,7 +218,7 @@ export function createBaseDriver(
       const { digest } = slots.current()
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : hook('drain', digest, signal)
     },
-    // Return at once if the runner has no `halt`. Queueing could mean waiting for the command that reboots the host.
+    // If the runner has no `halt`, bypass the step queue, which may be blocked by the command that reboots the host.
     halt: async () => runner.halt && inTurn(undefined, () => runner.halt!()),
     undrainHost: ({ isRestarted }, signal) => inTurn(signal, () => undrain(isRestarted, signal)),
 
@@ -231,7 +231,7 @@ export function createBaseDriver(
         }
         const { keepSettings = false, restartFor = restartedFor, unpack } = options
         const scratch = runner.perImage?.scratch(image) ?? []
-        // First stop the tasks outside the current slot, because the repair would wipe their scratch directories.
+        // First stop any tasks running in non-current slots, because the repair would wipe their scratch directories.
         if (unpack !== undefined && scratch.length > 0) await runner.tasks?.vacate([slots.current().directory], signal)
         if (unpack !== undefined)
           await slots
@@ -350,7 +350,9 @@ function createHooks({ slots, runner, active, shellFor }: RunningLayer, log: Log
     return runLayerHook(name, active().hooks, { ...shell, signal }, log)
   }
 
-  /** Runs the drain hook before a removal, and retries while it is busy. All attempts share one time limit. */
+  /**
+   * Runs the drain hook before a removal, and retries while the hook answers `busy`. All attempts share one timeout.
+   */
   const drainForRemoval = async (signal: AbortSignal): Promise<void> => {
     const { digest } = slots.current()
     if (digest === undefined || runner.state().state !== 'running') return

@@ -24,8 +24,8 @@ const agentSchema = z.strictObject({
   program: relativePath.default('fleetd.js'),
   ...layerFields,
   /**
-   * How long after the plan's `deadline` the launcher waits before it rolls back a new fleetd. Within the deadline,
-   * fleetd rolls itself back if it can. A longer time only delays recovery from a fleetd that hangs.
+   * How long after the plan's `deadline` the launcher waits before it rolls back a new fleetd. A fleetd that still
+   * works rolls itself back by the deadline, so a higher value only delays recovery from a fleetd that hangs.
    */
   patience: duration.default(60_000),
 })
@@ -89,7 +89,7 @@ const machineSchema = z.strictObject({
       error: 'expected systemd-boot, or the four commands "booted", "try", "commit" and "back"',
     })
     .default('systemd-boot'),
-  /** Where systemd-boot's entries are mounted. */
+  /** The mount point of the partition that holds systemd-boot's entries. */
   bootPartition: absolutePath.optional(),
   reboot: stepOf(300_000).prefault('reboot'),
   ...layerFields,
@@ -125,7 +125,7 @@ const instanceSchema = z.strictObject({
   launch: stepOf(600_000),
   /** Destroys the host FLEET_HOST, which is this host or its successor. Must succeed if the host is already gone. */
   terminate: stepOf(600_000),
-  /** The image that this host runs, if fleetd did not launch the host. If unset, the next plan always replaces it. */
+  /** The image that this host runs, if fleetd did not launch the host. If unset, the next plan replaces the host. */
   image: digest.optional(),
   ...layerFields,
 })

@@ -35,15 +35,15 @@ export interface FlipOptions {
   readonly isRollback?: boolean
   /** How long the image will have to become healthy, in milliseconds. */
   readonly within?: number
-  /** If the image ran here before, reuse its run settings from then instead of the currently configured ones. */
+  /** If true and the image has run here before, reuse the settings it ran with instead of the configured ones. */
   readonly keepSettings?: boolean
-  /** The id of a restart plan. The program is restarted once for it, even if nothing else changes. */
+  /** The id of a restart plan. The program is restarted once per plan, even if nothing else changes. */
   readonly restartFor?: Digest | undefined
   /** Unpacks the image again, to repair a slot whose scratch paths were used or whose shared files were modified. */
   readonly unpack?: (directory: string, donor?: Donor) => Promise<void>
 }
 
-/** The settings in force for the current slot, as far as they matter outside the driver. */
+/** The current slot's settings that are needed outside the driver. */
 export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   /** The services that a release declares. */
   readonly services: RunSettings['services']
@@ -79,7 +79,7 @@ export const fixedSettings = ({
 
 /** Starts and stops a driver. */
 export interface DriverLifecycle {
-  /** Recovers the stored state, then adopts or starts the current slot's program. Throws `corrupt` if it is damaged. */
+  /** Loads the stored state, then adopts or starts the current slot's program. Throws `corrupt` for damaged state. */
   start(): Promise<void>
   /** Stops staging and supervision, and the program too unless `leaveRunning`. The driver cannot be used afterwards. */
   stop(options: { leaveRunning: boolean }): Promise<void>
@@ -101,9 +101,10 @@ export interface DriverShutdown {
 /** The steps of a replacement. All are idempotent, because a daemon that was killed during one repeats it. */
 export interface DriverSteps {
   /**
-   * Unpacks an image into a slot other than the current one and, if possible, the previous one. On success the slot is
-   * synced and read-only; on failure it is empty. A slot that already holds the image is reused. One staging runs at a
-   * time, concurrently with flips. A driver that writes a partition passes the fraction written to `onProgress`.
+   * Unpacks an image into a slot. It never overwrites the current slot, and avoids the previous slot if possible. On
+   * success the slot is synced and read-only; on failure it is empty. A slot that already holds the image is reused.
+   * Calls run one at a time, but may overlap with flips. A driver that writes a partition passes the fraction written
+   * to `onProgress`.
    */
   stage(
     image: { digest: Digest },
@@ -113,7 +114,10 @@ export interface DriverSteps {
   ): Promise<void>
   /** Asks whether the layer may go out of service for `image` now. `ok` if there is no hook or nothing is installed. */
   ready(image: Digest, signal: AbortSignal): Promise<HookAnswer>
-  /** Takes the program out of service, so that stopping it affects no client. `ok` in the same cases as `ready`. */
+  /**
+   * Takes the program out of service, so that stopping it affects no client. Returns `ok` if there is no hook or
+   * nothing is installed.
+   */
   drain(image: Digest, signal: AbortSignal): Promise<HookAnswer>
   /** Returns a drained program to service, by its hook or else by a restart. Throws `unavailable` on failure. */
   undrain(signal: AbortSignal): Promise<void>
@@ -144,7 +148,10 @@ export interface DriverSteps {
    * is called, and `undrain` terminates that successor. Only `retire` changes this host.
    */
   readonly surge?: Surge
-  /** Present only if a flip may reboot the host. Then `stage` and `flip` also take `INSTALLED_SYSTEM`. */
+  /**
+   * Present only if a flip may reboot the host. In that case, `stage` and `flip` also accept `INSTALLED_SYSTEM`, the
+   * originally installed operating system, as the image.
+   */
   readonly system?: SystemSteps | undefined
   /** Present only if the layer runs releases. */
   readonly tasks?: Tasks | undefined
@@ -155,7 +162,7 @@ export interface SystemSteps {
   readonly isRestorable: boolean
   /** Reports the outcome of the last flip. `settle` clears it. */
   report(): SwitchReport | null
-  /** The previous image, if the host booted into a different one without a flip, as in a boot loader fallback. */
+  /** If the host booted another image without a flip, as in a boot loader fallback, returns the image it ran before. */
   fellBackFrom(): Digest | undefined
   /** Present if fleetd itself reboots the host into a trial boot. Until `commit`, any reset boots the old system. */
   readonly trial?: { isRunning(): boolean; commit(): Promise<void> }
@@ -177,8 +184,8 @@ export interface DriverSlots {
   /** The images that are unpacked in a slot. */
   holds(): readonly Digest[]
   /**
-   * Changes the taints of the current slot. A tainted slot does not count as holding its image, so the image is staged
-   * into another slot. Flipping to that one clears the taints.
+   * Changes the taints of the current slot. A tainted slot is not reused for staging, so a reinstall unpacks the same
+   * image into another slot. Flipping to the new slot clears the taints.
    */
   mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>
   /** Makes the current slot writable by its owner, for a hotfix. */
@@ -204,7 +211,7 @@ export interface DriverHealth {
   output(bytes: number): Promise<string>
 }
 
-/** Installs, runs and replaces one layer of this host. Consumers should take only the roles that they need. */
+/** Installs, runs and replaces one layer of this host. Consumers should depend only on the interfaces they need. */
 export type Driver = DriverLifecycle & DriverShutdown & DriverSteps & DriverSlots & DriverHealth
 
 /** Replacement of the whole host by a successor that is launched beside it. */

@@ -5,7 +5,10 @@ import type { SwitchReport } from '../../../rollout/index.ts'
 import { bootId, PLAIN_FILES, readRecord } from '../../base/state/index.ts'
 import type { DriverInit } from './base-driver.ts'
 
-/** The maximum reboots during a switch or undo command. More suggest that the boot loader keeps falling back. */
+/**
+ * The maximum number of reboots during a switch or undo command. Exceeding it suggests that the boot loader keeps
+ * falling back to the other image.
+ */
 const MAX_REBOOTS = { forward: 1, rollback: 2 }
 /**
  * The maximum number of daemon starts during a switch. Each start resets the deadline, so without this limit a restart
@@ -29,15 +32,15 @@ type Trial = z.infer<typeof trialSchema>
 /** The state of an interrupted switch, as observed when the daemon starts. */
 export interface StartFacts {
   /**
-   * True if the last command ended without fleetd seeing its exit. This counts as a reboot, because the boot id does
-   * not reveal one when the host is a container.
+   * True if the last command ended without fleetd seeing its exit. This is counted as a reboot, because the boot id
+   * does not change when a host that is itself a container reboots.
    */
   readonly wasKilled: boolean
   /** The image reported by the layer's `booted` command, if it has one. */
   readonly booted: Digest | undefined
 }
 
-/** Counts the reboots and restarts during a flip of an `exec` layer, on disk. */
+/** Counts host reboots and daemon restarts during a flip of an `exec` layer, and stores the counts on disk. */
 export class ExecTrial {
   private readonly file: string
   private readonly files: NonNullable<DriverInit['files']>
@@ -91,7 +94,8 @@ export class ExecTrial {
   }
 
   /**
-   * Reports the switch's state. Failures are marked unproven, because a power cut looks like a boot loader fallback.
+   * Reports the switch's state. A failure is marked unproven, meaning that the image may not be at fault, because a
+   * power cut looks the same as a boot loader fallback.
    */
   report(isPending: boolean): SwitchReport | null {
     if (this.trial === undefined) return null

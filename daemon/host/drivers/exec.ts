@@ -22,7 +22,10 @@ const STEPS = { switch: 'undo', undo: 'switch' } as const
 const pendingSchema = z.object({
   step: z.enum(['switch', 'undo']),
   image: fields.digest,
-  /** The command's working slot. The original system has no slot, so restoring it uses the outgoing image's slot. */
+  /**
+   * The slot that the command runs in. A restore of the original system, which has no slot, runs in the outgoing
+   * image's slot.
+   */
   slot: z
     .string()
     .regex(/^[a-i]$/)
@@ -47,12 +50,15 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
 class ExecRunner implements DriverRunner {
   readonly system?: SystemSteps
   private readonly trial: ExecTrial | undefined
-  /** The files of commands that change the host. Such commands outlive the daemon; only their timeout kills them. */
+  /**
+   * The pid record and output file for commands that change the host. Such commands outlive the daemon, and are killed
+   * only by their timeout.
+   */
   private readonly detached: DetachedFiles
   private pending: PendingCommand | undefined
   private run = 1
   private failedRestores = 0
-  /** An error message, set if the host booted another image than the recorded one and the record cannot be updated. */
+  /** An error message, set if the booted image differs from the recorded one and the record could not be updated. */
   private unrecorded: string | undefined
   /** A rollback that an earlier daemon started and this one resumes. */
   private unfinished: Promise<void> = Promise.resolve()
@@ -192,7 +198,10 @@ class ExecRunner implements DriverRunner {
     this.context.changed()
   }
 
-  /** Chooses `switch` or `undo`. An interrupted command is repeated; a rollback runs the opposite command. */
+  /**
+   * Chooses whether `switch` or `undo` leads to `image`. To finish an interrupted command, it is repeated. To revert
+   * it, the opposite command is run.
+   */
   private commandFor(image: Digest): PendingCommand['step'] {
     const { pending } = this
     const { digest, previous } = this.context.slots.current()

@@ -10,7 +10,7 @@ const POLL_INTERVAL_MS = 500
 
 type SuccessorStatus = { node: NodeId | undefined; health: Health; reason: string }
 
-/** Launches and watches this host's successor, and terminates one of the two. The caller serializes the steps. */
+/** Launches and watches this host's successor, then terminates either host. The caller must serialize the steps. */
 export interface Handover {
   /** Launches a successor from the image unpacked in `cwd`. A repeated call uses the same host name. */
   launch(image: Digest, cwd: string): Promise<void>

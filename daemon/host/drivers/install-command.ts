@@ -22,7 +22,7 @@ export interface DetachedFiles {
 
 /**
  * Runs one of the operator's install commands, if it is configured. Throws `busy()` on exit 75 and `unavailable` on
- * failure. Without a signal only its timeout kills it, so that the host is not left half changed.
+ * failure. If no abort signal is given, only the timeout kills the command, so that the host is not left half changed.
  */
 export async function runInstallCommand(
   step: InstallCommandConfig | undefined,
@@ -82,7 +82,7 @@ async function runDetached(run: HookRun, { record, outputFile }: DetachedFiles):
   }
 }
 
-/** Waits for an earlier daemon's command and enforces its timeout, whose timer ended with that daemon. */
+/** Waits for a command that an earlier daemon started, and enforces its timeout in that daemon's place. */
 async function waitForExit(command: ProcessIdentity, timeout: number): Promise<void> {
   const end = performance.now() + timeout
   while (await isAlive(command)) {

@@ -8,7 +8,7 @@ const recordSchema = z.object({
   /** When fleetd first started on this host, by the wall clock. */
   since: fields.time,
   marks: z.array(slotMarkSchema).max(16),
-  /** The successor. Stored before the launch command runs, and until the successor is terminated. */
+  /** The successor. It is recorded before the launch command runs, and cleared once the successor is terminated. */
   launch: z.object({ host: fields.label, image: fields.digest, drained: z.boolean() }).nullable(),
 })
 export type InstanceRecord = z.infer<typeof recordSchema>

@@ -14,13 +14,13 @@ import { createSlots } from './slots/slots.ts'
 import { createStepQueues } from './step-queues.ts'
 
 const FETCH_RETRY_MS = 5_000
-/** How long a new host waits for a copy of the previous image, which no member may have any more. */
+/** How long a new host tries to fetch the previous image. The time is limited, as all copies may be gone. */
 const PREVIOUS_IMAGE_TIMEOUT_MS = 20_000
 
 /**
  * The `instance` driver, which replaces the whole host. A flip runs the operator's command to launch a successor from
- * the new image, and the successor's health then decides the rollout. Only `retire` terminates this host. The successor
- * is recorded on disk before the command runs, so that a crash cannot leak a host.
+ * the new image. The successor's health then decides whether the update succeeded. Only `retire` terminates this host.
+ * The successor is recorded on disk before the command runs, so that a crash cannot leave an untracked host running.
  */
 export function createInstanceDriver(config: InstanceConfig, init: DriverInit): Driver {
   const { directory, layer, log } = init

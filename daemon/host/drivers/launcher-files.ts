@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
 import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 
-// The files in LAYER/launch that fleetd shares with fleetd-launcher, described in daemon/host/launcher. An installed
-// launcher is older than the fleetd that it starts, so their names and meanings can never change.
+// The files in LAYER/launch that fleetd shares with fleetd-launcher, described in daemon/host/launcher. The files'
+// names and meanings must never change, because an installed launcher is older than the fleetd that it starts.
 
 /** The period in which a new fleetd must become healthy, or the launcher rolls it back. */
 export interface Trial {

@@ -69,7 +69,7 @@ export interface Runtime {
    * in `run` are already expanded.
    */
   verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void>
-  /** True if, in its slot, the program can modify only its `writable` paths and non-world-readable files. */
+  /** True if the program cannot modify its slot, except for `writable` paths and files that are not world-readable. */
   isConfined(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<boolean>
   /** Does any slow preparation of a newly unpacked slot, while the old program is still serving. */
   load(image: Digest, slot: string, signal: AbortSignal): Promise<void>

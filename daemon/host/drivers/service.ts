@@ -10,7 +10,7 @@ import { createUnit, isSystemStopping, type UnitState } from './systemd-unit.ts'
 
 /** How often the unit's state is polled. Each poll runs systemctl for a few milliseconds. */
 const POLL_INTERVAL_MS = 2_000
-/** Consecutive failed polls that are tolerated. systemd restarts itself at times, which does not affect the unit. */
+/** How many consecutive polls may fail. Polls fail while systemd restarts itself, although the unit keeps running. */
 const MAX_UNANSWERED = 2
 
 /**
@@ -84,7 +84,7 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
         if (slots.current().directory !== undefined) {
           // A daemon that was killed during a flip may have left the link on the other slot.
           await point()
-          // Not awaited: a unit that hangs on start would block the daemon, and with it the rollback.
+          // Do not await the start: a unit that hangs would block the daemon's startup, and so prevent a rollback.
           const started = existsSync(due) ? unit.restart().then(restarted) : unit.start()
           started.catch(error =>
             init.log.error({ err: error }, `layer ${init.layer}: unit ${config.unit} could not be started`),
@@ -135,8 +135,8 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
           await poll()
         }
         init.log.warn({ err: refused }, `layer ${init.layer}: unit ${config.unit} could not be restarted`)
-        // If systemd never attempted the restart, the old program still runs: undo the flip. Otherwise the checks and
-        // the deadline decide, as for a program that crashes.
+        // If systemd never attempted the restart, the old program is still running, so undo the flip. Otherwise leave
+        // the outcome to the health checks and the deadline, as for a program that crashes.
         if (before.state !== 'running' || seen.state !== 'running' || seen.invocation !== before.invocation) return
         await slots.correct(before.slot)
         await point()

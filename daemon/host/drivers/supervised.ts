@@ -161,8 +161,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const pin = this.pins.get(image)
     const had = this.pinned(image)
     const wanted = keepSettings && had !== undefined ? had : this.desired(image)
-    // Do not delete the app's data when rolling back to a release that has `purge` set, or when installing such a
-    // release on a host that is new to the app. Any data there was added after the original purge and must be kept.
+    // Ignore a release's `purge` flag when rolling back to that release, or when installing it on a host that is new to
+    // the app. In both cases, any app data was added after the original purge and must be kept.
     const sparesData = keepSettings || (within === undefined && this.pins.isEmpty())
     const workload = wanted.purge === true && sparesData ? { ...wanted, purge: false } : wanted
     const isSame = pin !== undefined && had !== undefined && isSameWorkload(had, workload)
@@ -290,8 +290,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   /**
-   * Restarts the program if its address is gone. Other variable changes are only reported, because restarting a
-   * reachable program needs a permit.
+   * Restarts the program if the host has lost the address that the program was started with. Other variable changes are
+   * only reported, because restarting a reachable program needs a permit.
    */
   private async followVariables(): Promise<void> {
     const change = await this.follower.check()
@@ -350,8 +350,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   private async isConfined(workload: Workload): Promise<boolean> {
-    // A layer in the host's configuration never counts as confined, even if it still runs a release from before it was
-    // configured. Some configured settings apply at once, without a new slot.
+    // A layer in the host's configuration never counts as confined, because some of its settings can change without a
+    // new slot. This holds even if the layer still runs a release from before it was configured.
     const fromRelease = workload.fromRelease && this.configured === undefined
     return (await this.runtimes.of(workload)?.isConfined({ ...workload, fromRelease })) === true
   }
@@ -459,7 +459,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
         mayHavePrivateFiles: slots.mayHavePrivateFiles(image),
       })
     const isInPlace = slot === slots.current().directory
-    // Activate a separate slot before stopping the old program, to minimize downtime.
+    // If the new program uses a different slot, activate it before stopping the old program, to minimize downtime.
     if (!isInPlace) await activate()
     await this.stopProgram()
     try {

@@ -10,8 +10,8 @@ const MAX_OUTPUT_BYTES = 64 * 1024
 /** Controls one systemd unit through systemctl and journalctl. */
 export interface Unit {
   /**
-   * Resolves when the job is done (for Type=notify, when the unit is ready). Throws `unavailable` with systemctl's
-   * error.
+   * Starts the unit, and resolves when systemd has finished (for Type=notify, when the unit is ready). Throws
+   * `unavailable` with systemctl's error.
    */
   start(): Promise<void>
   restart(): Promise<void>
@@ -26,7 +26,10 @@ export interface UnitState extends ProgramState {
   readonly invocation: string
 }
 
-/** `timeout`: how long a job may take, in milliseconds; systemd's own timeouts (TimeoutStartSec) should be shorter. */
+/**
+ * `timeout` limits each start, stop or restart, in milliseconds. The unit's own timeouts, such as TimeoutStartSec,
+ * should be shorter.
+ */
 export function createUnit(name: string, scope: 'system' | 'user', timeout: number): Unit {
   const job = async (verb: 'start' | 'restart' | 'stop'): Promise<void> => {
     await run('systemctl', [`--${scope}`, verb, name], timeout)

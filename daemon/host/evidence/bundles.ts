@@ -52,8 +52,8 @@ export async function openBundles(folder: string, log: Logger): Promise<Evidence
       .sort((a, b) => a.evidence.at - b.evidence.at)[0]
   const countOf = (node: NodeId): number => [...known.values()].filter(({ evidence }) => evidence.node === node).length
   /**
-   * Picks the bundle to evict, if any: the oldest of node `newcomer` if that node exceeds its limit, or else, if the
-   * store is too large, the oldest of the node with the most bundles.
+   * Picks the bundle to evict, if any. If node `newcomer` has too many bundles, this is its oldest bundle. Otherwise,
+   * if the store is too large, it is the oldest bundle of the node that has the most.
    */
   const victim = (newcomer: NodeId): EvidenceBundle | undefined => {
     if (countOf(newcomer) > RETENTION.ofNode) return oldestOf(newcomer)

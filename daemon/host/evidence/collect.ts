@@ -8,7 +8,7 @@ export const LOG_TAIL_BYTES = 16 * 1024
 /** Limits on the saved content of changed files: per file, and in total. */
 const MAX_CONTENT_BYTES = { each: 16 * 1024, all: 96 * 1024 }
 
-/** Adds the content of small changed or added files to a drift report, since it is lost when the slot is replaced. */
+/** Adds the content of small changed or added files to a drift report, because replacing the slot destroys them. */
 export async function withContent(drift: Drift, directory: string): Promise<NonNullable<Evidence['drift']>> {
   let left = MAX_CONTENT_BYTES.all
   const differences: NonNullable<Evidence['drift']>['differences'] = []

@@ -30,7 +30,7 @@ import { type EvidenceBundle, openBundles } from './bundles.ts'
 const COPIES = 2
 const SERVICE = { keep: 'evidence-keep', list: 'evidence-list', get: 'evidence-get' } as const
 const REQUEST_TIMEOUT_MS = 5_000
-/** The delay before retrying a bundle that has too few copies. */
+/** The delay before trying again to copy a bundle that too few peers have stored. */
 const COPY_RETRY_MS = 10_000
 /** The rate limit for bundles from peers: a burst of 64, then one a minute. */
 const RECEIVE_LIMIT = { burst: 64 * 60, rate: 1, each: 60 }
@@ -60,7 +60,7 @@ export interface EvidenceStore {
    * block a rollout.
    */
   keep(evidence: Evidence): Promise<void>
-  /** Waits for one attempt to copy the bundles that lack copies, for at most `timeoutMs`. */
+  /** Waits up to `timeoutMs` for one attempt to send the under-replicated bundles to peers. */
   copied(timeoutMs: number): Promise<void>
   /** Lists the bundles on all members that respond. */
   list(node: NodeId | undefined, signal: AbortSignal): Promise<EvidenceList>

@@ -3,9 +3,9 @@ import type { Millis } from '../../../protocol/index.ts'
 import type { UserEvent } from '../../cluster/event-bus.ts'
 
 /**
- * Coalesces user events: of several coalescable events with the same name within `periods`, only the last is yielded. A
- * non-coalescable event flushes the pending events first, whereas Serf lets it overtake them. So cursors only grow, and
- * every event before a yielded event was either yielded or superseded.
+ * Coalesces user events: of several coalescable events with the same name within `periods`, only the last is yielded.
+ * Unlike in Serf, a non-coalescable event does not overtake the pending events, but flushes them first. As a result,
+ * events are yielded in cursor order, and an event is skipped only if a later one superseded it.
  */
 export async function* coalesced(
   events: AsyncIterable<UserEvent>,

@@ -9,7 +9,7 @@ import type { Cursors } from './cursors.ts'
 import type { ScriptResult } from './script.ts'
 import { type HandlerSpec, kindOf, matches } from './spec.ts'
 
-/** The most member events and queries queued for one handler. Over this limit, the oldest is dropped. */
+/** The maximum number of member events and queries queued for one handler. Beyond it, the oldest is dropped. */
 export const QUEUE_LIMIT = 256
 /** The delay before reading the event log again after an error. */
 const RETRY_MS = 1_000
@@ -35,7 +35,7 @@ export interface HandlerCounts {
   started: number
   failed: number
   timedOut: number
-  /** Member events and queries dropped because the queue was full or their deadline had passed. */
+  /** The number of member events and queries dropped because the queue was full or their deadline had passed. */
   dropped: number
 }
 
@@ -47,7 +47,7 @@ export interface HandlerInit {
   readonly counts: HandlerCounts
   readonly now: () => Millis
   readonly log: Logger
-  /** Kills the running script. */
+  /** The running script is killed when this signal aborts. */
   readonly kill: AbortSignal
   /** Removes outdated entries from a queued event. Returns undefined if nothing is left to report. */
   refresh(occurrence: BusEvent): BusEvent | undefined
@@ -59,7 +59,7 @@ export interface EventHandler {
   readonly spec: HandlerSpec
   /** Queues a member event or query, and returns at once. */
   enqueue(occurrence: BusEvent): void
-  /** Signals a new user event in the log. The first one sets a new handler's starting position. */
+  /** Tells the handler that the log has a new user event. A new handler starts reading at the first such event. */
   notify(event: UserEvent): void
   /** Sets the source of user events. */
   follow(events: EventLog): void
@@ -88,7 +88,7 @@ export function createHandler(init: HandlerInit): EventHandler {
   let lastRead = 0
   let lastMatched = 0
 
-  /** Saves the cursor when no script is run; normally each script run saves it. A failure is only logged. */
+  /** Saves the cursor without running a script (a script run saves the cursor itself). A failure is only logged. */
   const saveCursor = async (place: number): Promise<void> => {
     await cursors
       .set(spec, place)
@@ -101,7 +101,8 @@ export function createHandler(init: HandlerInit): EventHandler {
   }
 
   /**
-   * Queues the script behind this handler's earlier runs and the pool limit. If `first` throws, the script is skipped.
+   * Runs the script once this handler's earlier runs have ended and the pool has room. `first` is called just before
+   * the script; if it throws, the script is skipped.
    */
   const inTurn = (occurrence: BusEvent, first?: () => Promise<void>): Promise<void> =>
     scripts(() =>

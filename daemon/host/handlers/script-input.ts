@@ -15,8 +15,9 @@ export interface HandlerNode {
 }
 
 /**
- * The environment variables added for a script: Serf's under their own names, and the rest under FLEET_. All are listed
- * in docs/reference/handlers.md. Times are Unix milliseconds. NUL characters, which no variable can hold, are removed.
+ * The environment variables added for a script. Serf's variables keep their names, and the others start with FLEET_.
+ * All are listed in docs/reference/handlers.md. Times are Unix milliseconds. NUL characters are removed, because a
+ * variable cannot hold them.
  */
 export function variablesOf(
   occurrence: BusEvent,

@@ -87,7 +87,7 @@ export class HostReader {
     return this.init.fetch(id, { ...selection, ...(job && { job }), cursor, line, until, maxBytes })
   }
 
-  /** Retries a failed host in the background, so that it does not hold up the others again. */
+  /** Retries a failed host in the background, so that another failure does not delay the other hosts' output. */
   private async probe(maxBytes: number): Promise<void> {
     if (this.isProbing || performance.now() < this.retryAt) return
     this.isProbing = true

@@ -35,7 +35,7 @@ export interface LogQuery extends LogSelection {
 }
 
 export interface Logs {
-  /** Sends a layer's output from many hosts, merged by time. Following lasts until the client or daemon stops. */
+  /** Sends a layer's output from many hosts, merged by time. In follow mode, runs until the client or daemon stops. */
   stream(query: LogQuery, send: (update: LogUpdate) => Promise<void>, signal: AbortSignal): Promise<LogTotals>
   /** Returns the hosts that have a log for the layer. A host keeps the log after it stops running the app. */
   search(layer: string, hosts: readonly NodeId[], signal: AbortSignal): Promise<NodeId[]>

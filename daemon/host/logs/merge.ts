@@ -41,13 +41,14 @@ export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
       notice(null, `showing ${MAX_HOSTS} of ${all.length} hosts; use --node to read the logs of an omitted host`)
     const hosts = all.slice(0, MAX_HOSTS)
     const pageBytes = Math.min(MAX_PAGE_BYTES, Math.floor(BUFFER_BYTES / hosts.length))
-    // `tail` limits only past output. A host that responds late shows everything that it wrote since the stream began.
+    // `tail` limits only past output. For a host that responds late, show all its output since the stream began.
     const isLate = !isFirst && selection.tail !== null
     const wanted = isLate ? { ...selection, tail: null, since: Math.max(selection.since ?? 0, init.now) } : selection
     const active = hosts.map(host => {
       const key = `${host.id}/${host.job ?? ''}`
       const reader = readers.get(key) ?? new HostReader(host, wanted, { fetch: init.fetch, notice })
-      // Keep a lost host's reader for a while, so that it resumes at the same position if the host returns.
+      // Mark the reader as recently used. Unused readers are kept for a while, so that a host that disappears and
+      // returns is read from the same position.
       readers.delete(key)
       readers.set(key, reader)
       reader.begin(host, wanted, pageBytes)

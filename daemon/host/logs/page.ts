@@ -22,7 +22,8 @@ export const pageRequestSchema = z.object({
   since: fields.counter.nullable(),
   tail: fields.counter.nullable(),
   /**
-   * The position to stop at: the `end` of an earlier page. It ends the read even if the program outpaces the reader.
+   * The position to stop at, taken from an earlier page's `end`. It ensures that the read ends even if the program
+   * writes faster than the client reads.
    */
   until: fields.counter.nullable(),
   follow: z.boolean(),
@@ -35,7 +36,7 @@ export const pageSchema = z.object({
   next: fields.counter,
   /** The log position at which this read ends. There is more to read while `next` is less than `end`. */
   end: fields.counter,
-  /** Output between the cursor and this page was rotated away or truncated before it was read. */
+  /** True if output between the cursor and this page was lost to rotation or truncation before it was read. */
   skipped: z.boolean(),
   /** How many lines have ended before `next`, since the log began. */
   line: fields.counter.optional(),

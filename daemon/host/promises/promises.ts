@@ -38,7 +38,7 @@ export interface HostPromises {
   report(name: string, problem: string | null): void
   /** Re-evaluates which host promises are suspended. Call it when a layer changes. */
   reconsider(): void
-  /** Repairs since this daemon was started. */
+  /** The number of repairs since this daemon started. */
   repairs(): number
   /** Starts the checks. `onChange` is not called before this. */
   start(): void

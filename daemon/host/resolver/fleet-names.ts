@@ -30,7 +30,7 @@ export class FleetNames {
     if (last !== undefined && performance.now() - last.at < FRESH_MS) return addressedTo(query, last.response)
     const response = await (last === undefined ? this.first(query) : this.refresh(query, last.response))
     if (response === undefined) return failure(query, RCODE.failed)
-    // Do not cache the rejection of a malformed query, which may share its key with valid ones.
+    // Do not cache the error for a malformed query, because valid queries may have the same cache key.
     if (!hasQuestion(response)) return addressedTo(query, response)
     // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
     this.responses.delete(key)

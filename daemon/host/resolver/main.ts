@@ -9,7 +9,7 @@ import { routeFleetNames } from './resolved.ts'
 import { type ResolverInit, startResolver } from './server.ts'
 import { forward } from './upstream.ts'
 
-/** How often systemd-resolved is checked, since it may be installed later or lose its settings at any time. */
+/** How often systemd-resolved is polled. It may be installed later, or lose its settings at any time. */
 const RESOLVED_POLL_MS = 5_000
 
 /** Returns an error logger for a retried operation. It suppresses consecutive identical errors. */

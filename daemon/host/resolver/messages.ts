@@ -39,7 +39,7 @@ const isResponse = (packet: Buffer): boolean => (packet.readUInt16BE(2) & RESPON
 export const isResponseTo = ({ packet }: Query, response: Buffer): boolean =>
   response.byteLength >= HEADER_BYTES && isResponse(response) && response.readUInt16BE(0) === packet.readUInt16BE(0)
 
-/** Identifies the queries that get the same answer. Ignores the id, letter case and EDNS options such as cookies. */
+/** Returns a cache key shared by equivalent queries. It ignores the id, letter case and EDNS options like cookies. */
 export function cacheKeyOf({ packet, transport, end }: Query): string {
   const nameEnd = end - TYPE_AND_CLASS_BYTES
   const name = packet.toString('latin1', HEADER_BYTES, nameEnd).replace(/[A-Z]/g, letter => letter.toLowerCase())

@@ -15,7 +15,10 @@ export function nameServersIn(text: string): string[] {
   return others.length > 0 ? others : ['127.0.0.1']
 }
 
-/** Puts the resolver before the other servers, which take over if it is down. For systemd-resolved, see resolved.ts. */
+/**
+ * Lists fleetd's resolver as the first name server. The other servers remain as fallbacks. For systemd-resolved, see
+ * resolved.ts.
+ */
 export function withResolver(text: string): string {
   const original = withoutResolver(text)
   if (nameServersIn(original).some(host => STUBS.includes(host))) return original

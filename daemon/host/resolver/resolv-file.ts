@@ -83,7 +83,8 @@ export class ResolvFile {
   }
 
   /**
-   * Writes the file. A symlink is preserved, because NetworkManager and resolvconf decide what to do from its target.
+   * Writes the file. If it is a symlink, the link is preserved, because NetworkManager and resolvconf use the link's
+   * target to decide whether they manage the file.
    */
   private write(text: string): void {
     const target = this.target()

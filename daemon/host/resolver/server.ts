@@ -56,7 +56,8 @@ function replier({ isOwnClient, answerFleetName, forward }: ResolverInit): Reply
   return async (packet, transport, client) => {
     const query = parseQuery(packet, transport)
     if (query === undefined) return undefined
-    // Refuse outside clients, so that they try their next server at once. The reply is no larger than the query.
+    // Refuse outside clients, so that they try their next server at once. The reply is no larger than the query, so it
+    // cannot be used for traffic amplification.
     if (!isOwnClient(client)) return failure(query, RCODE.refused)
     if (total >= MAX_OPEN.all || (open.get(client) ?? 0) >= MAX_OPEN.each) return failure(query, RCODE.failed)
     count(client, 1)

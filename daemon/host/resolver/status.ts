@@ -17,8 +17,8 @@ const hasInterface = (): boolean => RESOLVER_INTERFACE in networkInterfaces()
 export const resolverFlags = (): string[] => (hasInterface() ? [`--dns=${RESOLVER_ADDRESS}`] : [])
 
 /**
- * Checks that a name resolves as it would for an app. Skipped if the resolver is off, as the query would leave the
- * host.
+ * Checks that a name resolves as it would for an app. The check is skipped if the resolver is off, because the query
+ * would then go to an external DNS server.
  */
 export async function checkNames(name: string): Promise<NonNullable<CheckupResult['names']>> {
   if (!existsSync(ENABLED_UNIT) && !hasInterface()) return { resolver: false, error: null }

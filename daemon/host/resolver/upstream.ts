@@ -3,7 +3,7 @@ import { on, once } from 'node:events'
 import { connect, isIPv6 } from 'node:net'
 import { failure, framed, isFailure, isResponseTo, messagesOf, type Query, RCODE } from './messages.ts'
 
-/** How long a server may take before the next is asked too. Clients give up after about five seconds. */
+/** How long to wait for a DNS server before also asking the next one. Clients give up after about five seconds. */
 const NEXT_SERVER_MS = 1_000
 const TIMEOUT_MS = 5_000
 

@@ -28,7 +28,7 @@ export function admissionOf(authority: Authority, { node, certificate, claims }:
   const certified = checkCertificate(authority, certificate, now)
   const boundTo = certified.node === node ? certified.invite.body.group : undefined
   return ({ body: { group, hosts, payload } }) =>
-    // A removal contains no secret value, so any host may hold it. It must also reach hosts that only earlier versions
-    // of the secret listed in `hosts`.
+    // Any host may hold a removal, because it contains no secret value. This lets it reach hosts that an earlier
+    // version of the secret listed in `hosts`, but the latest version does not.
     payload === null || (claims === group && (boundTo === group || hosts.includes(node)))
 }

@@ -32,7 +32,7 @@ function escapesOf(text: string): string[] {
     json.replace(/[\u007f-\uffff]/g, unicodeEscape),
     json.replace(/[<>&]/g, unicodeEscape),
     json.replace(/[\u007f-\uffff]/g, unicodeEscape).replaceAll('/', '\\/'),
-    // Inside single quotes, as Node.js and Python print the environment.
+    // The value as it appears inside single quotes, which is how Node.js and Python print environment variables.
     json.replaceAll('\\"', '"'),
     json.replaceAll('\\"', '"').replaceAll("'", "\\'"),
     text.replaceAll("'", "'\\''"),
@@ -48,7 +48,10 @@ function escapesOf(text: string): string[] {
 const hex = (character: string, digits: number): string => character.charCodeAt(0).toString(16).padStart(digits, '0')
 const unicodeEscape = (character: string): string => `\\u${hex(character, 4)}`
 
-/** Encodes a value alone, and at each of its three alignments inside longer data such as a Basic credential. */
+/**
+ * Returns the base64 forms of a value: on its own, and at each of the three byte alignments that it can have inside
+ * longer data, such as an HTTP Basic credential.
+ */
 function base64Of(bytes: Buffer): string[] {
   const inner = [0, 1, 2].map(skipped => {
     const rest = bytes.subarray(skipped)

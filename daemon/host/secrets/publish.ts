@@ -12,7 +12,7 @@ const TIMEOUT_MS = 5_000
 /** The maximum number of hosts listed in an error message. */
 const MAX_NAMED = 5
 
-/** Hands an entry to every member of its group that may hold it. Throws unless at least one has it on disk. */
+/** Sends a secret entry to every group member that may hold it. Throws unless at least one stores it on disk. */
 export async function publish(
   { peers, holder }: { readonly peers: SecretPeers; readonly holder: Holder },
   entry: SecretEntry,

@@ -59,7 +59,7 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
     catalog: (ofGroup, name, signal) => catalog.read(ofGroup, name, signal),
     async publish(entry, signal) {
       const deliveries = await publish({ peers, holder }, entry, signal)
-      // Write the audit entry only if this host did not store the secret, since storing it already writes one.
+      // Storing a secret already writes an audit entry, so write one here only if this host did not store the secret.
       if (store.get(entry.statement.id) === undefined) audit.note(auditNote(entry))
       return deliveries
     },

@@ -133,7 +133,8 @@ export class SecretStore {
   }
 
   /**
-   * Deletes a secret's obsolete versions, except `added`, which may have been fetched for a release about to be staged.
+   * Deletes a secret's obsolete versions. The version just `added` is always kept, because it may have been fetched for
+   * a release that is about to be staged.
    */
   private async prune(history: readonly Signed[], added?: Signed): Promise<void> {
     const retentionOf = retentionIn(history)

@@ -15,7 +15,7 @@ import type { SecretStore } from './store.ts'
 import { retentionIn } from './versions.ts'
 import { PAGE_ITEMS, type RequestOf } from './wire.ts'
 
-/** The delay before a sync round, so that triggers are batched and a new neighbor's member record can arrive. */
+/** The delay before a sync round. It batches sync requests, and gives a new neighbor's member record time to arrive. */
 const GATHER_MS = 500
 const RETRY_MS = [1_000, 4_000, 16_000]
 /** The interval between periodic sync rounds. A host without secrets skips them. */
@@ -56,7 +56,8 @@ export class Sync implements ReplicatedSet {
 
   linkUp(peer: NodeId): void {
     this.rounds.request(peer)
-    // Also sync with random group members: even a link to another group can heal a partition within this group.
+    // Also sync with random members of this host's group. Even if `peer` is in another group, the new link may have
+    // healed a partition that separated this host from them.
     this.spread()
   }
 
@@ -70,7 +71,10 @@ export class Sync implements ReplicatedSet {
     await this.rounds.stop()
   }
 
-  /** Chooses the peers for a round. Includes this host's former groups, to learn when their secrets are removed. */
+  /**
+   * Chooses the peers for a sync round. Includes members of this host's former groups, so that it learns when a secret
+   * that it still holds is removed.
+   */
   *choose(due: readonly NodeId[], isSampling: boolean): Iterable<NodeId> {
     const { store, peers } = this.init
     const statements = store.all().map(({ statement }) => statement)

@@ -2,7 +2,10 @@ import * as z from 'zod'
 import { fields, LIMITS, MAX_SECRET_PAYLOAD, secretName } from '../../../protocol/index.ts'
 import { messageParser } from '../../cluster/incoming.ts'
 
-/** The maximum number of statements or entries per response, since verifying their signatures blocks the event loop. */
+/**
+ * The maximum number of statements or entries per response. It limits how long verifying their signatures blocks the
+ * event loop.
+ */
 export const PAGE_ITEMS = 64
 const PAGE_BYTES = LIMITS.rpcMessage / 2
 

@@ -42,8 +42,8 @@ export const isAvailable = ({
   isReachable({ status }) && health === 'passing' && weight > 0
 
 /**
- * All service instances, available or not, of members that have neither left nor lost their name to a living member.
- * Cached for each member list.
+ * Returns all service instances, including unavailable ones. Skips members that have left, or whose name now belongs to
+ * another, live member. The result is cached for each member list.
  */
 export function instancesOf(members: readonly MemberSnapshot[]): readonly ServiceInstance[] {
   const known = found.get(members) ?? listed(members).flatMap(instancesOn).sort(byServiceAndHost)

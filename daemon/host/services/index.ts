@@ -1,6 +1,6 @@
-// Service discovery: named services with a port, a health and a weight that drops to 0 before they stop.
+// Service discovery. A service has a name, a port, a health status, and a weight that drops to 0 before it stops.
 // This host's services come from its configuration and its layers; those of peers come from their records.
-// This folder opens sockets only for checks. DNS and the API serve what it knows.
+// This folder opens sockets only for health checks. Clients query the services through DNS and the API.
 export {
   hostsOf,
   indexServices,

@@ -108,7 +108,7 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
   }
 }
 
-/** The states between taking the permit and running the new program. Services have weight 0 in them. */
+/** A layer's states from taking a permit until the new program runs. Its services have weight 0 during this time. */
 export const GOING_DOWN: readonly LayerStatus['state'][] = ['draining', 'starting', 'reverting']
 const BY_SEVERITY: readonly Health[] = ['passing', 'unknown', 'failing']
 const worse = (a: Health, b: Health): Health => (BY_SEVERITY.indexOf(a) > BY_SEVERITY.indexOf(b) ? a : b)

@@ -112,7 +112,7 @@ function sendPatch(
   write: Write,
   signal: AbortSignal,
 ): Promise<void> {
-  // Verify digests, not only checksums: the importer cannot ask for a chunk again.
+  // Verify each chunk's digest, not only its checksum, because the importer cannot request a corrupt chunk again.
   const verifying = { has: store.has, read: async (chunk: Digest) => (await store.get(chunk))?.bytes }
   const emit = (window: PatchWindow): Promise<boolean> => write(windowFrame(window)).then(() => true)
   const pair = { image: image.index, base: since?.index ?? [] }

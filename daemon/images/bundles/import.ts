@@ -12,12 +12,12 @@ import { type BundleHead, type BundleSource, readBundle, type StoredImage } from
 import { type BundleContext, titleOf } from './context.ts'
 import { importPatch } from './import-patch.ts'
 
-/** Concurrent chunk writes: enough to keep the disk busy while the next chunk is read and hashed. */
+/** The maximum number of concurrent chunk writes. It keeps the disk busy while the next chunk is read and hashed. */
 const MAX_CONCURRENT_WRITES = 8
 
 export interface BundleImport {
   readonly image: StoredImage
-  /** Chunks read from the bundle. Those already in the store are skipped. */
+  /** The number of chunks imported from the bundle, not counting those that were already in the store. */
   readonly newChunks: number
   /** How many of the bundle's policies were new. */
   readonly policies: number
@@ -78,7 +78,8 @@ async function take(
             assertPossible(plan)
             plans.push(plan)
           } else if (part.kind === 'push') {
-            // Skip an invalid push: another may cover the image, and `assertTrusted` decides below.
+            // Skip an invalid push, because another push may still authorize the image. `assertTrusted` checks that
+            // below.
             await pushes.importPush(part.bytes).catch(error => {
               if (!['unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
             })

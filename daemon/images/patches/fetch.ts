@@ -16,7 +16,10 @@ import { createWindowReader } from './window-reader.ts'
 import { openRequest, openResponse, patchId, SERVICE } from './wire.ts'
 
 const OPEN_TIMEOUT_MS = 3_000
-/** The maximum number of providers asked for a patch (plus one seed), and of relays asked per provider. */
+/**
+ * The maximum number of providers to ask for a patch, not counting one extra seed (a peer with the whole image). Also
+ * the maximum number of each provider's relays to ask.
+ */
 const MAX_ASKED = 2
 /**
  * A patch window that includes chunks already stored here is fetched only if it is at least this many times smaller
@@ -121,7 +124,7 @@ function providersToAsk(context: PatchContext, { digest }: StoredImage): NodeId[
   return [...new Set([...all.slice(0, MAX_ASKED), ...seed])]
 }
 
-/** Applies the windows that bring missing chunks, and adds each to `copy` once its chunks have been verified. */
+/** Applies the patch windows that contain missing chunks. Appends each to `copy` once its chunks are verified. */
 async function receive(
   context: PatchContext,
   { image, signal, onStored }: PatchFetch,

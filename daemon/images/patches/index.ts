@@ -1,4 +1,4 @@
-// Moves the next version of an image as a patch, before the swarm fetches whatever is still missing. A patch is only a
+// Transfers a new version of an image as a patch, before the swarm fetches whatever is still missing. A patch is only a
 // shortcut: its chunks are verified like any others, and no failure here fails a download.
 
 import { createPatchCache } from './cache.ts'

@@ -6,7 +6,7 @@ import { MAX_BASES } from './wire.ts'
 const MIB = 1024 * 1024
 
 /**
- * The minimum and maximum changed bytes for which a patch is used, on unrestricted (`free`) and limited (`scarce`)
+ * The smallest and largest change, in bytes, that is sent as a patch on unrestricted (`free`) and limited (`scarce`)
  * links. On an unrestricted link, plain chunks are faster outside this range: a small change arrives before the patch
  * worker has started, and a large patch takes too long to compute, at about 15 MiB/s.
  */
@@ -33,7 +33,7 @@ export const isWorthComputing = (addedBytes: number, replacedBytes: number, scar
 export const isComplete = (store: Pick<ChunkReader, 'has'>, { index }: StoredImage): boolean =>
   index.every(({ digest }) => store.has(digest))
 
-/** Lists the candidate bases for a patch to `image`, best first. They are complete local images with its name. */
+/** Lists the candidate bases for a patch to `image`, best first: complete local images that have the same name. */
 export async function basesFor(
   store: Pick<ChunkReader & ImageCatalog, 'has' | 'read' | 'images'>,
   image: StoredImage,

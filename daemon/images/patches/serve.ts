@@ -15,12 +15,18 @@ const MAX_JOBS = 3
 const WORK = { bytes: 2 * 1024 ** 3, min: 16 * 1024 ** 2, periodMs: 10 * 60_000 } as const
 /** How many peers in this zone get a patch directly. Later peers are redirected to earlier ones. */
 const FAN_OUT = 4
-/** The minimum patch size for redirecting to a relay. A smaller patch is cheaper to send than a new connection. */
+/**
+ * The minimum patch size for redirecting a peer to a relay. Sending a smaller patch directly costs less than the peer's
+ * new connection to the relay would.
+ */
 const MIN_RELAYED_BYTES = 64 * 1024
 
 const noPatch = (): FleetError => new FleetError('not-found', 'this node has no patch for the requested image')
 
-/** Serves patches from the cache, and computes those that it lacks. Returns a function that waits for the jobs. */
+/**
+ * Serves patches to peers, computing any that are not cached. Returns a function that waits for those computations to
+ * finish.
+ */
 export function servePatches(context: PatchContext, cache: PatchCache, stopping: AbortSignal): () => Promise<unknown> {
   const { store, network, throttle, traffic } = context
   const maker = createPatchMaker(context, cache)

@@ -9,7 +9,8 @@ const REQUEST_TIMEOUT_MS = 10_000
 const STALL_MS = 30_000
 const MIN_PIECE_BYTES = 4 * 1024
 /**
- * The target queueing delay per piece, beyond the round-trip time. Piece sizes adapt to it, to avoid delaying probes.
+ * The target queueing delay for each piece of a patch, on top of the round-trip time. The piece size is adjusted to
+ * meet this target, so that the transfer does not delay probes.
  */
 const QUEUE_MS = 250
 
@@ -21,7 +22,8 @@ export interface WindowReader {
 }
 
 /**
- * Creates a reader that throws `timeout` if the peer stalls, `corrupt` on an invalid response, or a request's error.
+ * Creates a window reader. Its methods throw `timeout` if the peer stalls and `corrupt` if a response is invalid, and
+ * pass on the error of a failed request.
  */
 export function createWindowReader(
   { network, throttle, traffic, now }: PatchContext,

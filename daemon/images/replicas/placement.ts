@@ -8,9 +8,9 @@ import {
   type WantedCopies,
 } from '../../../rollout/index.ts'
 
-/** Extra candidates to ask for an image, in case a recent membership change has moved its replicas. */
+/** The number of extra nodes to ask for an image, in case a recent membership change has moved its replicas. */
 const EXTRA_HOLDERS = 2
-/** A failed holder may only be restarting, so it is not replaced for this long. */
+/** How long to wait before replacing a failed replica holder, which may only be restarting. */
 const FAILURE_GRACE_MS = 10_000
 /** How long a computed assignment is cached, unless it is invalidated. */
 const ASSIGNMENT_TTL_MS = 500
@@ -34,7 +34,7 @@ export interface ReplicaLookup {
   kept(): readonly Digest[]
   /** Returns an image's replication status, or undefined if no replicas are wanted. */
   status(image: Digest): ReplicaStatus | undefined
-  /** The summary for the health report, if this node keeps more images than the report can list. */
+  /** Summarizes this node's replicas for its health report, if there are too many to list individually. */
   inventory(): Inventory | undefined
 }
 
@@ -69,7 +69,7 @@ interface Survey {
   readonly byImage: ReadonlyMap<Digest, readonly WantedCopies[]>
   readonly holdersOf: ReturnType<typeof createAssignment>
   readonly members: ReadonlyMap<NodeId, MemberSnapshot>
-  /** Per holder: the images assigned to it, and those that its inventory confirms. */
+  /** `assigned` maps each holder to the images assigned to it, and `vouched` to those that its inventory confirms. */
   readonly assigned: ReadonlyMap<NodeId, readonly Digest[]>
   readonly vouched: ReadonlyMap<NodeId, ReadonlySet<Digest>>
   /** The images that this node must keep, computed on first use. */
@@ -141,7 +141,8 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
     wanted.some(each => each.origin === self || holdersOf(each).includes(self))
   /**
    * Whether this node must keep an image that is no longer assigned to it, because the new holders still lack it. One
-   * holder may stay incomplete, so that a stuck node does not force every other node to keep the image.
+   * holder without a complete copy is tolerated, so that a stuck node does not force every other node to keep the
+   * image.
    */
   const isNeeded = (image: Digest, wanted: readonly WantedCopies[], now: Survey): boolean => {
     if (!isWhole(image)) return false

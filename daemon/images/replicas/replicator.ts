@@ -13,7 +13,7 @@ const COMPLETE_TTL_MS = 3_600_000
 const MAX_CONCURRENT_FETCHES = 2
 /**
  * A download without progress for this long is aborted, so that it does not block others, and is retried at the next
- * check. This exceeds the time that one part of an image's index takes on the slowest link.
+ * check. The timeout is long enough to fetch one part of an image's index over the slowest link.
  */
 const STALL_TIMEOUT_MS = 150_000
 /** After running out of space, the node waits this long before it tries again. */
@@ -34,7 +34,7 @@ export interface ReplicatorInit extends PlacementInit {
   readonly images: Pick<ImageLookup, 'get'> & Pick<ImageFetcher, 'learn' | 'fetch'>
   /** Whether a chunk is on this disk. */
   readonly has: (chunk: Digest) => boolean
-  /** Whether `bytes` more would fit in the store after a collection. */
+  /** Whether the store would have room for another `bytes` bytes after garbage collection. */
   readonly hasRoom: (bytes: number) => Promise<boolean>
   readonly log: Logger
   /** Called when the result of `inventory`, `isWhole` or `isFull` may have changed. */

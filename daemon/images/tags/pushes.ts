@@ -35,7 +35,7 @@ import {
   SERVICE,
 } from './wire.ts'
 
-/** Replicas of each pushed image, in addition to the node that received the push. */
+/** The number of replicas of each pushed image, not counting the copy on the node that received the push. */
 export const PUSH_REPLICAS = 3
 /** Interval of anti-entropy with a random neighbour, which catches pushes that gossip missed. */
 const SYNC_INTERVAL_MS = 30_000

@@ -83,8 +83,8 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       bytes += HEADROOM + ref.length
     }
     if (refs.length === 0) return undefined
-    // Allocate extra space for only one of the frame's trailing checksums. The rest fit in the space freed when
-    // `sendAsOneFrame` closes the gaps between the chunks.
+    // The frame ends with one checksum per chunk, but only one needs extra space. The others fit in the space freed
+    // when `sendAsOneFrame` closes the gaps between the chunks.
     const memory = channel.memory.take(bytes + runTail(1))
     return store.readMany(refs, memory).then(chunks => ({ first, chunks, memory }))
   }

@@ -1,4 +1,4 @@
-/** The sample size for measuring throughput. It is large enough that data still in flight hardly matters. */
+/** The number of bytes per throughput sample. It is large enough that data still in flight hardly skews the result. */
 export const SAMPLE_BYTES = 1024 * 1024
 /** How long a measurement of the uncompressed rate stays valid. */
 const RATE_TTL_MS = 30_000

@@ -19,7 +19,7 @@ const QUALITY = 5
 const WINDOW = { bits: 18, code: 0b0011 } as const
 /** A chunk that does not shrink below this share is sent uncompressed: decompressing would cost more than it saves. */
 const MAX_COMPRESSED_RATIO = 0.95
-/** Bytes sampled to estimate whether a chunk is compressible. */
+/** The number of bytes sampled to estimate whether a chunk is compressible. */
 const SAMPLE_BYTES = 1024
 /**
  * Collision entropy (Rényi, 1961), in bits per byte, above which a chunk is considered incompressible. Random or

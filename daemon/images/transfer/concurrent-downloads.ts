@@ -39,8 +39,8 @@ export class ConcurrentDownloads {
   }
 
   /**
-   * Reports incoming data to download `to` and to the downloads waiting for its chunks, so that none of them counts as
-   * stalled on a slow link.
+   * Reports that part of a chunk has arrived for the download `to`. Also notifies the downloads that are waiting for
+   * chunks requested by `to`, so that none of them counts as stalled on a slow link.
    */
   partCame(to: RunningDownload): void {
     for (const download of this.running)

@@ -128,8 +128,8 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     }
 
     /**
-     * Marks a stored chunk as done and announces it, at every position where it occurs in the image. `but` is a
-     * position that was already reported to the swarm.
+     * Marks a stored chunk as done and announces it, at every position where it occurs in the image. The position `but`
+     * is not reported to the swarm, which already knows about it.
      */
     const arrived = (chunk: Digest, but?: number): void => {
       for (const at of lacking.get(chunk) ?? []) {

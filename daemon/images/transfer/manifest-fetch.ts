@@ -36,8 +36,8 @@ import {
 } from './wire.ts'
 
 /**
- * The initial timeout of a manifest request. Slow links need it to grow: the largest response, INDEX_PART_BYTES, takes
- * 92 s at LIMITS.lowestRate.
+ * The initial timeout of a manifest request. The timeout must grow on slow links: the largest response,
+ * INDEX_PART_BYTES, takes 92 s at LIMITS.lowestRate.
  */
 const INITIAL_TIMEOUT_MS = 5_000
 /** The timeout doubles, up to this limit, each time that a provider does not answer in time. */
@@ -80,7 +80,7 @@ export type FetchManifest = (image: Digest, signal: AbortSignal, onPart?: () => 
 
 export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest {
   const { store, network, log, assertTrusted, admit } = init
-  /** Timeouts per image, kept so that a new attempt resumes with the last value. */
+  /** The current request timeout for each image, so that a new fetch does not start again from the initial timeout. */
   const timeouts = new Map<Digest, number>()
 
   /** Fetches the metadata from one provider and verifies all of it. */
@@ -154,7 +154,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
   return async (digest, signal, onPart = () => undefined) => {
     let lastError = ''
     let timedOut = 0
-    /** The sequence number of each provider's most recent timeout. */
+    /** Orders providers by how recently they timed out: maps each to the value of `timedOut` at its last timeout. */
     const lastTimeouts = new Map<NodeId, number>()
     for (;;) {
       const known = store.image(digest)

@@ -19,7 +19,7 @@ import {
   SHORT_NAMES_PER_PART,
 } from './wire.ts'
 
-/** Limit on the index entries that are compared for one request, which happens on the event loop. */
+/** The maximum number of index entries compared for one request. It limits how long the event loop is blocked. */
 const MAX_COMPARED_ENTRIES = 200_000
 
 /** Answers a request for an image's metadata. Throws `not-found` unless the image is here and trusted. */
@@ -40,7 +40,10 @@ export async function describeImage(
   })
 }
 
-/** Encodes the index as the smallest delta from a version that the caller has. Undefined if none fits in a response. */
+/**
+ * Delta-encodes the index against whichever of the caller's image versions gives the smallest delta. Returns undefined
+ * if no delta fits in a response.
+ */
 function indexAsDelta(
   store: ImageCatalog,
   image: StoredImage,

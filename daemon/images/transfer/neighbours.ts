@@ -5,7 +5,10 @@ import type { Network } from '../../network/index.ts'
 /** Target rate of new connections to each provider. A handshake costs each end up to 40 ms of CPU. */
 const DIALS_PER_SECOND = 2
 const POLL_INTERVAL_MS = 500
-/** The longest that a node waits for a neighbour to get the image, since none may ever get it. The wait is random. */
+/**
+ * The upper bound of the random time that a node waits for a neighbour to get the image. The wait must end because it
+ * is possible that no neighbour ever gets it.
+ */
 const MAX_WAIT_MS = 30_000
 /**
  * The maximum probability of dialling a provider on each poll. It stays low even if there are many providers, because a
@@ -18,7 +21,7 @@ interface LinkContext {
   readonly random: Random
 }
 
-/** Shuffles peers and puts the already linked ones first: a handshake costs more than a small image. */
+/** Shuffles peers and puts those already linked first, because a handshake costs more than fetching a small image. */
 export function linkedFirst({ network, random }: LinkContext, peers: readonly NodeId[]): NodeId[] {
   const links = new Set(network.links())
   const mixed = random.shuffle(peers)
@@ -26,9 +29,10 @@ export function linkedFirst({ network, random }: LinkContext, peers: readonly No
 }
 
 /**
- * Staggers the start when a whole group wants an image that few have. A node with no link to a provider waits for a
- * neighbour to get the image, or dials with a probability that grows with the number of providers. The image thus
- * spreads along existing links, and no host is dialled by the whole group. Also resolves when `signal` is aborted.
+ * Staggers the start of downloads when a whole group wants an image that few hosts have. A node with no link to a
+ * provider waits for a neighbour to get the image, or dials a provider with a probability that grows with the number of
+ * providers. The image thus spreads along existing links, and no host is dialled by the whole group. The wait also ends
+ * when `signal` is aborted.
  */
 export async function untilNeighbourHas(
   {

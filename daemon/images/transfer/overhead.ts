@@ -1,7 +1,8 @@
 /*
- * Converts between chunk bytes and bytes on the wire, since operators measure a limit at the interface. Counts
- * Ethernet, IP and TCP with timestamps per segment (RFC 7323, appendix A), TLS 1.3 per record (RFC 8446, 5.2) and the
- * `part` message. Acknowledgements travel the other way and are not counted.
+ * Converts between chunk bytes and bytes on the wire, since operators measure a rate limit at the network interface.
+ * The overhead consists of the Ethernet, IP and TCP headers of each segment (with timestamps: RFC 7323, appendix A),
+ * the TLS 1.3 overhead of each record (RFC 8446, 5.2) and the framing of the `part` message. Acknowledgements travel
+ * the other way and are not counted.
  */
 const PACKET = { head: 14 + 20 + 32, payload: 1_448 }
 const RECORD = { head: 5 + 1 + 16, payload: 16_384 }

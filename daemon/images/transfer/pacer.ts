@@ -1,7 +1,7 @@
 import type { Millis } from '../../../protocol/index.ts'
 import { type CreditRequest, createCongestionControl } from '../../../rollout/index.ts'
 
-/** Interval at which waiting senders are reconsidered when no data arrives. */
+/** How often the pacer checks whether it can grant credit to waiting senders, while no data is arriving. */
 const TICK_MS = 250
 
 /** Grants credit to senders so that the queue on this node's link stays short. Shared by all downloads. */

@@ -11,7 +11,7 @@ import { decodeMessage, encodeMessage, type SwarmMessage } from './wire.ts'
 
 /** The maximum size of one part. */
 const MAX_PART_BYTES = 64 * 1024
-/** Upper bound on a message's size beyond its chunk. */
+/** The maximum number of bytes that a message's framing adds to the size of its chunk. */
 const FRAMING_BYTES = 64
 /** The largest message that may arrive in parts. */
 const MAX_MESSAGE_BYTES = CHUNK.max + FRAMING_BYTES
@@ -19,8 +19,8 @@ const MAX_MESSAGE_BYTES = CHUNK.max + FRAMING_BYTES
 /** Sends one message at a time: split into parts if a rate limit applies, otherwise as one frame. */
 export interface PartSender {
   /**
-   * Resolves once the channel has taken the whole frame. `inParts`: the receiver accepts parts. Rejects if the channel
-   * closes or the signal is aborted.
+   * Sends a frame, and resolves once the channel has accepted all of it. Set `inParts` if the receiver accepts parts.
+   * Rejects if the channel closes or the signal is aborted.
    */
   send(frame: Uint8Array, inParts: boolean): Promise<void>
   /** Whether neither end currently limits the rate. */
@@ -187,7 +187,8 @@ export function createCreditGranter(init: {
     },
     starves: () => unused !== undefined && unused <= 0,
     close() {
-      // Compressed chunks use less credit than was granted. Refund the rest, unless a chunk may still be in flight.
+      // Compressed chunks use less credit than was granted. Refund the unused credit, unless a chunk may still be in
+      // flight.
       if (!closing.signal.aborted && unused !== undefined && init.asked().bytes === 0)
         throttle.refund(channel.peer, unused)
       closing.abort()

@@ -41,8 +41,8 @@ export interface PeerBackoff {
   late(peer: NodeId, now: Millis): void
   rotatedOut(peer: NodeId, now: Millis): void
   /**
-   * Backs off from a peer that stalled or closed with requests pending. Its byte budget may be spent, and frequent
-   * reconnects would load the link that the budget protects.
+   * Backs off from a peer that stalled or closed the channel with requests pending. The peer may have used up its
+   * cross-zone byte budget, and frequent reconnects would add traffic to the link that the budget protects.
    */
   stalled(peer: NodeId, now: Millis): void
   /** The peer lacks the image or is unreachable. Either may change soon, so the backoff is short. */

@@ -5,7 +5,10 @@ import type { PeerBackoff } from './peer-backoff.ts'
 
 /** The maximum number of peers that one download uses at a time. */
 export const MAX_PEERS = 20
-/** A download uses one peer per this many missing bytes, because a handshake costs more than a small image. */
+/**
+ * A download uses one peer for every this many missing bytes. For less data, the handshake with another peer would cost
+ * more than the transfer.
+ */
 const BYTES_PER_PEER = 1024 * 1024
 /**
  * The maximum number of concurrent handshakes on a possibly slow link. Each takes a few kilobytes and delays probes.
@@ -24,8 +27,8 @@ const MIN_OWN_PICKS = 3
  */
 export const PICK_INTERVAL_MS = 150
 /**
- * The interval at which a download adds another peer, in case its current peers are slow. In a transfer this long, the
- * cost of another connection hardly matters.
+ * The interval at which a download adds another peer, in case its current peers are slow. Once a transfer has lasted
+ * this long, the cost of another connection hardly matters.
  */
 const EXTRA_PICK_INTERVAL_MS = 20_000
 
@@ -33,8 +36,9 @@ const EXTRA_PICK_INTERVAL_MS = 20_000
 const STUCK_AFTER_POLLS = 6
 
 /**
- * Returns how many peers a stalled small download may dial: one more after 2, 8, 18 and 32 s. A stall usually means
- * that the seeds or this node are busy, and handshakes from a whole group would make that worse.
+ * Returns how many peers a small download may dial: one at first, and one more after stalling for 2, 8, 18 and 32 s.
+ * The number grows slowly because a stall usually means that the seeds or this node are busy, and handshakes from a
+ * whole group would make that worse.
  */
 const peersWorthDialling = (idlePolls: number): number => 1 + Math.floor(Math.sqrt(Math.max(0, idlePolls) / 4))
 /**
@@ -60,8 +64,9 @@ export interface DownloadState {
 }
 
 /**
- * Selects the peers to connect to: a few of the node's own choice, plus those that download from it, so that its chunks
- * can always spread. Each peer costs a handshake and HAVE messages, so a full mesh would cost more than the image.
+ * Selects the peers to connect to: a few that this node picks, plus those that download from this node, so that its
+ * chunks can always spread. Each peer costs a handshake and HAVE messages, so connecting to all of them would cost more
+ * than transferring the image.
  */
 export function createPeerSelector(init: {
   readonly network: Pick<Network, 'links'>
@@ -80,8 +85,8 @@ export function createPeerSelector(init: {
     began ??= now
     isSmall ??= missing < TARGET_PEERS * BYTES_PER_PEER
     for (const peer of picked) if (!open.has(peer) && !connecting.has(peer)) picked.delete(peer)
-    // Add a peer after 1, 3 and 7 idle polls: slowly, since connections load busy hosts. From the 12th on, add one per
-    // poll, because the connected peers evidently lack the missing chunks.
+    // Add peers slowly at first (after 1, 3 and 7 idle polls), since new connections add load to busy hosts. From the
+    // 12th idle poll on, add one per poll, because the connected peers evidently lack the missing chunks.
     const more = Math.max(Math.floor(Math.log2(1 + idle)), idle - 8)
     const enough = Math.min(MAX_PEERS, Math.ceil(missing / BYTES_PER_PEER) + more)
     const room = Math.min(enough - open.size, paced ? SLOW_LINK_DIALS : MAX_PEERS) - connecting.size

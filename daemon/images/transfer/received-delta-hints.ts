@@ -6,14 +6,17 @@ import { MAX_HINTS, type SwarmMessage } from './wire.ts'
 const MAX_BYTES_PER_PEER = 256 * 1024
 /** Memory charged for a hint in addition to its hashes. */
 const HINT_OVERHEAD_BYTES = 256
-/** Rate limit on the chunk bytes patched per peer. A tiny hint can cost 1.2 ms of CPU per 80 kB chunk. */
+/**
+ * The per-peer rate limit on chunk bytes encoded as patches. It is needed because a tiny hint from a peer can cost this
+ * node 1.2 ms of CPU for an 80 kB chunk.
+ */
 const PATCH_RATE_LIMIT = { perSecond: 2 * 1024 * 1024, burst: 16 * 1024 * 1024 } as const
 
 type Hint = Extract<SwarmMessage, { type: 'like' }>
 
 /**
- * Holds the delta hints of peers until their chunks are sent. Over the limits, a hint is dropped and the full chunk is
- * sent.
+ * Holds each delta hint from a peer until the chunk that it refers to is sent. If the peer exceeds its limits, the hint
+ * is dropped and the full chunk is sent.
  */
 export interface ReceivedHints {
   of(peer: NodeId): ChannelHints
@@ -23,8 +26,8 @@ export interface ReceivedHints {
 export interface ChannelHints {
   hear(like: Hint): void
   /**
-   * Encodes a chunk as a patch against its hint. Undefined without a hint, without common data, or when the peer is
-   * over its rate limit.
+   * Encodes a chunk as a patch against its hint. Returns undefined if there is no hint, the hint matches no part of the
+   * chunk, or the peer is over its rate limit.
    */
   patch(index: number, chunk: Uint8Array): Uint8Array | undefined
   has(index: number): boolean
@@ -40,7 +43,7 @@ interface Peer {
 
 export function createReceivedHints(now: () => Millis): ReceivedHints {
   const peers = new Map<NodeId, Peer>()
-  /** Forgets a peer only when its bucket has refilled, so that reconnecting does not reset the rate limit. */
+  /** Forgets a disconnected peer only once its token bucket is full, so reconnecting cannot reset its rate limit. */
   const sweep = (): void => {
     for (const [id, { channels, bucket }] of peers)
       if (channels === 0 && bucket.readyAt(now(), PATCH_RATE_LIMIT.burst) <= now()) peers.delete(id)

@@ -15,7 +15,7 @@ const STARTUP_POLLS = 8
 const REOPEN_AFTER_POLLS = 120
 /** The number of polls without progress after which a peer is replaced, if MAX_PEERS are connected and all idle. */
 const ROTATE_AFTER_POLLS = 12
-/** Every this many idle polls, the store is checked for chunks that arrived by another route. */
+/** The number of idle polls between checks of the store for chunks that arrived by another route. */
 const RESCAN_EVERY_POLLS = 8
 
 export interface SourcePoolInit extends Pick<SourcesInit, 'image' | 'traffic' | 'pacer' | 'log'> {
@@ -66,7 +66,7 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
   const banned = new Set<NodeId>()
   let pollTimer: NodeJS.Timeout | undefined
   let startupPolls: NodeJS.Timeout[] = []
-  /** Bytes done at the last poll, and the number of polls since then without progress. */
+  /** The number of bytes downloaded as of the last poll, and the number of consecutive polls without progress. */
   let found = { done: 0, idle: 0 }
   let closed = false
 
@@ -81,7 +81,7 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
     sources.set(peer, source)
     if ((await source.ended) === 'unknown') backoff.unavailable(peer, init.now())
     if (sources.get(peer) !== source) return
-    // The peer closed with requests pending. Back off, or it could do so in a tight loop.
+    // Back off if the peer closed the channel with requests pending, to avoid reconnecting in a tight loop.
     if (swarm.asked(peer).chunks > 0 && !closed) backoff.stalled(peer, init.now())
     lose(peer)
   }

@@ -22,8 +22,8 @@ type ChunkMessage = Extract<SwarmMessage, { type: 'chunk' | 'packed' | 'patch' }
 type RequestMessage = Extract<SwarmMessage, { type: 'request' | 'cancel' }>
 
 /**
- * The number of bad patches after which a peer gets no more delta hints. The peer is not banned, because the cause may
- * be that the local base data was removed.
+ * The number of bad patches after which a peer gets no more delta hints. The peer is not banned, because a patch also
+ * fails if this node has since removed the data that the patch is based on.
  */
 const MAX_BAD_PATCHES = 3
 
@@ -73,7 +73,7 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
   const { image, store, traffic, writeWindow, log, input } = init
   const { digest, index } = image
   const hints = createDeltaHints(image, store)
-  /** Bad patches per peer. Reconnecting does not reset the count. */
+  /** The number of bad patches from each peer. Reconnecting does not reset the count. */
   const badPatches = new Map<NodeId, number>()
 
   const decodeChunk = (message: ChunkMessage): Uint8Array | Promise<Uint8Array | undefined> | undefined => {

@@ -10,7 +10,10 @@ import type { Throttle } from './throttle.ts'
 import type { Traffic } from './traffic.ts'
 import { decodeMessage, encodeMessage } from './wire.ts'
 
-/** Limit on one peer's queued requests. fleetd never asks for more, so exceeding it closes the channel. */
+/**
+ * The maximum number of chunk requests queued for one peer. A well-behaved peer never exceeds it, so the channel is
+ * closed if one does.
+ */
 const MAX_WAITING = 4_096
 
 /** A peer that downloads an image from this node. */

@@ -59,10 +59,10 @@ export const ACCEPTS: readonly Accepted[] = [...COMPRESSIONS, 'parts', 'runs']
 /** Size limit for the hashes in one hint: enough for twice the largest chunk. */
 export const MAX_HINT_BYTES = ((2 * CHUNK.max) / PIECE.min + 2) * PIECE_NAME_BYTES
 
-/** Limit on the outstanding hints per channel. */
+/** The maximum number of outstanding delta hints per channel. */
 export const MAX_HINTS = 256
 
-/** Limit on the chunk indexes in one message. */
+/** The maximum number of chunk indexes in one message. */
 export const MAX_INDEXES = 65_536
 
 const isIndexes = (value: unknown): value is number[] =>
@@ -117,9 +117,12 @@ export function encodeMessage(message: SwarmMessage): Uint8Array {
   }
 }
 
-/** Size of the msgpack prefix of a run: an array of four, "chunk", the index and the payload length. */
+/**
+ * The size of the msgpack bytes before a run of chunks: a four-element array header, the string "chunk", the chunk
+ * index and the payload length.
+ */
 export const RUN_HEAD_BYTES = 1 + 6 + 5 + 5
-/** Size of the msgpack suffix of a run: the length of the checksums, then one per chunk. */
+/** The size of the msgpack bytes after a run of chunks: a length header, then one checksum per chunk. */
 export const runTail = (chunks: number): number => 5 + 4 * chunks
 
 const RUN_BEGINS = Buffer.from('\x94\xa5chunk\xce', 'latin1')
@@ -192,7 +195,7 @@ export const INDEX_PART_BYTES = LIMITS.rpcMessage - 128 * 1024
 
 /** The number of abbreviated chunk digests that fit in one index part. */
 export const SHORT_NAMES_PER_PART = Math.floor(INDEX_PART_BYTES / SHORT_NAME_BYTES)
-/** Limit on the index ranges in one request. */
+/** The maximum number of index ranges in one request. */
 export const MAX_RUNS = 512
 
 /** Requests an image's manifest, its endorsement and one part of its index. */
@@ -203,7 +206,8 @@ export interface ManifestRequest {
   /** Asks for abbreviated chunk digests instead of full index entries. Older peers ignore the flag. */
   readonly short: boolean
   /**
-   * Asks for these ranges of entries in place of a part, up to INDEX_PART_BYTES. Only for peers that support `short`.
+   * Requests these ranges of index entries instead of a numbered part, up to INDEX_PART_BYTES in total. Use it only
+   * with peers that support `short`.
    */
   readonly runs: readonly (readonly [first: number, count: number])[]
   /**
@@ -219,7 +223,7 @@ export interface ManifestResponse {
   readonly part: Uint8Array
   /** Whether `part` holds abbreviated chunk digests. */
   readonly short: boolean
-  /** Set if `part` is the whole index as a delta from this image. */
+  /** If set, `part` holds the whole index, delta-encoded against the index of the image with this digest. */
   readonly base?: Digest | undefined
 }
 

@@ -8,7 +8,10 @@ import { type ProposeFor, withVoterTime } from '../proposal-server.ts'
 export const needsMemberProposers = (members: Pick<LedgerMembers, 'isOldRelease'>, nodes: readonly NodeId[]): boolean =>
   nodes.some(members.isOldRelease)
 
-/** Handles a non-voter's Paxos `accept` by proposing its action afresh, since the sender may have skipped `prepare`. */
+/**
+ * Handles a non-voter's Paxos `accept` by running a new proposal for its action, since the sender may have skipped
+ * `prepare`.
+ */
 export async function proxyAccept(
   { proposeFor, now }: { readonly proposeFor: ProposeFor; readonly now: () => Millis },
   from: NodeId,

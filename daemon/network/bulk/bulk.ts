@@ -16,11 +16,11 @@ import type { Session } from '../sessions.ts'
 import { BULK_SERVICE, type BulkOffer, decodeOffer, encodeOffer, OFFER_LIFETIME, SIZES } from './offer.ts'
 import { bulkConnect, bulkServer, HANDSHAKE_TIMEOUT, socketFrames, type TlsEndpoint } from './tls.ts'
 
-/** The maximum number of unused connection offers per peer, which also limits its pending connections. */
+/** The maximum number of unused connection offers per peer. This also limits the peer's pending connections. */
 const MAX_OFFERS = 32
 /** The maximum number of bulk connections that one peer may have open to this node. */
 const MAX_OPEN = 64
-/** Time allowed for all addresses together, after which the channel falls back to libp2p. */
+/** The total time allowed for trying all of a peer's addresses. After that, the channel falls back to libp2p. */
 const CONNECT_TIMEOUT_MS = 2_000
 /** On a slow link, the connect timeout is this many round-trip times: TCP and TLS need two, plus queueing. */
 const ROUND_TRIPS_ALLOWED = 4

@@ -27,8 +27,8 @@ export function piecesOf(socket: Socket): Pieces {
 }
 
 /**
- * A connection slower than this is read every READ_INTERVAL_MS instead of once per packet. The fixed CPU cost of a read
- * equals that of processing 10 KB of data.
+ * A connection slower than this is read every READ_INTERVAL_MS instead of once per packet. This saves CPU, because each
+ * read has a fixed overhead equal to the cost of processing 10 KB of data.
  */
 const SLOW_BYTES_PER_MS = 1_300
 const READ_INTERVAL_MS = 50

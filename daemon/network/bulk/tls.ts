@@ -19,8 +19,8 @@ import { type Pieces, piecesFor, piecesOf } from './pieces.ts'
 
 /**
  * TLS 1.3 with a pre-shared key and ephemeral Diffie-Hellman (RFC 8446, section 2.2), which gives forward secrecy. No
- * certificate is needed: the key was sent over an admitted connection, so it binds both peer ids. Keys from a callback
- * work only with SHA-256 suites.
+ * certificate is needed: the key was sent over an admitted connection, so knowing it authenticates both peers. Keys
+ * supplied by a callback work only with SHA-256 cipher suites.
  */
 const SUITES = {
   minVersion: 'TLSv1.3',
@@ -38,7 +38,7 @@ export const HANDSHAKE_TIMEOUT = 5_000
 const READ_AHEAD_BYTES = 768 * 1024
 /** Memory overhead of a queued frame. */
 const FRAME_OVERHEAD_BYTES = 128
-/** Queued bytes at which `send` applies back-pressure. */
+/** The number of queued bytes at which `send` applies back-pressure. */
 const MAX_QUEUED_BYTES = 256 * 1024
 
 /** One end of a TLS connection. */
@@ -78,7 +78,7 @@ export async function bulkConnect(
 ): Promise<TlsEndpoint> {
   secureContext ??= createSecureContext(SUITES)
   const { onread, of } = piecesFor()
-  // Node.js takes `onread` as for any socket (net.md, "new net.Socket"); its declared type lacks it.
+  // Node.js accepts `onread` for TLS sockets too (net.md, "new net.Socket"), but `ConnectionOptions` omits it.
   const options: ConnectionOptions & { readonly onread: OnReadOpts } = {
     secureContext,
     host,
@@ -174,7 +174,7 @@ export function socketFrames(
   }
 }
 
-/** The longest length prefix: four bytes of seven bits. */
+/** The maximum size of a varint length prefix, in bytes. Each byte holds seven bits of the length. */
 const LONGEST_LENGTH = 4
 
 /** Prefixes a frame with its length, in place if there is enough headroom. */

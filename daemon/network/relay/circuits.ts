@@ -7,7 +7,7 @@ import { componentsFor, type RelayContext } from './components.ts'
 
 /** The maximum number of concurrent incoming connections through one relay. */
 const MAX_CONNECTIONS_PER_RELAY = 64
-/** Addresses advertised per relay, usually one IPv4 and one IPv6. */
+/** The number of addresses advertised per relay, usually one IPv4 and one IPv6. */
 const ADDRESSES_PER_RELAY = 2
 const RESERVE_TIMEOUT_MS = 8_000
 
@@ -16,8 +16,8 @@ export interface Circuits {
   /** Dials a member through a relay that is directly connected. The result is authenticated but not yet admitted. */
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>
   /**
-   * Makes or renews a reservation and returns the addresses to advertise. Calls must not overlap: the library drops
-   * those that it has queued.
+   * Makes or renews a reservation and returns the addresses to advertise. Calls must not overlap, because the relay
+   * library drops queued reservation requests.
    */
   reserve(session: Session): Promise<readonly Address[]>
   stop(): Promise<void>
@@ -73,8 +73,8 @@ export function createCircuits(ground: RelayContext, uses: (relay: NodeId) => bo
     async reserve({ peer, connection }) {
       const { reservationStore } = await transport()
       const { details } = await reservationStore.addRelay(connection.remotePeer, 'configured')
-      // Clear the library's copy: it loses a reservation during renewal (js-libp2p#3582), so reservations.ts tracks and
-      // renews reservations instead.
+      // Clear the library's own list of reservations. The library loses a reservation during renewal (js-libp2p#3582),
+      // so reservations.ts tracks and renews them instead.
       reservationStore.cancelReservations()
       const found = details.reservation.addrs.flatMap(bytes => {
         const via = parseRelayed(`${multiaddr(bytes)}/p2p-circuit` as Address)

@@ -10,9 +10,9 @@ export const REACH = 'reach'
 const FIRST_CHECK_MS = 2_000
 const CONFIRM_MS = 3_000
 const RECHECK_MS = 5 * 60_000
-/** The delay before retrying an unanswered check. It doubles each time, until the next routine check is due first. */
+/** The delay before retrying an unanswered check. It doubles each time, but routine checks still run on schedule. */
 const RETRY_MS = 3_000
-/** Peers asked in each round. */
+/** The number of peers asked to dial back in each round. */
 const PEERS_PER_ROUND = 3
 const REQUEST_TIMEOUT_MS = 8_000
 /** Timeout of the dial back; shorter than the request's timeout. */
@@ -51,8 +51,8 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   /** The peers whose last answer was that they cannot dial this node. */
   const failed = new Set<NodeId>()
   /**
-   * The scheduled checks. Each costs a handshake, so between routine rounds only unknown or unconfirmed results are
-   * checked.
+   * The scheduled dial-back checks, by peer. Each costs a handshake, so between routine rounds a peer is asked only if
+   * its result is unknown or needs confirming.
    */
   const pending = new Map<NodeId, { readonly at: number; readonly unanswered: number }>()
 

@@ -56,7 +56,8 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   const circuits = createCircuits(init, relay => reservations.uses(relay))
   const slots = createRelaySlots()
   const endCarrying = await startRelayServer(init, slots, () => dialled)
-  // Skip peers that need a relay themselves: one behind our NAT may grant reservations before it detects the NAT.
+  // Skip peers that need a relay themselves. A peer behind the same NAT as this node may grant reservations before it
+  // detects that it is behind NAT.
   const candidates = (): readonly Session[] => dialledByUs().filter(({ peer }) => !needsRelay(addressesOf(peer)))
   const reservations = createReservations({ self, circuits, candidates, changed, log })
   const reachability = createReachability({

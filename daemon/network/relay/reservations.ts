@@ -5,7 +5,7 @@ import type { Session } from '../sessions.ts'
 import type { Circuits } from './circuits.ts'
 import { RESERVATION_TTL_MS } from './slots.ts'
 
-/** Reservations to hold, so that the node stays reachable if two relays fail. */
+/** The number of relays at which to hold a reservation. With three, the node stays reachable if two fail. */
 const RELAYS = 3
 /** The delay before asking again after a failure or a refusal. It doubles up to the maximum. */
 const RETRY_MS = 2_000

@@ -12,8 +12,9 @@ const LIMIT = { data: 64n * 1024n ** 3n, duration: 12 * 60 * 60_000 } as const
 type Peer = PeerId | NodeId
 
 /**
- * The reservations that this relay has granted. Replaces the library's store, which leaks a listener at each renewal
- * (js-libp2p#3560), and lets a reservation expire one lifetime after its first renewal, whatever renewals follow.
+ * The reservations that this relay has granted. This replaces the library's store, which has two bugs: it leaks a
+ * listener at each renewal (js-libp2p#3560), and it expires a reservation one TTL after its first renewal, ignoring
+ * later renewals.
  */
 export interface RelaySlots {
   /** Grants or renews a reservation. `expire` is in Unix seconds. */

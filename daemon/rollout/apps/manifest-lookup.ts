@@ -4,7 +4,8 @@ import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 /** The maximum number of members that are asked for an image's manifest. */
 const MAX_SOURCES = 3
 /**
- * How long to wait for a member before also asking the next. A connected member gets longer, as it is probably busy.
+ * How long to wait for a member's answer before also asking the next member. The wait is longer for a connected member,
+ * which is more likely to be busy than down.
  */
 const HEDGE_MS = { connected: 8_000, other: 2_000 }
 const MAX_CACHED = 256
@@ -20,8 +21,9 @@ export interface ManifestLookupInit {
 export type ManifestLookup = (image: Digest, signal: AbortSignal) => Promise<Manifest | undefined>
 
 /**
- * Fetches manifests from the members that have the images. In an app's first deploy, the whole group asks one member.
- * To limit that load, a request continues after its caller gives up, and later callers share it.
+ * Fetches manifests from the members that have the images. In an app's first deploy, every host in the group asks the
+ * same member. To limit that member's load, a request continues after its caller gives up, and later callers share the
+ * request.
  */
 export function createManifestLookup({ holders, isConnected, request, random }: ManifestLookupInit): ManifestLookup {
   const cached = new Map<Digest, Manifest>()

@@ -96,7 +96,8 @@ export async function observeLayer(
 }
 
 /**
- * Queries up to `MAX_ASKED` of `chosen` directly: gossip lags by a second or more and has no per-layer health reason.
+ * Asks up to `MAX_ASKED` of the `chosen` hosts for their reports directly, because gossip lags by a second or more and
+ * omits the reason for each layer's health.
  */
 async function ask(
   all: readonly Observed[],

@@ -39,7 +39,7 @@ const refuse = (message: string): never => {
   throw new FleetError('refused', message)
 }
 
-/** Creates the preflight check, which reports why this host could not run a release before anything is changed. */
+/** Creates the preflight check. It runs before anything is changed, and reports why this host cannot run a release. */
 export function createPreflight(
   init: PreflightInit,
 ): (question: Preflight, signal: AbortSignal) => Promise<HostVerdict> {

@@ -91,7 +91,8 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
   async function uidOf({ app, user, isContainer }: Program): Promise<number> {
     if (!isRoot()) return process.geteuid!()
     if (!isContainer || /^\d+$/.test(user)) return (await findAccount(user)).uid
-    // A container's user name resolves only inside its image, so use the owner of the data directory, set on first run.
+    // A container's user name can be resolved only inside its image. Take the uid from the owner of the app's data
+    // directory instead, which is set when the container first runs.
     return (await stat(host.dataDirectory(app))).uid
   }
 

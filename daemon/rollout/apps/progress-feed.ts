@@ -28,7 +28,7 @@ const SLOW_PUSH_MS = 5_000
 const MAX_SUBSCRIPTIONS = 64
 
 const snapshotSchema = z.object({
-  /** A sequence number that orders snapshots until the host's daemon restarts. */
+  /** A sequence number that orders the host's snapshots. It starts over when the host's daemon restarts. */
   seq: fields.counter,
   /** The plan that `progress` is about. Null if the host has no such layer yet. */
   plan: fields.digest.nullable(),

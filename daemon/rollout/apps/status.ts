@@ -137,7 +137,8 @@ function earlierOf(
   const target = value.target?.image
   const own = value.history
   const isDone = (past: HistoryEntry): boolean => (past.end ?? value).phase === 'done'
-  // Lineage entries need no filter: they list only completed generations, which are final once the next one starts.
+  // Lineage entries need no `isDone` check. They list only completed generations, and a generation's outcome cannot
+  // change once the next one has started.
   const completed = [...own.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...own.filter(isDone)]
     .filter(({ image, version }) => image !== target && !isUndeployment(version))
     .map(({ image, version }) => [image, { digest: image, version }] as const)

@@ -26,7 +26,9 @@ const REPORT_TIMEOUT_MS = 5_000
 export interface Jobs {
   /** Call when a layer changes, or when the host goes into or out of service. */
   changed(): void
-  /** Stops the runs in progress and reports them, so that their jobs need not wait for a host that is gone. */
+  /**
+   * Stops the runs in progress and reports them to the ledger, so their jobs do not wait for this host once it is gone.
+   */
   endAll(): Promise<void>
   /** Stops scheduling. Runs in progress continue, and the next daemon process takes them over. */
   stop(): Promise<void>

@@ -6,7 +6,7 @@ import type { Ledger } from '../../ledger/index.ts'
 
 const INTERVAL_MS = 1_000
 const PROPOSE_TIMEOUT_MS = 10_000
-/** The stagger between voters before they end a lost run, so that their proposals do not conflict. */
+/** The delay between successive voters' attempts to end a lost run, so that their proposals do not conflict. */
 const TURN_MS = 2_000
 
 /** Runs on ledger voters, and ends the job runs whose hosts can no longer report a result. */

@@ -34,7 +34,7 @@ const CONNECT_TIMEOUT_MS = 10_000
  */
 const AUDIT_TEXT = new RegExp(`.{1,${LIMITS.reason / 2}}`, 'gsu')
 const MAX_SESSIONS = 32
-/** The maximum sessions for one peer, so that its pending handshakes cannot use up all of this host's sessions. */
+/** The maximum number of sessions per peer, so that one peer's pending handshakes cannot use up MAX_SESSIONS. */
 const MAX_SESSIONS_PER_PEER = 16
 
 /** The sessions of `fleetctl run`: served by this host, or relayed to another. */
@@ -65,7 +65,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
   const { network, layers, consents } = init
   const use = await openUsedOrders(dataDir, wallClock)
   const sessions: NodeId[] = []
-  /** One check for each running command. */
+  /** One callback per running command, which rechecks its caller's authorization when the policy changes. */
   const rechecks = new Set<() => void>()
   node.documents.onPolicyChange(() => {
     for (const recheck of rechecks) recheck()
@@ -190,10 +190,11 @@ function relay(client: Duplex, host: Duplex): void {
 }
 
 /**
- * Wraps a channel as a duplex stream, on the `host` that runs the command or the `relay` that the client connects to.
- * If the command ignores its input, the host never reads as far as a normal end of stream. The relay therefore resets
- * the channel when it closes, and the host closes as soon as a write fails. The relay keeps reading after a failed
- * write, because the host's last frames may still be unread.
+ * Wraps a channel as a duplex stream, either on the `host` that runs the command or on the `relay` that the client
+ * connects to.
+ * If the command ignores its input, the host stops reading and would never see a normal end of stream. The relay
+ * therefore closes by resetting the channel, and the host closes as soon as a write fails. The relay keeps reading
+ * after a failed write, because the host's last frames may still be unread.
  */
 function streamOf(channel: Channel, side: 'host' | 'relay'): Duplex {
   const frames = channel.frames[Symbol.asyncIterator]()

@@ -10,8 +10,8 @@ import { endedTrial, hadPeers } from './system.ts'
 /** Time limit for collecting evidence while the host is out of service. */
 const EVIDENCE_TIMEOUT_MS = 2_000
 /**
- * The time limit for collecting evidence from a slot that was marked (drift, hotfix or taint) after staging. It can be
- * long because the host is still in service.
+ * The time limit for collecting evidence from a slot that was marked (drift, hotfix or taint) after the new image was
+ * staged. The limit can be long because the host is still in service.
  */
 const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
 /**

@@ -15,7 +15,10 @@ import type { Network } from '../../network/index.ts'
 const SERVICE = 'confirm'
 /** The confirmation RPC in which the caller names one of its layers, and only that layer's health is checked. */
 const LAYER_SERVICE = 'confirm-layer'
-/** The confirmation RPC in which the caller sends a layer's health, because gossip omits the steps of a replacement. */
+/**
+ * The confirmation RPC in which the caller includes its layer's health in the request. The peer may not know it
+ * otherwise, because the steps of a replacement are not gossiped.
+ */
 const REPORT_SERVICE = 'confirm-report'
 const REQUEST_TIMEOUT_MS = 2_000
 /** How many peers must see a replaced node alive and healthy before it releases its permit. */
@@ -52,7 +55,10 @@ function subjectOf(body: Uint8Array): NodeId {
 }
 
 export interface ConfirmationOptions {
-  /** This host follows its local ledger. Peers that do not answer are not counted, as its member list may be stale. */
+  /**
+   * Set if this host is following its local ledger. Its member list may then be stale, so peers that do not answer are
+   * ignored.
+   */
   readonly alone: boolean
   /**
    * Requires at least one peer to answer, even if `alone` is set or this host forms a quorum by itself. Set if the host
@@ -72,7 +78,8 @@ function questionFor(peer: NodeId, layer: ConfirmationOptions['layer']): [string
 
 /**
  * Asks neighbours whether they see a node alive and not failing. Two must confirm, or all if there are fewer. With no
- * neighbours, a quorum of the group's voters must answer instead: an image that disconnects its host must not pass.
+ * neighbours, a quorum of the group's voters must answer instead, so that an image that cuts its host off from the
+ * network is not confirmed.
  */
 export async function askForConfirmation(
   network: Network,

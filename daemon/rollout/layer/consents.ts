@@ -35,9 +35,11 @@ export interface Consents {
   report(): ConsentView | null
   /** Durably stores a consent. Throws `refused` if `until` is in the past or too far ahead. */
   give(until: Millis, reason: string, by: string): Promise<void>
-  /** Durably binds an unused consent to this plan. Any other plan is then cancelled before it drains. */
+  /**
+   * Durably binds an unused consent to this plan. An update under any other plan is then cancelled before its drain.
+   */
   use(plan: Digest): Promise<void>
-  /** Expires a consent that was used. Durable when it resolves. */
+  /** Expires a consent that was used. Resolves once the change is on disk. */
   end(): Promise<void>
 }
 
@@ -57,7 +59,8 @@ export async function createConsents(init: {
   const bytes = await store.readFile(FILE)
   let given = bytes === undefined ? undefined : consentSchema.parse(decode(bytes, LIMITS.record))
   const ask = `fleetctl node consent ${init.name}`
-  // Layers share the consent. Without a queue, a second plan would find it unused while the first is being stored.
+  // Serialize changes, because all layers share one consent. Otherwise a second plan could find the consent unused
+  // while the first plan's use of it is still being written to disk.
   const inTurn = createSerialQueue()
 
   const save = async (next: ConsentView): Promise<void> => {

@@ -25,8 +25,8 @@ export async function prepareLayerDirectories(
   const released = acceptsReleases
     ? (await storedReleaseLayers(root)).filter(name => configured[name] === undefined)
     : []
-  // Keep the layers unpacked by an older fleetd closed to other users, unless they have a `user` setting. Older
-  // versions made private files world-readable.
+  // Older fleetd versions made private files world-readable when unpacking. So deny other users access to a layer that
+  // such a version unpacked, unless the layer has a `user` setting.
   const isShared = (name: string): boolean =>
     released.includes(name) || (acceptsReleases && dataDir.acceptsReleases) || 'user' in (configured[name] ?? {})
   if (isRoot() && (acceptsReleases || Object.keys(configured).some(isShared)))

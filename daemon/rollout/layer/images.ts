@@ -105,7 +105,8 @@ const installs = (plan: Plan, image: Digest): boolean =>
 
 /** The images that unfinished rollouts of any group need. This node may have the only copy. */
 export function imagesBeingRolledOut(ledger: Pick<Ledger, 'known' | 'plans'>, now: Millis): Digest[] {
-  // A host may run a local plan at any time until it expires, so such a plan is never finished.
+  // A plan with `coordination: local` counts as unfinished for as long as it has not expired, since a host may still
+  // run it.
   const isFinished = ({ id, body }: Statement<Plan>): boolean => {
     const value = ledger.known(body.group)
     if (body.coordination === 'local' || value === undefined || value.generation < body.generation) return false

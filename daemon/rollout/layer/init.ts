@@ -93,7 +93,7 @@ export interface SharedLayerState {
   intent: Intent | null
   /** The last known value of the ledger. */
   value: LedgerValue | undefined
-  /** The plan of the rollout of this layer's app. */
+  /** The current rollout plan for this layer's app. */
   plan: Statement<Plan> | undefined
   /** Looks up the plan of one of the ledger's generations by its id. */
   planOf(id: Digest): Statement<Plan> | undefined

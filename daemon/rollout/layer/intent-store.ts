@@ -33,7 +33,7 @@ export async function openIntentStore(
   const bytes = await dataDir.intent.load(layer)
   const attemptsFile = join(directory, 'attempts.json')
 
-  /** Whether a reinstall is due that no operator ordered. Such a reinstall needs consent, like a replacement. */
+  /** Whether a reinstall is due without an operator having ordered it. That needs consent, as a replacement does. */
   const isUnorderedReinstall = (): boolean => {
     const mark = markOf(driver.current().marks, latest())
     return mark?.due === true && !mark.ordered

@@ -96,7 +96,7 @@ export function createLayerSet(): LayerSet {
       for (const layer of others(name)) layer.siblingsHealthChanged()
     },
     flipped(name) {
-      // Skip idle layers, which check the other layers' images anyway after they stage an image.
+      // Idle layers need no notification, because they check the other layers' images when they next stage an image.
       for (const layer of others(name)) if (layer.wanted() !== null) layer.siblingsChanged()
     },
     holdsPermit: name => all.some(layer => layer.name === name && layer.holdsPermit() && !layer.awaitsContact()),

@@ -29,8 +29,8 @@ export interface Layer extends LayerView {
   start(): void
   stop(): Promise<void>
   /**
-   * Passes a cached ledger value to the layer. This may start a replacement, but the layer does not take a permit
-   * listed in a cached value as proof that it holds one.
+   * Passes a cached ledger value to the layer, which may then start a replacement. The value may be stale, so the layer
+   * does not treat a permit listed in it as proof that it holds that permit.
    */
   observe(ledger: ObservedLedger): void
   /** Releases the layer's permit and stops requesting new permits. Call before the host leaves the fleet. */
@@ -44,7 +44,9 @@ export interface Layer extends LayerView {
   siblingsHealthChanged(): void
   /** Releases a permit that no layer of this host knows about. Call only while the layer is idle. */
   releaseOrphaned(permit: Permit): void
-  /** Stops the release that the layer runs, before any ledger is observed. Leaves a configured layer as it is. */
+  /**
+   * Stops the layer's release. Call before the first `observe`. Does nothing for a layer in the host's configuration.
+   */
   evict(reason: string): Promise<void>
   /** Runs the driver's drain step. Returns `ok` if nothing is installed. */
   drain(signal: AbortSignal): Promise<HookAnswer>
@@ -130,7 +132,10 @@ export function createLayer(init: LayerInit): Layer {
     input({ type: 'health', health, reason })
     return health
   }
-  /** Re-evaluates a system layer's health, which depends on the other layers and on which of them its intent lists. */
+  /**
+   * Re-evaluates a system layer's health. It depends on the health of the other layers, and on which of them are listed
+   * in this layer's stored intent.
+   */
   const judgeSystem = (): void => void (isStarted && driver.system !== undefined && judge())
   const steps = createLayerSteps(init, shared, { onStaged: siblingsChanged, onFlipped, onIntent: judgeSystem }, signal)
   const { audit, progress, staging, activation } = steps
@@ -229,7 +234,7 @@ export function createLayer(init: LayerInit): Layer {
     },
     async drain(signal) {
       const { digest } = driver.current()
-      // A host that is replaced as a whole serves even if its image is unknown.
+      // If this layer is updated by replacing the whole host, drain even when no image is known: the host still serves.
       if (digest === undefined && driver.surge !== undefined) return driver.drainHost(signal)
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : driver.drain(digest, signal)
     },

@@ -64,7 +64,8 @@ export function createLayerLedger(
         .catch(error => ({ type: 'no-quorum', reason: toFleetError(error).message }) as const)
       if (answer.type === 'no-quorum') return { type: 'not-granted', refusal: 'no-quorum', reason: answer.reason }
       const permit = permitOfLayer(answer.value, node, layer, mode)
-      // Use a permit that the ledger lists even after a refusal: an earlier attempt or daemon process obtained it.
+      // If the ledger lists a permit for this layer, use it even if this request was refused. An earlier attempt or an
+      // earlier daemon process obtained it.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)
         return { type: 'granted', permit, apps: grant.apps, before: driver.system && conditionOf(init) }
@@ -115,8 +116,8 @@ export function createLayerLedger(
         while (pending !== undefined && !signal.aborted) {
           const sent: Report = pending
           const { type } = await ledger.propose({ ...sent, node, ...shared.position, now: now() }, signal)
-          // Do not retry a failure report without a quorum, since a network outage may be why the checks fail. The
-          // state machine reports again if they keep failing.
+          // If a failure report reaches no quorum, do not retry it: the same network outage may be why the health
+          // checks fail. The state machine reports again if they keep failing.
           if (type === 'no-quorum' && pending.type === 'unwell') return { type: 'cut-off' }
           if (type === 'no-quorum') await pause(REPORT_RETRY_MS, signal)
           else if (pending === sent) pending = undefined

@@ -39,9 +39,9 @@ export interface LayerProgress {
    * Marks the end of the old program's output, so that it is not attributed to the new program. Call before the flip.
    */
   flipping(): Promise<void>
-  /** Keeps the new program's first exit, with the last lines that it wrote. */
+  /** Records the first time that the new program exits, with its last lines of output. */
   exited(reason: string): Promise<void>
-  /** Keeps the first failure, with the last lines that the program wrote. */
+  /** Records the first failure, with the program's last lines of output. */
   failed(reason: string): Promise<void>
   /** Returns the recorded progress. If `missing` is set, it is reported instead of any other problem. */
   report(missing: MissingImage | undefined): HostProgress

@@ -60,8 +60,8 @@ export function createStaging(
     const onUnpackable = (): void => {
       attempt.early = fillEarly().catch(() => false)
     }
-    // Unpack during the fetch only if no slot holds an image: a rollback target must survive until the download
-    // completes.
+    // Unpack during the fetch only if all slots are empty. Otherwise unpacking could overwrite the rollback image
+    // before the download has completed.
     const isEmpty = driver.system === undefined && driver.holds().length === 0
     return init.images.fetch(attempt.image, signal, {
       onUnpackable: isEmpty ? onUnpackable : undefined,
@@ -94,7 +94,8 @@ export function createStaging(
           init.images.authorize(image, plan)
         }
         parts.progress.unpacking()
-        // Unpack now, unless the image was unpacked during the fetch. An error from then is reported only if it recurs.
+        // Unpack now, unless that succeeded during the fetch. A failure of that early attempt is reported only if this
+        // attempt fails too.
         if ((await mine.early) !== true) await fill(image, either)
         audit.staged(image)
         parts.progress.blocked(undefined)

@@ -33,7 +33,7 @@ export interface LayerView {
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
   holdsPermit(): boolean
-  /** How many hosts the rollout has updated. Undefined unless that rollout is moving forward and includes this host. */
+  /** How many hosts the current rollout has updated. Undefined unless it is rolling forward and includes this host. */
   updatedHosts(): number | undefined
   /** Whether the layer has finished its replacement and only has to release its permit. */
   isReleasing(): boolean

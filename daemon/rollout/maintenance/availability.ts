@@ -12,7 +12,10 @@ export interface HostAvailability {
   layer(name: string): { health: Health; state: LayerState } | undefined
   /** Whether the whole host is out of service: drained or written off by an operator, or handing over to a successor. */
   isOutOfService(): boolean
-  /** Why a layer's host promises (or the host-wide ones, for undefined) are suspended. Null if they are active. */
+  /**
+   * Returns why a layer's host promises are suspended, or null if they are active. Pass undefined to ask about the
+   * promises that apply to the whole host.
+   */
   promisesSuspended(layer: string | undefined): string | null
 }
 

@@ -4,7 +4,8 @@ import type { Driver } from '../../host/drivers/index.ts'
 /** A driver whose health takes the host's last shutdown into account. */
 export interface BootingDriver extends Driver {
   /**
-   * Records why the undrain failed, or clears that with undefined. While set, the layer is failing despite its checks.
+   * Records why the undrain failed. While a reason is set, the layer is reported as failing even if its checks pass.
+   * Pass undefined to clear it.
    */
   setUndrainFailure(reason: string | undefined): void
 }

@@ -15,8 +15,8 @@ const STARTUP_WAIT_MS = 10_000
 const STARTUP_POLL_MS = 100
 
 /**
- * Takes the host out of service for a reboot or a halt, and returns it afterwards. Unlike an operator's drain it needs
- * no permit, because the host goes down whatever the ledger says.
+ * Takes the host out of service for a reboot or a halt, and returns it to service afterwards. Unlike an operator's
+ * drain, this needs no permit, because the host goes down whatever the ledger says.
  */
 export interface Downtime {
   /** Adds a layer's driver, and returns the driver that the layer must use. */
@@ -44,7 +44,7 @@ export interface Downtime {
 export interface DowntimeInit {
   readonly record: BootRecord
   readonly layers: readonly { readonly name: string; status(): LayerStatus }[]
-  /** Whether an operator's drain keeps the host out of service. That drain then runs the undrain hooks. */
+  /** Whether an operator has drained the host. If so, the undrain hooks run only when the operator's drain ends. */
   readonly isDrainedByOperator: () => boolean
   /** Resolves when no client is directed to the host's services any more. */
   readonly quiesce: (signal: AbortSignal) => Promise<void>

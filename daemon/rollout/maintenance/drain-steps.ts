@@ -20,8 +20,9 @@ const intentSchema: z.ZodType<DrainIntent | null> = z
   })
   .nullable()
 /**
- * Set in the drain file while the host keeps serving, waiting for its replicas to move. It is an extra field rather
- * than a new `act`, so that an older fleetd, which ignores unknown fields, can still read the file.
+ * Matches a drain file written before the host has stopped serving, while the drain waits for replicas to move.
+ * `serving` is an extra field rather than a new `act`, so that an older fleetd, which ignores unknown fields, can still
+ * read the file.
  */
 const servingSchema = z.object({ serving: z.literal(true) })
 

@@ -38,7 +38,8 @@ export interface Drains {
   /** Passes a cached value of the group's ledger to the drain state machine. */
   observe(value: LedgerValue): void
   /**
-   * Releases the drain permit when the host leaves the fleet. If it rejoins, it stays drained and takes a new permit.
+   * Releases the drain permit when the host leaves the fleet. If the host rejoins, it stays drained and takes a new
+   * permit.
    */
   leave(signal: AbortSignal): Promise<void>
   stop(): Promise<void>

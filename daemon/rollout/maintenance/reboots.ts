@@ -101,8 +101,8 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
           'conflict',
           answer.type === 'refused' ? answer.refusal.reason : 'no reboot permit was granted; try again',
         )
-      // Check that the permit covers every app. Only the first call needs this: no app starts once the holder is
-      // stored.
+      // Check that the permit covers every app. Repeated calls by the same holder skip this, because no app can start
+      // once the holder has been stored.
       if (permit !== undefined && holder !== storedHolder && !permits.covers(permit)) {
         await permits.release(permit.token, 'the host received a new app after the permit was granted', signal)
         throw new FleetError(

@@ -1,9 +1,13 @@
-// Finds the image constraints that a new plan's lineage does not show, in the plans of the layer's history.
+// Searches a layer's earlier plans for image constraints (irreversible images and barriers) that are missing from a new
+// plan's lineage.
 
 import { type Digest, INSTALLED_SYSTEM, type RolloutDraft } from '../../../protocol/index.ts'
 import type { AppState, PlanLookup } from '../../../rollout/index.ts'
 
-/** A barrier is reported once this many generations follow it, which leaves a few rollouts before it expires. */
+/**
+ * Warn about a barrier (an image that hosts must not skip) once it is this many generations old. That leaves a few
+ * rollouts before it drops out of the ledger's history.
+ */
 const WARN_AFTER_GENERATIONS = 12
 
 export function constraintsOf(
@@ -24,8 +28,9 @@ const completedAt = ({ history, phase }: AppState, image: Digest | undefined): n
   history.findLastIndex(past => past.image === image && (past.end?.phase ?? phase) === 'done')
 
 /**
- * Returns the version of an irreversible image whose rollout was aborted after that of `image` completed. It counts
- * even with no updated host on record, because a host may have been updating, or offline with a local plan.
+ * Returns the version of an irreversible image whose rollout was aborted after the rollout of `image` completed. The
+ * aborted rollout counts even if the ledger records no updated host, because a host may have been in the middle of its
+ * update, or may have run a local plan while offline.
  */
 function abortedSince(app: AppState, plans: PlanLookup, image: Digest | undefined): string | undefined {
   const at = completedAt(app, image)
@@ -39,11 +44,14 @@ function abortedSince(app: AppState, plans: PlanLookup, image: Digest | undefine
 export interface Host {
   readonly name: string
   readonly digest: Digest | null
-  /** The host is reachable and in the roster, so it passes the barriers that the plan lists. */
+  /** Whether the host is reachable and in the roster. If so, this rollout installs the plan's barrier images on it. */
   readonly updatesNow: boolean
 }
 
-/** Lists the barriers that have left the history or soon will, with the hosts that are not known to be past them. */
+/**
+ * Lists the barrier images that have dropped out of the ledger's history or soon will, each with the hosts that may
+ * still need to install it.
+ */
 function expiringBarriersOf(
   app: AppState,
   plans: PlanLookup,

@@ -102,8 +102,9 @@ export async function draftOf(
   const drains = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
   const isDrained = (id: NodeId): boolean => drains.has(id)
   const byId = new Map(members.map(member => [member.id, member]))
-  // Offline devices join the roster in two cases. One is a local plan, which each device runs when it receives the
-  // plan. The other is a release whose hosts are all offline: the first device to come back then tries it.
+  // Offline devices are included in the roster in two cases. One is a local plan, which each device runs when it
+  // receives the plan. The other is a release whose hosts are all offline: the first device to come back then tries the
+  // release.
   const isPresent = (member: Member): boolean =>
     isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isFenced(value, member.id)
   const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
@@ -112,7 +113,8 @@ export async function draftOf(
   const roster: Draft['roster'][number][] = []
   const excluded: Draft['excluded'][number][] = []
   let unselected = 0
-  // Requires the per-app ledger, because the ledger format of fleetd 0.1 and 0.2 cannot roll back a first image.
+  // Whether a rollback can restore the hosts' originally installed system. This needs the per-app ledger, because the
+  // ledger format of fleetd 0.1 and 0.2 cannot roll back a layer's first image.
   let isRestorable = perApp
   await mapInTurns(members, member => {
     if (member.group !== group || member.status === 'left' || !placed.hosts.has(member.id)) return

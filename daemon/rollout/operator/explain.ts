@@ -48,8 +48,8 @@ const ASK_FOR_PARTS = Uint8Array.of(1)
 const answerSchema = z.union([z.string(), z.array(explanationPartSchema)])
 
 /**
- * Implements `fleetctl explain`: asks a node why it runs what it runs. If it does not answer, describes its last known
- * state.
+ * Implements `fleetctl explain`: asks a node why it runs its current images. If the node does not answer, its last
+ * known state is described instead.
  */
 export function createExplanations(init: {
   readonly network: Network

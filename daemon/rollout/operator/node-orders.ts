@@ -25,7 +25,7 @@ import type { Consents } from '../layer/consents.ts'
 import type { Drains } from '../maintenance/drains.ts'
 
 const FILE = 'mark-orders'
-/** When FILE was last lost. It is a separate file because older releases read FILE as a plain list. */
+/** Stores the time when FILE was last lost. It is separate because older releases read FILE as a plain list. */
 const CUTOFF_FILE = 'mark-orders-cutoff'
 const SERVICE = { order: 'mark', report: 'kept', scan: 'compare' } as const
 /** How long an order is valid after signing. It can be short because orders are delivered immediately, never queued. */
@@ -52,10 +52,13 @@ export interface NodeOrders {
 
 type Store = Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
 
-/** Returns the time before which an order may have been executed without being listed, and stores it after a loss. */
+/**
+ * Returns when the list of executed orders was last lost, or 0. An order signed before then may already have been
+ * executed. If the list has just been lost, this stores the current time as the new cutoff.
+ */
 async function openCutoff(store: Store, now: Millis): Promise<number> {
   const bytes = await store.readFile(CUTOFF_FILE)
-  // The prefix matches both files.
+  // `hasLost` matches by prefix, so this checks both FILE and CUTOFF_FILE.
   if (store.damage?.hasLost(`state/${FILE}`) === true) {
     await store.writeDurably(CUTOFF_FILE, encode(now)).catch(() => undefined)
     return now

@@ -82,8 +82,8 @@ export function createRolloutReports(
   const activeIn = (value: LedgerValue): AppState[] => rolloutsIn(value, plans).filter(({ phase }) => !isOver(phase))
 
   /**
-   * Returns the rollout's image if no member has it. Hosts normally report this while fetching, but a host that lacks a
-   * new app's manifest has no layer yet to report it from.
+   * Reports the rollout's image as missing if no member has it. Hosts normally report that in their layer status, but a
+   * host has no layer for a new app until it has fetched the app's manifest.
    */
   const missingIn = ({ phase, pending, image }: RolloutStatusView): MissingImage | undefined =>
     isForward(phase) && pending > 0 && image !== null ? holders.missing(image.digest, image.version) : undefined

@@ -198,7 +198,8 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     const app = value.plan === null ? undefined : value.layer
     assertMayOrder(trust.demand(), order, app)
     if (verb === 'undo' && plan !== undefined) assertUndoable(value, plan)
-    // A future-dated readmit would block write-offs until its timestamp, and such a write-off would outlast a readmit.
+    // Reject future-dated orders. Such a readmit would block write-offs until its timestamp, and such a write-off would
+    // override a later readmit.
     if (isNodeVerb(verb)) assertNotFromTheFuture(order, wallClock())
     const action = actionOf(order, value, wallClock())
     const what = `${verb} of generation ${generation}`

@@ -80,9 +80,9 @@ const isSkipped = ({ ok, failed, writtenOff }: AppState, index: number): boolean
   hasBit(writtenOff, index) && !hasBit(ok, index) && !hasBit(failed, index)
 
 /**
- * Returns the plan's settings if it redeploys the image that was already running, in which case an undo would have no
- * effect. Returns null otherwise, and also for an unfinished restart or placement change, where an undo is expected to
- * keep the image.
+ * Returns the plan's settings if the plan redeploys the image that was already running, so that an undo would have no
+ * effect. Otherwise returns null. An unfinished restart or placement change also gives null, because undoing one is not
+ * meant to change the image.
  */
 export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutStatusView['repeat']> | null {
   const { image, previous, purpose, layer, coordination, maxUnavailable, zones, minHealthy, deadline } = plan

@@ -14,8 +14,8 @@ const DRAIN_TIMEOUT_MS = 300_000
  */
 const LEAVE_TIMEOUT_MS = 60_000
 /**
- * How long to keep waiting when no other host seems able to take a replica. That can be temporary, as after a suspicion
- * or a daemon restart.
+ * How long to keep waiting when no other host seems able to take a replica. A host may be unavailable only briefly,
+ * such as after a suspicion or a daemon restart.
  */
 const STALL_MS = 5_000
 

@@ -51,7 +51,8 @@ export function replicaHosts(
       const own = layers.find(status => status.layer === layer && status.digest !== null)
       const apps = [...layers.map(each => each.layer), ...(otherApps.get(node) ?? [])]
       const load = new Set(apps.filter(name => name !== layer)).size
-      // On an assigned host, count only reported layers, or two apps that compete for its last layer would both leave.
+      // If the host already has this replica, count only the layers that it reports. Otherwise two apps that compete
+      // for the host's last free layer would each count the other, and both would move away.
       const taken = assigned.has(node) ? layers.length : load
       const isUp = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
       const isServing = isUp && !replacing.has(node)
@@ -70,7 +71,8 @@ export function replicaHosts(
   const state = isOverdue(view, view.watchingSince, placement) ? 'lost' : 'down'
   const known = new Set(listed.map(({ node }) => node))
   const unlisted = [...assigned].filter(node => !known.has(node))
-  // Hosts missing from the member list have no known name or tags, so they match only if the selector is unchanged.
+  // A host that is missing from the member list has no known name or tags. Assume that it still matches the placement
+  // only if the placement's `tags` and `hosts` are unchanged.
   const before = (app.undeployedFrom ?? app).placement
   const matches = isDeepStrictEqual([before?.tags, before?.hosts], [placement.tags, placement.hosts])
   return [

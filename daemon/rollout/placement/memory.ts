@@ -1,5 +1,5 @@
-// Computes how many bytes of a host's memory its apps reserve. The ledger stores no sizes, so they are derived from the
-// releases that it places on the host.
+// Computes how many bytes of memory the apps on a host reserve. The ledger does not store memory limits, so they are
+// read from the releases that are placed on the host.
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Digest, NodeId, Plan, Statement } from '../../../protocol/index.ts'
 import {

@@ -2,9 +2,9 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Policy } from '../../statements/policy.ts'
 
 /**
- * Whether `next` may have lost its `deployers` by accident, because it was signed with fleetctl 0.1, which does not
- * know the field. fleetctl 0.2 also omits the field, on purpose, when it removes the last deployer. Since 0.1 signs a
- * policy only if a field that it knows has changed, the removal is deliberate if no such field has changed.
+ * Whether `next` may have lost its `deployers` by accident. fleetctl 0.1 drops the field because it does not know it,
+ * whereas fleetctl 0.2 omits it on purpose when removing the last deployer. fleetctl 0.1 signs a policy only to change
+ * a field that it knows, so the removal must be deliberate if all those fields are unchanged.
  */
 export function mayHaveDroppedDeployers(current: Policy, next: Policy): boolean {
   if ((current.deployers ?? []).length === 0 || next.deployers !== undefined) return false

@@ -90,7 +90,8 @@ function onOldSystem(state: BootState, { stage, armedIn }: Trial, boot: string):
 }
 
 /**
- * Writes an image to the idle slot. Call it only outside a trial, since during a trial the idle slot is the good one.
+ * Writes an image to the idle slot. Do not call this during a trial boot, when the idle slot holds the last good
+ * system.
  */
 export function write(state: BootState, image: Digest): BootStep[] {
   const slot = otherSlot(state.good)

@@ -6,8 +6,9 @@ const POLL_MS = { busy: 10_000, well: 500 }
 /** Exponential backoff for a failed step. */
 const RETRY_MS = { first: 500, last: 15_000 }
 /**
- * How long a host keeps its drain permit if it is unhealthy after `undrain`. Keeping it longer would block the next
- * update, which may be the fix and needs its own permit. An unhealthy host counts against the budget even without one.
+ * How long a host that is unhealthy after `undrain` keeps its drain permit. Keeping it longer would block the next
+ * update, which may be the fix and needs its own permit. An unhealthy host counts against the budget even without a
+ * permit.
  */
 export const UNHEALTHY_HOLD_MS = 120_000
 
@@ -161,7 +162,7 @@ export function createDrain(init: {
         failure: '',
       })
     // Adopt a newer permit, issued by a ledger recovery or taken after the host left the fleet. Tokens only increase,
-    // so a higher token cannot come from a stale value.
+    // so a stale ledger value can never show a higher token.
     const isForDrain = own.kind === 'recover' || own.kind === 'drain'
     if (intent !== null && intent.act !== 'release' && isForDrain && own.token > intent.token) {
       intent = { ...intent, token: own.token }

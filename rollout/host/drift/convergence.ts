@@ -123,7 +123,7 @@ function catchesUp(input: ConvergenceInput): boolean {
 /** Explains why the member stays on its image until an operator acts. Undefined if it will update by itself. */
 function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined {
   const { value, plans, member, status } = input
-  // An empty layer always installs the target, so it is never held. This does not apply to a system layer.
+  // An empty layer installs the target without an operator, unless it is a system layer.
   if ((status?.digest === null && status.wholeHost !== true) || catchesUp(input)) return undefined
   const { command } = remedyForHeld(value, plans, status?.digest ?? undefined, target)
   const held = (reason: string): Standing => ({ state: 'held', reason, remedy: command })

@@ -50,8 +50,8 @@ export function nextDue(marks: readonly SlotMark[], now: Millis): Millis | undef
 }
 
 /**
- * Returns when a slot activated at `since` expires under `maxAge`. Jitter from a hash of node, layer and time shortens
- * `maxAge` by up to 10%, so nodes updated together do not expire together, or always in the same order.
+ * Returns when a slot activated at `since` reaches `maxAge`. A hash of node, layer and time shortens `maxAge` by up to
+ * 10%, so that nodes updated together expire at different times and in varying order.
  */
 export function tooOldAt(since: Millis, maxAge: number, node: NodeId, layer: string): Millis {
   const fraction = Number.parseInt(sha256(Buffer.from(`${node}\n${layer}\n${since}`)).slice(0, 8), 16) / 2 ** 32

@@ -10,11 +10,11 @@ import {
 import { counted, hoursSchema, keptShare } from './uptime.ts'
 
 export const PROMISE_TIMES_MS = {
-  /** The interval of uptime accounting. A much longer gap means that the host slept, and is not counted. */
+  /** How often uptime is recorded. A much longer gap means that the host was suspended, and is not counted. */
   count: 60_000,
   /** The delay before the first uptime figure is published. */
   first: 1_000,
-  /** The minimum interval between uptime updates, as the figure changes constantly. */
+  /** The minimum interval between publishing uptime figures, which change constantly. */
   share: 5 * 60_000,
   /** How often the uptime is persisted. */
   save: 10 * 60_000,
@@ -25,7 +25,7 @@ export const PROMISE_TIMES_MS = {
   settled: 5 * 60_000,
   /** The cap on the backoff between repairs. */
   longestWait: 60 * 60_000,
-  /** Extra time for a TTL report after the daemon starts, since it received none while it was down. */
+  /** Extra time allowed for a TTL report after startup, because the daemon could not receive reports while down. */
   grace: 60_000,
   /** The retry delay when the slot could not be tainted, for example on a full disk. */
   mark: 60_000,
@@ -35,7 +35,7 @@ export const PROMISE_TIMES_MS = {
 export interface PromiseRules {
   /** An external report must arrive within this time. Undefined if the promise uses a check. */
   readonly ttl: number | undefined
-  /** `attempts` is per outage. `backoff` is the wait after the first attempt, and then doubles. */
+  /** `attempts` limits the repairs per outage. `backoff` is the wait after the first repair; later waits double. */
   readonly repair: { readonly attempts: number; readonly backoff: number } | undefined
   /** Whether to reinstall the slot when all repairs have failed. */
   readonly replace: boolean
@@ -96,9 +96,9 @@ export interface PromiseMachine {
 }
 
 /**
- * One host promise. When it breaks, it is repaired a limited number of times with backoff. Then the slot is reinstalled
- * once, if configured, and the promise stays broken until it holds again. While it is suspended, no repair runs and no
- * time is counted.
+ * Creates the state machine of one host promise. A broken promise is repaired a limited number of times with backoff.
+ * If that fails, the slot is reinstalled once, if configured, and nothing more is tried until the promise holds again.
+ * While the promise is suspended, no repair runs and no uptime or downtime is counted.
  */
 export function createPromise(rules: PromiseRules, now: Millis, memory?: PromiseMemory): PromiseMachine {
   let { hours, outage, brokenAt, repairedAt, report } = memory ?? FRESH
@@ -141,7 +141,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
 
   const count = (at: Millis): void => {
     const was = state()
-    // Allow twice the interval, so that a late timer is not mistaken for sleep.
+    // Allow twice the interval, so that a late timer is not mistaken for a suspended host.
     const watched = at - countedAt <= 2 * PROMISE_TIMES_MS.count
     if (at > countedAt && watched && counts(was)) hours = counted(hours, countedAt, at, was === 'kept')
     countedAt = Math.max(countedAt, at)
@@ -161,7 +161,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
         break
       case 'suspended':
         if (input.reason !== null && repairing) effects.push({ type: 'cancel', reason: input.reason })
-        // Discard check results from the suspension: they may describe a program that has since been replaced.
+        // On resuming, discard earlier check results: they may describe a program that has since been replaced.
         if (input.reason === null && suspended !== null && rules.ttl === undefined) seen = UNSEEN
         suspended = input.reason
         break

@@ -17,7 +17,7 @@ export interface DirectEnd {
    * direct I/O is unsupported. Rejects on any other system error.
    */
   write(parts: readonly Uint8Array[], position: number): Promise<boolean>
-  /** Invalidates the cached tail after the file was written by other means. */
+  /** Discards the cached copy of the file's last blocks. Call it after writing to the file by other means. */
   changed(): void
   /** Closes the descriptor. The next write reopens it. */
   close(): Promise<void>

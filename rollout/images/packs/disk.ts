@@ -19,7 +19,7 @@ export interface Disk {
 }
 
 export interface DiskFile {
-  /** Returns the bytes read, which are fewer than requested only at the end of the file. */
+  /** Returns the number of bytes read, which is less than requested only at the end of the file. */
   read(into: Uint8Array, position: number): Promise<number>
   /** Writes all parts, or rejects, possibly after a partial write. */
   write(parts: readonly Uint8Array[], position: number): Promise<void>
@@ -40,7 +40,7 @@ const [open, fdatasync, fstat, ftruncate, close] = [
   promisify(fs.close),
 ]
 
-/** Limit on the buffers per call (IOV_MAX on Linux, writev(2)). */
+/** The maximum number of buffers per writev(2) call (IOV_MAX on Linux). */
 const MAX_PARTS = 1024
 
 /** A `Disk` backed by a real directory, which is created if it is missing. */
@@ -99,7 +99,7 @@ async function openFile(path: string, flags: 'r+' | 'wx+'): Promise<DiskFile> {
       if (!(await direct.write(parts, position))) await write(parts, position)
     },
     size: async () => (await fstat(fd)).size,
-    // A truncated pack is rarely appended to again, so release the direct descriptor.
+    // A truncated pack is rarely appended to again, so close its O_DIRECT descriptor.
     truncate: size => direct.close().then(() => ftruncate(fd, size)),
     sync: () => fdatasync(fd),
     close: () => direct.close().finally(() => close(fd)),
@@ -116,7 +116,7 @@ function behind(parts: readonly Uint8Array[], count: number): readonly Uint8Arra
 
 const SECTOR = 4096
 
-/** Reads up to `length` bytes, substituting zeros for unreadable sectors so that only their records are lost. */
+/** Reads up to `length` bytes. Unreadable sectors are returned as zeros, so only the records in them are lost. */
 export async function readTolerant(file: DiskFile, position: number, length: number): Promise<Buffer> {
   const bytes = Buffer.alloc(length)
   const readInto = async (into: Buffer, at: number): Promise<number | 'unreadable'> =>

@@ -1,6 +1,6 @@
 import type { Disk, DiskFile } from './disk.ts'
 
-/** Limit on cached open files. Files in use may exceed it. */
+/** The maximum number of cached open files. The cache may exceed this while more files are in use. */
 const MAX_OPEN = 64
 
 /** An LRU cache of open files. A file is never closed while it is in use. */

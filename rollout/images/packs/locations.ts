@@ -4,7 +4,7 @@ import type { Digest } from '../../../protocol/index.ts'
 export interface Pack {
   readonly name: string
   size: number
-  /** Bytes of the records that must stay on disk, including those whose removal is pending. */
+  /** The total size of the records that must stay on disk, including those whose removal is pending. */
   live: number
   /** The number of chunks whose removal is pending. */
   leaving: number

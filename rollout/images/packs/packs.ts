@@ -17,8 +17,8 @@ export interface Packs extends Pick<PackReader, 'read' | 'readMany'> {
   /** Removes a damaged chunk and schedules its pack for compaction. */
   drop(chunk: Digest): void
   /**
-   * Hides chunks at once, and removes them from disk only after `after` has resolved. Resolves when no pack is a
-   * quarter or more garbage. After a crash the chunks may reappear at the next start.
+   * Removes chunks from the index at once, and from disk once `after` has resolved. Resolves when every pack is less
+   * than 25% garbage. After a crash the chunks may reappear at the next start.
    */
   remove(chunks: readonly Digest[], after: Promise<unknown>): Promise<void>
   /** Disk space occupied by removed chunks. */

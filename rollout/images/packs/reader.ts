@@ -9,11 +9,11 @@ export interface PackReader {
   /** Reads a chunk and checks its CRC-32, or its digest if that fails. Undefined if the chunk is absent. */
   read(chunk: Digest): Promise<Buffer | 'damaged' | undefined>
   /**
-   * Reads chunks into `into`, each preceded by HEAD bytes, with one system call per contiguous extent. An entry is
-   * undefined on any failure; `read` gives the reason. Never rejects.
+   * Reads chunks into `into`, each preceded by HEAD bytes, with one system call per contiguous extent. Never rejects:
+   * the result has undefined for a chunk that cannot be read, and calling `read` on that chunk gives the reason.
    */
   readMany(chunks: readonly ChunkRef[], into: Buffer): Promise<(Buffer | undefined)[]>
-  /** Reads a record with its head, unchecked. */
+  /** Reads a record, including its header, without verifying it. */
   readAt(place: InPack): Promise<Buffer>
 }
 

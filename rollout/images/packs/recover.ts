@@ -44,7 +44,8 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
   const table = await tableOf(file, size)
   if (table !== undefined) return { entries: table.entries, end: table.at, full: true }
   const heads = await walk(file, size)
-  // After a corrupt head, chunk data can look like a record, so ignore the `synced` values found there.
+  // Ignore the `synced` offsets of records found after a corrupt header: they may be chunk data that resembles a
+  // record.
   const synced = heads.reduce((most, { head, sure }) => (sure ? Math.max(most, head.synced) : most), 0)
   const entries: PackEntry[] = []
   let end = 0
@@ -90,7 +91,7 @@ async function tableOf(file: DiskFile, size: number): Promise<{ entries: PackEnt
 interface Walked {
   readonly offset: number
   readonly head: RecordHead
-  /** Whether the record was reached without skipping a corrupt head. */
+  /** Whether the scan reached this record without skipping a corrupt header. */
   readonly sure: boolean
 }
 
@@ -104,7 +105,7 @@ async function walk(file: DiskFile, size: number): Promise<Walked[]> {
       at += HEAD + head.length
       continue
     }
-    // Search for the next head, so that one corrupt head does not lose the rest of the pack.
+    // Search for the next record header, so that one corrupt header does not lose the rest of the pack.
     const next = await search(file, at + 1, size)
     if (next === undefined) break
     sure = false

@@ -7,7 +7,7 @@ import type { InPack, Pack } from './locations.ts'
 
 /** A pack is sealed at this size, which keeps compaction cheap. */
 export const PACK_SIZE_BYTES = 32 * 1024 * 1024
-/** The size of one write and sync, as a share of a pack. */
+/** The size of a batch that is written and synced together, as a fraction of the pack size. */
 const BATCH_SHARE = 1 / 8
 /**
  * A `cold` write smaller than this fraction of a pack still uses the page cache, because direct I/O would rewrite its

@@ -8,7 +8,7 @@ import { loadZstd } from './zstd.ts'
  * 20% larger.
  */
 const LEVEL = 9
-/** The share of a window's fingerprints that must match for it to count as similar. A few can match by chance. */
+/** The fraction of fingerprints that must match for a window to count as similar. A few can match by chance. */
 const MIN_SIMILARITY = 1 / 32
 
 export interface EncodeInput {
@@ -16,7 +16,7 @@ export interface EncodeInput {
   readonly lengths: Uint32Array
   /** The chunks to encode, in ascending order. */
   readonly targets: readonly number[]
-  /** The base image's chunks that may serve as sources. */
+  /** The base image's chunks that may be used as sources, which form the compression dictionary. */
   readonly candidates: readonly number[]
   /** Whether to skip target chunks that resemble no source chunk. */
   readonly similarOnly: boolean

@@ -6,7 +6,7 @@ import { run as decodeWindows } from './patch-decode.job.ts'
 import { run as encodeWindows } from './patch-encode.job.ts'
 import { invalidPatch, type PatchWindow } from './window.ts'
 
-/** The chunk indexes of an image and of a base image that the receiver has. With no base, a patch only compresses. */
+/** The chunk indexes of an image and of a base that the receiver has. Without a base, the image is only compressed. */
 export interface PatchPair {
   readonly image: readonly ChunkRef[]
   readonly base: readonly ChunkRef[]
@@ -40,7 +40,7 @@ export interface MakePatchOptions {
 export async function makePatch(store: Reader, pair: PatchPair, options: MakePatchOptions): Promise<void> {
   const refs = pair.image.concat(pair.base)
   const shared = new SharedArrayBuffer(SHARED.bytes)
-  // Use only the base chunks that the new image dropped as sources: they hold the old versions of the changed data.
+  // As sources, use only the base chunks that the new image lacks: they hold the old versions of the changed data.
   const candidates = positionsNotIn(pair.base, pair.image)
     .map(at => pair.image.length + at)
     .filter(at => store.has(refs[at]!.digest))

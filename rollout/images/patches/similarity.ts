@@ -1,15 +1,15 @@
 import { hash } from 'node:crypto'
 
-/** The gear hash table: a random number per byte value. Reusing the chunker's would load all of `protocol`. */
+/** The gear hash table: a random number per byte value. Importing the chunker's table would load all of `protocol`. */
 const GEAR = Int32Array.from({ length: 256 }, (_, byte) => hash('sha256', `similar ${byte}`, 'buffer').readInt32BE())
 /** Limits the fingerprint table to 2^20 slots of 8 bytes. Larger content is sampled more sparsely. */
 const MAX_SLOT_BITS = 20
 /** The densest sampling is one fingerprint in 2^6 bytes. */
 const MIN_SPACING_BITS = 6
-/** The bytes that a fingerprint covers, which is also how far back the gear hash reaches. */
+/** The number of bytes that a fingerprint covers, which equals the window size of the rolling gear hash. */
 const SPAN_BYTES = 32
 
-/** Finds the chunks that share content with another, by fingerprints taken at content-defined positions. Pure. */
+/** Finds the chunks that share content with a given chunk, using fingerprints at content-defined positions. Pure. */
 export interface SimilarityIndex {
   fingerprintsOf(bytes: Uint8Array): number[]
   /** Maps each fingerprint to this chunk, replacing any earlier chunk with the same fingerprint. */

@@ -1,7 +1,7 @@
 import { CHUNK, decode, encode, FleetError } from '../../../protocol/index.ts'
 import { MAX_WINDOW_CHUNKS, WINDOW_BYTES } from './layout.ts'
 
-/** Limit on an encoded window. Zstandard adds little to content that it cannot compress. */
+/** The maximum size of an encoded window. It allows for Zstandard's small overhead on incompressible content. */
 export const MAX_ENCODED_WINDOW_BYTES = WINDOW_BYTES.targets + CHUNK.max
 
 /**

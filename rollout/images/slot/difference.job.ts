@@ -17,7 +17,7 @@ export interface ImageDifference {
   readonly lacking: { readonly chunks: number; readonly bytes: number }
 }
 
-/** Limit on the changes listed. Two unrelated images differ in every file. */
+/** The maximum number of changes listed. Without a limit, comparing unrelated images would list every file. */
 const MAX_CHANGES = 1_000
 
 interface Summary {

@@ -13,7 +13,7 @@ export interface Difference {
   readonly what: 'missing' | 'extra' | 'content' | 'type' | 'link' | 'mode' | 'unreadable'
 }
 
-/** Limit on the differences listed. An emptied slot differs in every file. */
+/** The maximum number of differences listed. Without a limit, every file of an emptied slot would be listed. */
 const MAX_DIFFERENCES = 64
 
 export interface Drift {
@@ -137,7 +137,7 @@ async function compareContent(
 const canList = ({ path }: PathHandle): boolean =>
   unlessDenied(() => accessSync(path, constants.R_OK | constants.X_OK) ?? true) === true
 
-/** Runs `call`, and returns undefined if it fails. Rethrows a lack of descriptors or memory, which is not drift. */
+/** Runs `call`, and returns undefined if it fails. Rethrows if descriptors or memory run out, as that is not drift. */
 function unlessDenied<T>(call: () => T): T | undefined {
   try {
     return call()

@@ -24,11 +24,11 @@ type Request = { readonly image: ImageLayout } & (
 )
 
 interface Calls extends ChunkCalls {
-  /** Gets the fraction of bytes written, at most once for each percent. */
+  /** Called with the fraction of bytes written, at most once per percentage point. */
   onProgress?(fraction: number): void
 }
 
-/** Reads single files of an image, without unpacking it. `compare` and `write` return whether all targets match. */
+/** Accesses an image's files without unpacking it. `compare` and `write` return whether all targets match the image. */
 export async function run(request: Request, store: Calls, signal: AbortSignal): Promise<TopFile[] | boolean> {
   const reader = new ImageReader(request.image.digest, request.image.size, store, signal)
   if (request.type === 'list') return list(reader, request.image)

@@ -44,8 +44,9 @@ export interface DriftOptions {
 }
 
 /**
- * Compares a sealed slot with its image: content, types, links, modes, and missing or extra paths. The reference is the
- * store's verified chunks, so no file next to the slot has to be trusted. Throws `not-found` if a chunk is missing.
+ * Compares a sealed slot with its image: content, types, links, modes, and missing or extra paths. The expected state
+ * is read from the store's verified chunks, so no file next to the slot has to be trusted. Throws `not-found` if a
+ * chunk is missing.
  */
 export async function driftOf(
   store: ImageSource,

@@ -4,7 +4,7 @@ import { run } from './seal.job.ts'
 import { hasFewEntries } from './small-work.ts'
 import { runTask, type Task } from './tree-tasks.ts'
 
-// Changes to a whole directory tree. None follows a symbolic link, and each does nothing if the tree is missing.
+// Operations on a whole directory tree. They never follow symbolic links, and do nothing if the tree is missing.
 
 const isMissing = (root: string): Promise<boolean> =>
   lstat(root).then(
@@ -18,7 +18,7 @@ async function start(task: Task, signal = new AbortController().signal): Promise
   return (await (!copiesFiles && hasFewEntries(task.root) ? runTask : run)(task, {}, signal)) === true
 }
 
-/** Makes a tree read-only and syncs it to disk. Slots are replaced, never edited. Rejects if aborted. */
+/** Makes a tree read-only, since a slot must never be edited, and syncs it to disk. Rejects if aborted. */
 export async function seal(root: string, signal: AbortSignal): Promise<{ readonly hasPrivateFiles: boolean }> {
   return { hasPrivateFiles: await start({ action: 'seal', root }, signal) }
 }

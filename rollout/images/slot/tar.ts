@@ -2,12 +2,13 @@ import { FleetError } from '../../../protocol/errors.ts'
 import { type ContentReader, readRange } from './reader.ts'
 
 // Reads the headers of a tar (POSIX.1-2017 ustar and pax, and GNU long names) and skips the content between them. Tar
-// libraries cannot seek, but unpacking must reread a file that turns out to differ from its old version.
+// libraries are not used because they cannot seek: unpacking compares each file with its old version, and must read the
+// file again if they differ.
 
 const BLOCK = 512
 /** Size limit for a pax header or GNU long name, far above the longest valid path. */
 const MAX_EXTENSION_BYTES = 64 * 1024
-/** Limit on the tar headers in an image, including extension headers. */
+/** The maximum number of tar headers in an image, including extension headers. */
 const MAX_HEADERS = 2_000_000
 
 const TYPES = {

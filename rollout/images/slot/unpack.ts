@@ -76,8 +76,8 @@ async function writeFile(path: string, entry: FileEntry, reader: ContentReader, 
 }
 
 /**
- * Resets the mode and mtime of a file moved from an old slot. A later release may have had other content at this path,
- * and an old mtime would make caches miss the change.
+ * Resets the mode and mtime of a file moved from an old slot. A release in between may have had different content at
+ * this path, and keeping the old mtime would hide the change from caches.
  */
 function renew(path: string, { mode, mtimeSeconds }: FileEntry): void {
   const time = mtimeSeconds > 0 ? mtimeSeconds : Date.now() / 1000

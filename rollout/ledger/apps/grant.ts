@@ -96,7 +96,7 @@ function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): 
   return over ?? { ...kind, generation: ledger.generation, apps }
 }
 
-/** Applies the newest plan's budget to a host without apps, since it may run services that fleetd does not manage. */
+/** Applies the newest plan's budget to a host without apps, because the host may run services outside of fleetd. */
 function overBareBudget(ledger: AppLedger, request: Request): Refusal | undefined {
   const budget = ledger.apps.find(({ generation }) => generation === ledger.generation)?.budget
   return overBudget(ledger, undefined, request, budget?.hosts ?? 1, budget?.perZone ?? null)

@@ -23,7 +23,7 @@ export const archived = <T extends App>(app: T): T => ({
 
 /**
  * Trims a history to `length`. Up to half of the entries are reserved for the last successful rollout of each image, so
- * that restarts and failed rollouts cannot evict those.
+ * that restarts and failed rollouts cannot push these out of the history.
  */
 export function trimmed(history: readonly HistoryEntry[], length: number = MAX_APP_HISTORY): readonly HistoryEntry[] {
   const done = history.filter(({ end }) => end?.phase === 'done')

@@ -83,7 +83,7 @@ function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusa
   return Math.abs(due - now) > MAX_DISTANCE_MS ? refuse('expired', "the host's clock is wrong") : undefined
 }
 
-/** Records a run's result. A late result replaces `lost`, but a rollout that failed over the loss stays failed. */
+/** Records a run's result. A late result replaces `lost`, but a rollout that failed due to the loss stays failed. */
 export function finish(before: AppState, plan: Plan | undefined, action: ActionOf<'finish'>): AppState | Refusal {
   const { job: name, due, node, id, outcome, code, now } = action
   const run = runOf(before, name, due)

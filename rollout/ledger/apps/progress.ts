@@ -97,8 +97,8 @@ export function giveUpForGood(app: AppState, plan: Plan, reason: Reason): AppSta
 }
 
 /**
- * Records a failed host, and gives up at the failure limit. An `inconclusive` failure does not deny the image
- * (invariant I12).
+ * Records a failed host, and gives up the rollout at the failure limit. An `inconclusive` failure does not add the
+ * image to the deny list (invariant I12).
  */
 function fail(
   app: AppState,

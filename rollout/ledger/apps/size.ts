@@ -1,7 +1,7 @@
 import { encode } from '../../../protocol/index.ts'
 import type { AppLedger } from '../value.ts'
 
-/** Caches the encoded size of each app and permit. Every action needs the total, and changes few of them. */
+/** Caches the encoded size of each app and permit. Every action needs the total size but changes only a few items. */
 const sizes = new WeakMap<object, number>()
 
 /** Returns a list's msgpack size minus that of an empty list. The header grows from 1 byte to 3 at 16 items. */

@@ -12,8 +12,9 @@ import { advance, withoutFenced } from './progress.ts'
 import { settled, termsOf } from './target.ts'
 
 /**
- * How many undeployed apps stay listed in the ledger. `any` lets hosts that were offline still purge an app's data.
- * `pinned` is for apps without failover, so that a redeploy puts their replicas back on the same hosts.
+ * How many undeployed apps stay listed in the ledger. `any` applies to all apps, and lets hosts that were offline still
+ * purge an app's data. `pinned` applies to apps without failover, so that a redeploy puts their replicas back on the
+ * same hosts.
  */
 const KEPT_UNDEPLOYED = { any: 8, pinned: 32 }
 /**

@@ -7,7 +7,7 @@ import type { LedgerAction } from '../value.ts'
 export const isExtended = (action: LedgerAction): boolean =>
   action.type === 'skip' || (action.type === 'grant' && (action.converge !== undefined || action.failing === true))
 
-/** Whether even a fleetd 0.1 voter can propose this action for another host. Newer voters take any action or read. */
+/** Whether a fleetd 0.1 voter can propose this action for another host. Newer voters accept any action or read. */
 export const isForwardableToAll = (action: LedgerAction | null): boolean =>
   action !== null &&
   ['grant', 'already', 'unwell', 'soaked', 'stall'].includes(action.type) &&

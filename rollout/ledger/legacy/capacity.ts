@@ -3,7 +3,7 @@ import { refuse } from '../refusal.ts'
 import type { LedgerAction, Refusal } from '../value.ts'
 import type { LegacyValue } from './value.ts'
 
-/** The largest value that fleetd 0.1 and 0.2 read. */
+/** The maximum size of a ledger value that fleetd 0.1 and 0.2 can read. */
 export const MAX_LEGACY_BYTES = 64 * 1024
 
 /** The maximum number of distinct layers that a group can roll out over its lifetime. */
@@ -15,7 +15,8 @@ export const MAX_TARGETS = 256
  */
 const MAX_BYTES_TO_GRANT = MAX_LEGACY_BYTES - 5 * 1024
 /**
- * The size limit for plans and write-offs. It is lower than for permits, so that a running rollout still gets permits.
+ * The ledger size above which plans and write-offs are refused. It is lower than the limit for permits, so that a
+ * running rollout still gets permits.
  */
 const MAX_BYTES_TO_ADD = MAX_BYTES_TO_GRANT - 2 * 1024
 

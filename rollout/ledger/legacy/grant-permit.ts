@@ -123,7 +123,7 @@ function renewal(value: LegacyValue): 'renew' | Refusal {
     : refuse('phase', `generation ${value.generation} is ${value.phase}`)
 }
 
-/** The most permits held at once, whatever the budget. Each takes up to 150 bytes of the value. */
+/** The maximum number of permits held at once, regardless of the budget. Each adds up to 150 bytes to the ledger. */
 export const MAX_PERMITS = 250
 
 const overLimit = (

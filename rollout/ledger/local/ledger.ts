@@ -19,7 +19,7 @@ export interface LocalLedger {
   readonly retries?: { readonly count: number; readonly at: Millis } | undefined
 }
 
-/** The first token of a local ledger. Group ledgers never get this high, so a token shows which ledger granted it. */
+/** A local ledger's first permit token. Group ledgers' tokens stay lower, so a token shows which ledger granted it. */
 const FIRST_LOCAL_TOKEN = 2 ** 40
 export const isLocalToken = (token: number): boolean => token >= FIRST_LOCAL_TOKEN
 export const isLocalLedger = (value: LedgerValue | null | undefined): boolean => isLocalToken(value?.nextToken ?? 0)
@@ -54,7 +54,8 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
 const CUT_OFF = 'it became unhealthy while it was cut off from its peers, and will try again'
 
 /**
- * Whether the node rolled back after an inconclusive attempt. It retries once online, unless the group undid the plan.
+ * Whether the node rolled back after an update that it could not verify. The node retries once it is online, unless the
+ * group has undone the plan.
  */
 export const isPostponed = ({ phase, failed }: LegacyValue): boolean => phase === 'rolled-back' && !hasBit(failed, 0)
 
@@ -66,7 +67,7 @@ function releaseWithoutVerdict(
 ): LocalLedger | Refusal {
   const { generation, permits } = ledger.value
   const freed = applyLocally(ledger, release, node)
-  // A rollback counts as a failure and is not retried, but the image must not be denied.
+  // The outcome `rolledback` counts as a failure and is not retried, but must not add the image to the deny list.
   if (!isRefusal(freed) && release.outcome === 'rolledback')
     return { ...freed, value: { ...freed.value, denied: ledger.value.denied } }
   const isCurrent = permits.some(permit => permit.token === release.token && permit.generation === generation)

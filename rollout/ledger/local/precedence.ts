@@ -92,7 +92,7 @@ export const followedLedgers = (view: LocalView): LocalLedger[] =>
       (view.group !== undefined || laterPlans(plan!, view).every(({ coordination }) => coordination === 'local')),
   )
 
-/** The app whose local ledger a layer follows. Undefined if it follows the group's. */
+/** Returns the name of the app whose local ledger governs `layer`, or undefined if the group's ledger governs it. */
 export function localKeyOf(view: LocalView, layer: string): string | undefined {
   const apps = followedLedgers(view).map(({ plan }) => plan!.body.layer)
   if (apps.includes(layer)) return layer

@@ -85,8 +85,8 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
 }
 
 /**
- * The backoff for retrying an inconclusive update. Without it, a device that is never online for the whole deadline
- * would go down every time it connects.
+ * The backoff for retrying an inconclusive update. Without it, a device that never stays online until the health
+ * deadline would go out of service for another attempt every time it connects.
  */
 const RETRIES = { atOnce: 2, firstDelayMs: 10 * 60_000, maxDelayMs: 24 * 3_600_000 }
 

@@ -21,7 +21,8 @@ export function unlikeDraft(plan: Plan, value: LedgerValue, members: readonly No
   const known = new Set(members)
   const stranger = plan.roster.find(node => !known.has(node))
   if (stranger !== undefined) return `name ${stranger}, which is not a member of the group`
-  // Allow only the layer's real earlier images in the lineage, because outdated hosts install its barrier images.
+  // Allow the lineage to list only images from the layer's history, because outdated hosts install any of them that is
+  // marked as a required intermediate step (a barrier).
   const past = appState(value, plan.layer).history
   const foreign = plan.lineage.find(({ image }) => !past.some(each => each.image === image))
   return foreign && `list ${foreign.image.slice(0, 12)} as an earlier image of layer ${plan.layer}`

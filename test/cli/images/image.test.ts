@@ -255,7 +255,7 @@ test('replicate overrides the previous replica count', async () => {
   expect(first.body).toEqual({ image: digest, name: 'shop', version: 'v1', copies: 3 })
   expect((await ctl.run(['image', 'list'])).stdout).toContain(' 3 of 3 ')
   expect((await ctl.run(['image', 'peers', 'shop:v1'])).stdout).toContain('3 of 3 copies: alpha (zone z), beta')
-  // Simulate a previous replica count that was signed on a machine whose clock is a year ahead.
+  // Simulate an earlier `image replicate` order that was signed on a machine whose clock is a year ahead.
   fake.copiesOrder = { ...first, clock: (first.clock + 31_536_000_000) as typeof first.clock }
   const none = await ctl.run(['image', 'replicate', 'shop:v1', '--copies', '0'])
   expect(none.stdout).toBe('shop:v1 is no longer replicated; any host may remove it when space is needed\n')

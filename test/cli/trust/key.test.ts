@@ -30,7 +30,7 @@ test('a key that is made with a passphrase is encrypted, and signs only with tha
     code: 5,
     stderr: expect.stringContaining('the passphrase is wrong'),
   })
-  // With the right passphrase the key is decrypted, and the command fails only because it is not an operator's key.
+  // The right passphrase decrypts the key. The command then fails only because the key is not an operator's.
   expect((await sign(PASS)).stderr).toContain('is not an operator')
   expect((await ctl.run(['key', 'show', '--key', file])).stdout.trim()).toBe(JSON.parse(made.stdout).publicKey)
 })

@@ -24,7 +24,7 @@ const LOSSES: [string, (disk: Disk, snapshot: Disk) => Disk][] = [
 
 /**
  * Commits a drain of voter `a` while voter `c` is down, and waits until a non-voter has seen the commit. Then stops
- * voter `b` and returns its disk as damaged by `lose`.
+ * voter `b`, damages its disk with `lose`, and returns that disk.
  */
 async function loseState(lose: (typeof LOSSES)[number][1]) {
   const [a, b, witness] = [

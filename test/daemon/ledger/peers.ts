@@ -41,7 +41,8 @@ export function ledgerPeers(policy = {}) {
   const stops: (() => unknown)[] = []
   const plans = createPlans()
   /**
-   * `announced` holds the members that claim to run fleetd 0.1, and `certified` those whose certificate is from 0.1.
+   * `announced` holds the members that claim to run fleetd 0.1. `certified` holds the members that have a fleetd 0.1
+   * certificate.
    */
   const old = { announced: new Set<NodeId>(), certified: new Set<NodeId>() }
   const isUp = (node: NodeId) => up.some(({ self }) => self === node)

@@ -34,7 +34,10 @@ async function listening(server: Server): Promise<Server> {
   return server
 }
 
-/** Opens a TLS-PSK connection and returns both ends. `pieces` receives the data written to the server end, `other`. */
+/**
+ * Opens a TLS-PSK connection. Returns the client end, plus the server's socket as `other`. Data written to `other`
+ * arrives in the client's `pieces`.
+ */
 async function connected(): Promise<TlsEndpoint & { readonly other: TLSSocket }> {
   const given = offer()
   const taken: TLSSocket[] = []

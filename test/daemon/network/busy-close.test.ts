@@ -54,7 +54,8 @@ async function sendEverything(sender: Libp2pMember, receiver: Libp2pMember) {
     await channel.send(message)
     await setImmediate()
   }
-  // Wait for the last message to pass through the proxy's socket and the neighbour's, at one event loop turn each.
+  // Wait for the last message to arrive. It takes one event loop turn to pass through the proxy's socket, and another
+  // for the neighbour's socket.
   for (let round = 0; round < 4; round++) await setImmediate()
   return () => ({
     linkFrames: receiver.events.frames.map(({ text }) => text),

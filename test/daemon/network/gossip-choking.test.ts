@@ -9,7 +9,10 @@ import { silentLogger } from '../../../daemon/network/silent-logger.ts'
 const peers = await Promise.all([0, 1, 2, 3].map(async () => peerIdFromPrivateKey(await generateKeyPair('Ed25519'))))
 const names = peers.map(String)
 let pubsub: GossipSub
-/** What the node has sent: "message 7 to 2" is message 7, sent to peer 2. A message's only byte is also its id. */
+/**
+ * A log of what the node has sent, such as "message 7 to 2" (message 7, sent to peer 2). Each message is a single byte,
+ * which also serves as its id.
+ */
 let sent: string[]
 
 function connect(peer: number) {

@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { isDeadAfterTimeout } from '../../../daemon/network/silence.ts'
 
 /**
- * Simulates five consecutive requests that each time out after 2 s, and returns whether the connection is presumed dead
- * after each. `byteAt` is the time at which a byte arrives from the peer, if any.
+ * Simulates five consecutive requests that each time out after 2 s. Returns, for each timeout, whether the connection
+ * is then presumed dead. `byteAt` is the time at which a byte arrives from the peer, if any.
  */
 function verdicts(handshakeMs: number, byteAt = 0) {
   let now = 1_000

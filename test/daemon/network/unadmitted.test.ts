@@ -78,7 +78,7 @@ const floods: Record<string, (socket: Socket) => Promise<void>> = {
     (await afterYamux(socket, newIdentity())).write(join(yamuxHeader(YAMUX.data, 0, 9, 2 ** 31), Buffer.alloc(FLOOD))),
 }
 
-// The test times out before the admission timeout, so only the flood can be what closes the connection.
+// The test's timeout is shorter than the admission timeout, so a closed connection must be due to the flood.
 test.each(Object.keys(floods))(
   'closes the connection of an unadmitted peer that sends a flood of %s',
   { timeout: LIMITS.admission - 2_000 },

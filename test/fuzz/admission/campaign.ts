@@ -43,8 +43,8 @@ const campaign: Campaign = JSON.parse(process.argv[2]!)
 if (Object.keys(networkInterfaces()).join() !== 'lo') throw new Error('refusing to fuzz outside a network namespace')
 
 /**
- * Once in `every` rounds, `size` inputs are sent at once instead of one. Bursts on the dial path are smaller, because
- * the daemon makes at most 16 dials at a time.
+ * In one round out of `every`, the fuzzer sends a burst of `size` inputs instead of a single input. Bursts on the dial
+ * path are smaller, because the daemon makes at most 16 dials at a time.
  */
 const BURST = { size: campaign.path === 'dial' ? 8 : 48, every: 200 }
 

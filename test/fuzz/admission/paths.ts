@@ -169,8 +169,9 @@ const mdns: Path = async ({ victim, random }) => {
 /** Fuzzes the daemon's outgoing connections: anyone on the LAN can announce an address and reply with any data. */
 const dial: Path = async context => {
   const send = await multicaster()
-  // An attempt announces one address, but answers the daemon's next dial to any of these addresses. Dials cannot be
-  // matched to announcements, because the daemon dials each address several times and remembers only a few addresses.
+  // Each fuzzing attempt announces one of these addresses, and answers the daemon's next dial to any of them. Dials
+  // cannot be matched to announcements, because the daemon dials each address several times and remembers only a few
+  // addresses.
   const hosts = Array.from({ length: 250 }, (_, index) => `127.0.1.${index + 1}`)
   const identities = new Map(hosts.map(host => [host, newIdentity()]))
   const waiting = new Set<(socket: Socket) => void>()

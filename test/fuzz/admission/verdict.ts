@@ -1,10 +1,10 @@
 /** The daemon's resource usage, as reported by probe.mjs. Memory is read after a full garbage collection. */
 export interface Reading {
-  /** The most processor time in one turn of the event loop since the previous reading. */
+  /** The CPU time of the longest event loop turn since the previous reading. */
   readonly stallMs: number
   /** The longest stall caused by the daemon's scheduled garbage collections. `stallMs` excludes these stalls. */
   readonly scheduledGcMs: number
-  /** The JavaScript heap and its buffers. */
+  /** The size of the JavaScript heap and its buffers. */
   readonly liveBytes: number
   readonly rssBytes: number
   readonly peakBytes: number
@@ -13,14 +13,14 @@ export interface Reading {
 
 export interface Outcome {
   readonly path: string
-  /** Malformed inputs sent between `start` and `end`. */
+  /** The number of malformed inputs sent between `start` and `end`. */
   readonly inputs: number
-  /** Attempts that the daemon ended before they reached the stage under test. */
+  /** The number of attempts that the daemon ended before they reached the stage under test. */
   readonly missed: number
   /** The reading taken after the warm-up, which compiles the code and fills bounded caches. */
   readonly start: Reading
   readonly end: Reading
-  /** Errors that the daemon logged, plus one if it failed to admit a valid member after the run. */
+  /** The errors that the daemon logged. An extra entry is added if it failed to admit a valid member after the run. */
   readonly errors: readonly string[]
 }
 

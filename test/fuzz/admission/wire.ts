@@ -35,7 +35,7 @@ export function yamuxHeader(type: number, flags: number, stream: number, length:
 export const yamuxData = (stream: number, bytes: Uint8Array, flags = 0): Buffer =>
   join(yamuxHeader(YAMUX.data, flags, stream, bytes.byteLength), bytes)
 
-/** A byte stream. `read` rejects if the bytes do not come. */
+/** A byte stream. `read` rejects if the requested bytes do not arrive. */
 export interface Pipe {
   write(bytes: Uint8Array): void
   read(bytes: number): Promise<Buffer>
@@ -62,7 +62,7 @@ export async function readPrefixed(pipe: Pipe): Promise<Buffer> {
 }
 export const readPrefixed16 = async (pipe: Pipe): Promise<Buffer> => pipe.read((await pipe.read(2)).readUInt16BE())
 
-/** Negotiates a protocol with multistream-select, in which the peer accepts by sending the same bytes. */
+/** Negotiates a protocol with multistream-select. The peer accepts a proposal by echoing it. */
 export async function negotiate(pipe: Pipe, protocol: string): Promise<void> {
   const proposal = select(protocol)
   pipe.write(proposal)

@@ -4,7 +4,7 @@ import { digestOf, OCI_MANIFEST, type RegistryWorld, registryWorld } from '../..
 import { Broken, HOSTILE, type Target } from '../target.ts'
 import { parse, print, type Tree } from '../tree.ts'
 
-/** Limits on the requests per input and the bytes per request body. */
+/** The maximum number of requests per input, and the maximum size of a request body in bytes. */
 const MAX_STEPS = 6
 const MAX_BODY = 64 * 1024
 /** A request that is neither answered nor closed after this many milliseconds counts as a hang. */

@@ -4,7 +4,7 @@ import { type Address, encode, FleetError, LIMITS } from '../../../protocol/inde
 import { assertSame, Broken, HOSTILE, nils, type Target } from '../target.ts'
 import { NODE } from '../world.ts'
 
-/** Fuzzes the messages that ask a peer to dial back to test reachability, including relay addresses in them. */
+/** Fuzzes the reachability messages, which ask a peer to dial back, and the relay addresses that they contain. */
 export const reach: Target = {
   name: 'reach',
   maxBytes: LIMITS.addresses * 300 + 64,

@@ -82,7 +82,10 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: HANDOVER, by: NODE_KEY, open: bytes => open(HANDOVER, AUTHORITY.fleet, bytes) },
 ]
 
-/** Finds a statement's domain in its first bytes. Decoding it here would add to the daemon's measured decode time. */
+/**
+ * Finds a statement's domain by searching its first bytes. Decoding the statement here would inflate the time measured
+ * for the daemon's decoder.
+ */
 const domainOf = (input: Uint8Array): string | undefined =>
   /fleetd\/[a-z-]+\/\d+/.exec(Buffer.from(input.subarray(0, 64)).toString('latin1'))?.[0]
 

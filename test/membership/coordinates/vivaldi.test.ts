@@ -118,8 +118,8 @@ test('bounds how far a single measurement can move the coordinate', () => {
       for (const [index, [theirs, rtt]] of claims.entries()) {
         const before = node.own
         node.observe(nodeNumber(index), theirs, rtt)
-        // The margin allows for Vivaldi's gravity term, which peaks at (10 / 150)^2 at the edge of the coordinate
-        // range.
+        // The extra 0.001 allows for Vivaldi's gravity term, which pulls the coordinate towards the origin by (distance
+        // / 150)^2.
         expect(movedBy(before, node.own)).toBeLessThanOrEqual(0.05 / 4 + 0.001)
       }
     }),

@@ -251,7 +251,10 @@ test("measures a live subject's RTT every other round at first, and then every t
 })
 
 describe('RTT sampling of a live subject', () => {
-  /** Counts the probes in `rounds` rounds, acking each after `rttMs`. */
+  /**
+   * Runs the detector for `rounds` probe intervals, and returns the number of probes sent. Each probe is acknowledged
+   * after `rttMs`.
+   */
   const probesIn = (rounds: number, rttMs: number): number => {
     let count = 0
     for (const end = world.now + rounds * profile.probeInterval; detector.nextAt() <= end; ) {
@@ -418,7 +421,7 @@ describe('TCP probes', () => {
 
   test('needs two failed TCP probes to report a recently reachable host as unreachable', () => {
     usually('open')
-    // No relays, so the local health score stays unchanged.
+    // Remove the relays for indirect probes, so that the local health score stays unchanged.
     world.relays = []
     const knockedAgain = (answer: TcpProbeResult): void => {
       silent()

@@ -91,7 +91,7 @@ test("delivers events fired between link-up and a new node's first sync as live"
   expect(seen(delivered)).toEqual(Array.from({ length: 20 }, (_, n) => `event ${n} true`))
 })
 
-test('new nodes that link to each other first still treat earlier events as history', () => {
+test('a new node treats past events as history even if its first peer is also new', () => {
   const { meet, fire, run, delivered, deliveredTo } = pair()
   for (let n = 0; n < 3; n++) fire(`old ${n}`)
   meet(newcomer, another)

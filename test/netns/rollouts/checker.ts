@@ -53,7 +53,8 @@ export function examine(trace: Trace): string[] {
 }
 
 /**
- * Returns the out-of-service intervals in the daemons' logs: from a permit's first drain until just before its release.
+ * Returns the out-of-service intervals in the daemons' logs. Each lasts from the first drain under a permit until just
+ * before that permit is released.
  */
 export function disruptionsOf({ happenings }: Trace): Interval[] {
   const found = new Map<string, Interval>()
@@ -110,8 +111,8 @@ function* budget(trace: Trace): Generator<string> {
 }
 
 /**
- * Checks permit tokens (invariant I2): each belongs to one node and is used once, a node's tokens increase, and every
- * drain has a granted token.
+ * Checks permit tokens (invariant I2): each token belongs to one node and is used once, a node's tokens increase, and
+ * every drain uses a token that was granted.
  */
 function* tokens(trace: Trace): Generator<string> {
   const owners = new Map<number, string>()

@@ -58,7 +58,10 @@ export interface RolloutFleet {
   powerOn(index: number): Promise<void>
   /** Writes off a host as permanently lost. Pass `node` to select it by id if its name has since been reused. */
   writeOff(at: number, index: number, node?: NodeId): Promise<void>
-  /** Asserts that the invariants hold, at least `replacements` updates ran, and at least `least` ran at once. */
+  /**
+   * Asserts that the invariants hold, that at least `replacements` updates ran, and that the number of concurrent
+   * updates reached `least`.
+   */
   judge(replacements: number, least?: number): void
   close(): Promise<void>
 }

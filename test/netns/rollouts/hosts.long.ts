@@ -126,7 +126,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
       const { targets } = await fleet.ledger(0)
       return fleet.recorder.running(name) === targets.app
     })
-    // Another node replaces the old identity as a voter. It may be the same host under its new ID.
+    // Another node replaces the old identity as a voter. The new voter may be the same host under its new ID.
     await eventually('another to vote in its place', async () => {
       const voters = (await fleet.ledger(0)).voters.map(({ node }) => node)
       return voters.length === 5 && !voters.includes(before as NodeId)

@@ -45,8 +45,9 @@ describe.skipIf(lacks(...NAMESPACES))('hosts behind NAT in a fleet of mixed vers
       relay.kill('SIGKILL')
       await relay.exited()
       const restarted = await relay.restart()
-      // fleetd 0.2 retries a failed reservation only after ten minutes, so its recovery at a 0.2 relay is unreliable.
-      // No current code takes part in that, so restart the old host. The current host must recover without help.
+      // fleetd 0.2 retries a failed relay reservation only after ten minutes, so a 0.2 host may not reconnect to a 0.2
+      // relay in time. That case involves no current code, so restart the 0.2 host. The host on the current version
+      // must recover without help.
       if (relayProgram === V0_2.fleetd) {
         behindNat[1].kill('SIGKILL')
         await behindNat[1].exited()

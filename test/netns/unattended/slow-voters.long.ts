@@ -44,8 +44,8 @@ describe.skipIf(lacks(...NAMESPACES))('eight overloaded daemons', () => {
     })
     const logged = daemons.map(daemon => daemon.log().length)
 
-    // Throttle `first` 10 s after the others, so that it has time to ask slow members, which still look alive, to
-    // replace the lost voter.
+    // Throttle `first` 10 s after the others. In that time the throttled members still look alive, so `first` asks them
+    // to replace the lost voter.
     const seconds = lasting(300, 60)
     await first.json('force-leave', lost.name)
     await Promise.all([

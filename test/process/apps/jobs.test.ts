@@ -149,7 +149,8 @@ test('preDeploy survives a daemon kill, and the deploy completes', async ({ expe
   const migration = gate(box, 'interrupted')
   const preDeploy = `${record('migrations')}; until ${migration.isOpen}; do sleep 0.1; done; echo migrated`
   const placement = { hosts: ['n2'] }
-  // Undeploy the app first, to check that the startup cleanup of undeployed apps leaves preDeploy running.
+  // Deploy and undeploy the app first. A restarting daemon cleans up undeployed apps, and this cleanup must not stop
+  // the preDeploy command of the next deploy.
   expectExit(await release('db', 'v0', { placement }), 0)
   expectExit(await hosts[0].ctl('undeploy', 'db'), 0)
   const deployed = release('db', 'v1', { preDeploy, placement })

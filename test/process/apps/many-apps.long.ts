@@ -61,7 +61,7 @@ test('a group accepts a 257th app name once the first 256 apps are undeployed', 
   await Promise.all(names.map(app => limit(deployAndRemove, app)))
   expect(names.flatMap(app => running([host], app))).toEqual([])
 
-  // A name that the ledger has dropped can be used again too.
+  // An app name can be reused even after the ledger has dropped that app.
   for (const app of ['preview-256', 'preview-0']) {
     await deploy(app, 'v2')
     await expect.poll(() => running([host], app)).toEqual(['v2'])

@@ -37,7 +37,10 @@ test('handles a release, a broken release and a rollback while every host is rep
   await eventually('five members', async () => (await newest().json('members')).members.length === SIZE)
   expectExit(await newest().ctl('deploy', project('v1', '100ms'), '--version', 'v1'), 0)
 
-  /** Kills a host once it holds no permit. Without `reclaimAfter`, a killed holder would have to be written off. */
+  /**
+   * Waits until a host holds no permit, and kills it. Without `reclaimAfter`, a host killed while holding a permit
+   * would have to be written off.
+   */
   async function kill(host: Daemon): Promise<void> {
     const holdsNone = async () => (await status()).permits.every(({ name }) => name !== host.name)
     const hasFailed = async () =>

@@ -30,7 +30,7 @@ test.each([
 
 test('undo cancels an active restart, but reverts the image if the restart has finished', LONG, async () => {
   await group.roll('v3')
-  // The drained host uses up the budget, which keeps the restart active.
+  // Drain a host to use up the budget, so that the restart cannot finish.
   await group.drain('n1')
   expectExit(await group.ctl('restart', 'app', '--detach'), 0)
   expectExit(await group.ctl('rollout', 'undo'), 0)

@@ -28,8 +28,8 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
   })
 
   /**
-   * Runs fleetctl as a CI runner. A tmpfs hides the daemons' directories and keys, and the runner's checkout is copied
-   * to the path at which the daemons see the decoy app.
+   * Runs fleetctl as a CI runner would. A tmpfs hides the daemons' directories and keys. The runner's checkout is
+   * copied to $HOME/app, a path at which the daemons see a different app (the decoy).
    */
   function runner(...args: string[]): Promise<CtlResult> {
     const script = 'mount -t tmpfs tmpfs "$HOME" && cp -r "$0" "$HOME/app" && cd "$HOME/app" && exec "$@"'

@@ -9,7 +9,7 @@ import { type CtlResult, FLEETCTL, type Sandbox, sandbox } from '../../support/d
 import { type DeployerFleet, deployerFleet } from './deployer-fleet.ts'
 import { deploy, expectExit, PATIENT, writeFiles } from './fleet.ts'
 
-// One host is staging and one is production (group web). Each test continues where the one before it ended.
+// Tests one staging host and one production host (group web). Each test depends on the state left by the previous test.
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 const [STAGING, PRODUCTION] = [0, 1]
@@ -40,8 +40,8 @@ const inCheckout = (env: NodeJS.ProcessEnv, args: string[]): Promise<CtlResult> 
   )
 
 /**
- * Runs fleetctl as the operator. Like `productionPipeline`, it talks to the staging host, so that host stores the
- * releases of both groups.
+ * Runs fleetctl as the operator. This function and `productionPipeline` both talk to the staging host, which therefore
+ * stores the releases of both groups.
  */
 const operator = (...args: string[]): Promise<CtlResult> =>
   inCheckout({ FLEETCTL_KEY: box.operatorKey, FLEETCTL_API: `unix:${fleet.daemons[STAGING]!.socket}` }, args)

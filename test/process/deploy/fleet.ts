@@ -7,7 +7,7 @@ import { membersAt } from '../../support/http.ts'
 import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 
-/** Each host has a loopback address of its own, so that one release can use the same port on all. */
+/** Returns a host's own loopback address. Separate addresses let a release use the same port on every host. */
 export const addressOf = (index: number): string => `127.0.0.${index + 1}`
 
 /** Starts hosts n0, n1, ... in group web, and waits until n0 sees them all as alive. */

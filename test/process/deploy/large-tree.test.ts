@@ -33,8 +33,8 @@ test('a dry run of a large tree uploads nothing, and a first deploy arrives inta
   const { directory, file } = largeApp('shop')
   expectExit(await deploy(builder, directory, file, '--dry-run'), 0)
   expect(packs()).toEqual([])
-  // Use new files to test uploading while files are being read. The dry run's files are now in the build cache, so they
-  // would not be read again.
+  // Deploy a new app, so that the upload overlaps with reading the files. The dry run's files are now in the build
+  // cache, and would not be read again.
   const other = largeApp('blog')
   expectExit(await deploy(builder, other.directory, other.file), 0)
   expect(packs()).not.toEqual([])

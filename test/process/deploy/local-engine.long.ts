@@ -111,7 +111,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))(
         await deploy({ name: 'two', build: { context: 'app', dockerfile: 'Multi', platform } }),
       )
       const { manifest } = await host.json<{ manifest: { blobs: unknown[] } }>('image', 'inspect', image.digest)
-      // An index, and for each platform a manifest, a configuration and a layer.
+      // Expect one index, plus a manifest, a configuration and a layer for each platform.
       expect(manifest.blobs).toHaveLength(7)
     })
 

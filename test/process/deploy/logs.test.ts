@@ -67,7 +67,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     ] as const) {
       await say(host, `${text}\n`)
       // Read the log after each write so that every line gets its own timestamp. Lines that fall in the same interval
-      // of the log's time index would share one.
+      // of the log's time index would share a timestamp.
       await logs('--tail', '1')
     }
     const { code, stdout, stderr } = await logs()

@@ -38,7 +38,10 @@ export const filesOf = ({ name, dir }: Daemon): Places =>
     ]),
   )
 
-/** Lists the files that contain a secret value on `strangers`, the hosts that no operator has allowed to hold it. */
+/**
+ * Searches the hosts in `strangers`, which no operator has allowed to hold the secret, and lists their files that
+ * contain any of `values`.
+ */
 export const heldByStrangers = (values: readonly string[], strangers: readonly Daemon[]): string[] =>
   strangers.flatMap(daemon => placesWith(values, filesOf(daemon)))
 

@@ -102,7 +102,7 @@ async function selves(): Promise<Self[]> {
   )
 }
 
-/** The pids of the app layer, which an agent upgrade must not restart. */
+/** Returns the pids of the app layer's processes, which must keep running during an agent upgrade. */
 const programs = (): number[] =>
   readdirSync('/proc')
     .map(Number)

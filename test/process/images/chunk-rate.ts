@@ -1,5 +1,5 @@
-// Measures chunk traffic at a host's network interface. Only the bulk connections, recognised by their use of TLS, are
-// counted, because probes and gossip are bursty and not rate-limited.
+// Measures chunk traffic at a host's network interface. Counts only bulk connections, which are recognised by their use
+// of TLS. Probes and gossip are excluded, because they are bursty and not rate-limited.
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import type { Host } from '../../support/netns.ts'

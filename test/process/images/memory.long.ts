@@ -7,7 +7,7 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { manifestOf } from '../../support/manifest.ts'
 import { fetchImage, verify } from './support.ts'
 
-// Memory and CPU costs of large images.
+// Tests the memory and CPU costs of large images.
 
 const GIB = 2 ** 30
 /** The maximum resident memory of a daemon during a transfer, in bytes. */

@@ -32,7 +32,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer with slow peers', () => {
     const image = await site.build(0, 'mute', noise(MIB))
     expect((await fetchImage(mute, image)).code).toBe(0)
     for (const daemon of fast) expect(await fetchImage(daemon, image)).toMatchObject({ code: 0 })
-    // A receiver that reaches only the mute peer times out, and completes once another source is reachable.
+    // A fetch times out if only the unresponsive peer is reachable, and completes once another source is reachable.
     const alone = fast.map(({ name }) => Number(name.slice(1)))
     site.part([2], [0, ...alone])
     const waiting = fetchImage(slow, image)

@@ -7,8 +7,8 @@ import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 /**
- * Returns a shell command that lists its inherited file descriptors in `file`. Descriptor 3 is not inherited: `ls`
- * opens it to read the directory.
+ * Returns a shell command that writes a list of its inherited file descriptors to `file`. The list also includes
+ * descriptor 3, which `ls` itself opens to read the directory.
  */
 const list = (file: string): string => `ls /proc/self/fd >${file}.new && mv ${file}.new ${file}`
 

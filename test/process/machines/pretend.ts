@@ -170,7 +170,7 @@ export async function machineFleet(kind: Kind, count: number) {
         '300ms',
         ...flags,
       ),
-    /** Builds and rolls out a system image. Faults that only show as a timeout get a short deadline. */
+    /** Builds and rolls out a system image. Uses a short deadline if `fault` can be detected only by a timeout. */
     async rollOut(name: string, fault?: Fault, ...flags: string[]) {
       await fleet.build(name, fault)
       const isSlowToFail = fault === 'no-network' || fault === 'breaks-app' || fault === 'unhealthy'

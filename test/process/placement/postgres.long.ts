@@ -49,8 +49,8 @@ test.skipIf(lacks(POSTGRESQL, 'psql'))(
     await expect.poll(listed, SOON).toEqual([])
     expectExit(await hosts[0].ctl('node', 'undrain', `n${home}`), 0)
 
-    // Run a worker with the default failover on the same host. When the worker has moved, enough time has passed to
-    // show that the database does not fail over.
+    // Use a worker with the default failover, on the same host, as a control. If the database has not moved by the time
+    // the worker has, the database does not fail over.
     const worker = await testApp(box, hosts, 'worker')
     expectExit(await worker.deploy({ placement: { replicas: 1, hosts: [`n${home}`] } }), 0)
     expectExit(await worker.deploy({ placement: { replicas: 1, hosts: names } }), 0)

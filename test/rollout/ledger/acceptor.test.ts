@@ -154,8 +154,8 @@ describe('transition validation', () => {
       type: 'illegal',
       reason: expect.stringContaining("this voter's clock"),
     })
-    // An accept without a change skips plan validation, because other voters may already have accepted its value under
-    // an earlier policy.
+    // A voter skips plan validation for an accept request with `change: null`, because other voters may already have
+    // accepted the same value under an earlier policy.
     const again = { ...begin, change: null, plan: p } as VoterRequest
     expect(vote(one.state(), again, strict).reply).toEqual({ type: 'accepted' })
   })

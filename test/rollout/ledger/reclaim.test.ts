@@ -81,7 +81,10 @@ describe.each([
 
 describe('absence tracking', () => {
   const value = { group: 'web', voters: [a, b, c], permits: [{ node: d, token: 7 }] }
-  /** Returns the hosts that were absent throughout. Each argument gives the statuses of a, b and c for one second. */
+  /**
+   * Returns the hosts that were absent for the whole period. Each argument lists the statuses of a, b and c during one
+   * second of that period.
+   */
   const goneSinceStart = (...lists: string[]) => {
     const listed = list => list.split(' ').map((status, at) => ({ id: NODES[at], group: 'web', status }))
     const absences = lists.reduce(

@@ -52,7 +52,7 @@ interface Host {
   /** The nodes that this host knows to be revoked. */
   readonly revoked: Set<NodeId>
   readonly begun: Set<string>
-  /** Whether the host has been a member long enough to know every real handover, so that it can dispute others. */
+  /** Whether the host has been a member long enough to know every real handover, and so can dispute forged ones. */
   isUpToDate: boolean
 }
 

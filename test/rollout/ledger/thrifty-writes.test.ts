@@ -25,7 +25,10 @@ function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
   let permitsSeen = 0
   let last: Pick<ProposerInit, 'prepared' | 'round'> = { round }
 
-  /** Runs a write, or a read for null. Returns the voters that got an accept or read request, and the time taken. */
+  /**
+   * Runs a write, or a read if `action` is null. Returns the voters that got an accept or read request, and the time
+   * taken.
+   */
   function propose(action: LedgerAction | null) {
     const proposer = createProposer({
       ...last,

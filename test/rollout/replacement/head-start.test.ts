@@ -9,7 +9,10 @@ const p = plan({ previous: image('v1'), roster: [...NODES], maxUnavailable: 2, m
 const ran: LedgerValue = ledgerWith({ app: image('v1') })
 const begun = applied(ran, { type: 'start', plan: p, now: NOW })
 
-/** Milliseconds from receiving the ledger value to starting the download, or undefined if there is none. */
+/**
+ * Returns the milliseconds from receiving the ledger value to starting the download, or undefined if no download
+ * starts.
+ */
 function fetchesAfter(at: number, value: LedgerValue, current = 'v1'): number | undefined {
   const machine = createReplacement({
     ...{ node: NODES[at]!, layer: 'app', current: image(current), intent: null, random: seededRandom(1) },

@@ -54,7 +54,7 @@ test.each([
     'a local ledger with a higher version',
     { version: 1_000, nextToken: localGenesis('web', NODES[0]!).value.nextToken },
   ],
-])('a drained layer does not switch images if a newer plan arrives while it reads %s', (_, differences) => {
+])('a drained host does not switch images if it receives a newer plan while reading %s', (_, differences) => {
   const ledger = group().roll('v1').start('v2').act(grant(NODES[0]!))
   const value = { ...ledger.value, ...differences }
   const { machine, step, observe } = stepper()

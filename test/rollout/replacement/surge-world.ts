@@ -53,9 +53,9 @@ export interface Cloud {
   rollout: ReturnType<typeof view>
   now: Millis
   crash: number
-  /** The minimum number of serving instances so far. */
+  /** The lowest number of instances that have been serving at once. */
   fewest: number
-  /** The maximum number of instances so far. */
+  /** The highest number of instances that have existed at once. */
   most: number
   submit(plan: Statement<Plan>): void
   act(action: LedgerAction): ReturnType<typeof apply>

@@ -8,7 +8,10 @@ import { group } from '../ledger/group.ts'
 const OUTSIDER = NODES[6]!
 const RACK_B = { select: [['rack', 'b']] as [string, string][] }
 
-/** Returns the next action of a host that runs `version`. The host is not in rack b, nor by default in any roster. */
+/**
+ * Returns the next action of a host that runs `version`. The host is not in rack b. By default, it is not in any roster
+ * either.
+ */
 function moveOf(ledger: ReturnType<typeof group>, version: string | null, rest = {}) {
   const { node = OUTSIDER } = rest as { node?: typeof OUTSIDER }
   return nextMove({

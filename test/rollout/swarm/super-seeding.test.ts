@@ -18,7 +18,8 @@ test('super-seeding gives each chunk to only one downloader, but always serves o
         expect(granted).toEqual(real.filter(index => !firstCopy || first.get(index) === by))
         expect([...granted, ...given]).toEqual(expect.arrayContaining(real))
         for (const index of given) expect(first.get(index) ?? by).not.toBe(by)
-        // Ordinary requests must get no `given` reply, because an older daemon would close the channel on it.
+        // A request without `firstCopy` must get no `given` reply, because that reply makes an older daemon close the
+        // channel.
         if (!firstCopy) expect(given).toEqual([])
       }
     }),

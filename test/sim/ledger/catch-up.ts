@@ -137,9 +137,9 @@ function witness(world: World, host: Host): LedgerValue {
 }
 
 /**
- * Whether a voter restored from a snapshot can detect that it lost state. It can if a responding voter is at least as
- * recent as the lost vote, or if a neighbour has a newer value than all responders. docs/internals/threat-model.md
- * excludes other cases, so in those the simulated voter keeps waiting instead of timing out.
+ * Whether a voter restored from a snapshot can detect that it lost state. It can if a responding voter's state is at
+ * least as recent as the lost vote, or if a neighbour has a newer value than all responders. Other cases are outside
+ * the scope of docs/internals/threat-model.md, so there the simulated voter keeps waiting instead of timing out.
  */
 function isWithinLimits({ recall }: Host, state: VoterState, answers: Answers, witnessed: LedgerValue): boolean {
   const { forgotten } = recall

@@ -23,7 +23,8 @@ export function discover(world: World, host: Host): void {
     .filter(other => other !== host && isAlive(other.node) && random.int(3) > 0)
     .map(({ node, heard, first }): Claim => ({ from: node, value: heard ?? first }))
     .filter(({ value }) => host.heard === undefined || isNewer(value, host.heard))
-  // Do not mislead a new host that may be unable to reach the voters: docs/internals/threat-model.md excludes that.
+  // Do not mislead a new host that may be unable to reach the voters. That attack is outside the scope of
+  // docs/internals/threat-model.md.
   const isBeyondLimits = isNew && !world.all.every(({ node }) => isAlive(node))
   const lie = forge(world)
   if (!isBeyondLimits || lie.epoch === world.watch.newest().epoch) {

@@ -219,8 +219,8 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       const { token, outcome, inconclusive } = effect
       if (outcome === 'rolledback') layer.hasFailedOnce = true
       if (inconclusive) tally.inconclusive += 1
-      // Mark the layer as back in service. An ordinary skipped update is excluded, because its undrain must already
-      // have done that.
+      // Mark the layer as back in service, except after an ordinary skipped update. In that case, the undrain must
+      // already have cleared `disrupted`.
       if (outcome !== 'skipped' || inconclusive || layer.wasEmpty) layer.disrupted = false
       world.onTurn?.(host, 'up')
       // Sometimes crash at the worst moment: the release has been sent, and any proposer may commit it later.

@@ -36,7 +36,10 @@ function restore(world: World, host: Host, snapshot: Host['disk']): void {
   stop(world, host)
 }
 
-/** Kills the voter, and sometimes isolates the most up-to-date other voter, the worst case for catching up. */
+/**
+ * Kills the voter. Sometimes also isolates the most up-to-date remaining voter, which makes it hardest for the killed
+ * voter to catch up.
+ */
 function stop(world: World, host: Host): void {
   kill(world, host, MIN_DOWN_MS)
   const [best] = world.all

@@ -46,7 +46,10 @@ export function ownPermit(world: World, host: Host, layer: Layer): Permit | unde
   }
 }
 
-/** Whether the previous live roster host runs the new image, which is Chef Habitat's rule for rolling updates. */
+/**
+ * Applies Chef Habitat's rule for rolling updates: a host may update once the nearest live host before it in the roster
+ * runs the new image.
+ */
 function isTurn(world: World, host: Host, plan: Statement<Plan> | undefined): boolean {
   if (plan === undefined) return false
   const { roster, image } = plan.body

@@ -22,7 +22,10 @@ function send(world: World, request: VoterRequest, nodes = world.watch.newest().
     world.deliver(rogue, host, () => serve(world, rogue, host, request, () => undefined))
 }
 
-/** Returns a ballot whose round is at least the highest promised, under the attacker's or another host's node ID. */
+/**
+ * Returns a ballot with a round at least as high as any that a voter has promised. The ballot carries the node ID of
+ * the attacker or of another host.
+ */
 function ballotOf({ random, all, rogue }: World) {
   const round = Math.max(...all.map(({ memory }) => memory?.promised.round ?? 0))
   const jump = random.pick([0, 1, 1, 5, 2 ** 40])!

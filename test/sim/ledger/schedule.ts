@@ -18,7 +18,7 @@ export interface Churn {
   readonly listedMs: number
   /** The mean interval between membership changes. */
   readonly everyMs: number
-  /** The share of plans, in quarters, that omit `select` as fleetd 0.1 plans do. */
+  /** How many plans out of every four omit `select`, as fleetd 0.1 plans do. */
   readonly oldPlansInFour: number
 }
 
@@ -28,7 +28,7 @@ export type RarePause = 'pause-after-grant' | 'pause-in-reread' | 'pause-after-o
 export interface Schedule {
   readonly voters: number
   readonly hosts: number
-  /** The disruption budget shared by all layers in the legacy format. Per-app budgets and `cap` are at least this. */
+  /** The disruption budget shared by all layers in the legacy format. Per-app budgets and `cap` are never lower. */
   readonly k: number
   readonly apps: readonly AppSpec[]
   /** The policy's limit on the number of hosts that hold permits at once. */
@@ -92,7 +92,8 @@ const drawApps = (random: Random, k: number, names: readonly string[]): AppSpec[
 export function drawSchedule(random: Random, wanted: number | undefined, apart: Random): Schedule {
   const voters = wanted ?? [1, 3, 3, 3, 5, 5, 7][random.int(7)]!
   const hosts = Math.max(3, voters) + random.int(2)
-  // The host on which the new image is unhealthy: usually none (`hosts`), but sometimes all (-1) or a random one.
+  // Pick the index of the host on which the new image is unhealthy. The usual value, `hosts`, means no host, and -1
+  // means every host.
   const bad = [hosts, hosts, hosts, hosts, -1, random.int(hosts)][random.int(6)]!
   const k = 1 + random.int(2)
   return {
@@ -141,8 +142,8 @@ export function withRogue(schedule: Schedule, wanted: number | undefined, random
 }
 
 /**
- * Sometimes marks one layer as the system layer. Operators then repair every app, because a system update needs room in
- * every app's budget.
+ * Sometimes marks one layer as the system layer. In that case operators leave no app unrepaired, because a system
+ * update needs room in every app's budget.
  */
 export function withSystem(schedule: Schedule, random: Random): Schedule {
   const { apps, churn } = schedule

@@ -70,7 +70,10 @@ function takeOffer(world: World, host: Host, epoch: number): boolean {
   return true
 }
 
-/** Withdraws a leaving member's agreement to become a voter, by asking a voter once to close the epoch. */
+/**
+ * Makes one attempt to withdraw a leaving member's agreement to become a voter, by asking a current voter to close the
+ * epoch.
+ */
 export function withdraw(world: World, host: Host, { epoch, voters }: LedgerValue, done: () => void): void {
   const close = (voter: Host, reply: (agrees: boolean) => void): void => {
     const { member, first, node, clock } = voter
@@ -151,8 +154,8 @@ export function handOnVote(world: World, host: Host, value: LedgerValue, done: (
 }
 
 /**
- * Refreshes the host's voter set from its own disk, then if needed from a known voter. If a majority of the known
- * voters is down, the host may ask any member.
+ * Refreshes the host's voter set from the host's disk and then, if needed, from a known voter. If a majority of the
+ * known voters is down, the host may ask any member.
  */
 export function findVoters(world: World, host: Host): void {
   useVotersOf(host, host.disk?.first)

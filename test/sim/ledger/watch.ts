@@ -16,8 +16,8 @@ import { abortsInsteadOfDenying, type Signed, violationsBetween } from './checks
 import type { Watch, World } from './types.ts'
 
 /**
- * The margin in a rollout's time limit after the faults stop. The limit is this plus two deadlines (update and
- * rollback) for each of the ⌈hosts / budget⌉ batches.
+ * After the faults stop, a rollout must finish within this margin plus two deadlines (update and rollback) for each of
+ * its ⌈hosts / budget⌉ batches.
  */
 const SLACK = 30_000
 
@@ -85,8 +85,8 @@ export function createWatch(begin: LedgerValue): Watch {
       }
       const isNewer = isAfter(value, newest)
       if (!isNewer) {
-        // A newer value was seen first. Insert this one just before it, with the same timestamp, to keep `recent`
-        // sorted.
+        // This value arrived after a newer one. To keep `recent` sorted, insert it just before the newer value, with
+        // the same timestamp.
         const after = recent.findIndex(entry => isAfter(entry.value, value))
         if (after > 0) recent.splice(after, 0, { at: recent[after]!.at, value })
         return
@@ -185,7 +185,7 @@ function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]
   if (phase === 'aborted' || (phase === 'rolled-back' && aborted)) return
   const target = phase === 'done' ? plan.image : plan.previous
   const astray = world.all.filter(({ node, layers }, at) => {
-    // A rollback skips hosts that failed in an earlier generation, or that missed one while drained.
+    // A rollback skips hosts that failed in an earlier rollout, or that missed an earlier rollout while drained.
     const leftBehind = (past: Rollout): boolean =>
       isSet(past.failed, at) || past.phase === (isSet(past.ok, at) ? 'rolled-back' : 'done')
     if (phase === 'rolled-back' && earlier.some(leftBehind)) return false

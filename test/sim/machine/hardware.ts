@@ -18,7 +18,10 @@ export class Hardware {
   readonly boots: Digest[] = []
   booted: SlotName = 'a'
   isManaged = false
-  /** The number of steps taken so far. `faults` maps a step number to the reset or daemon kill that replaces it. */
+  /**
+   * The number of steps taken so far. `faults` maps a step number to the reset or daemon kill that happens instead of
+   * that step.
+   */
   steps = 0
   readonly faults = new Map<number, 'reset' | 'kill'>()
   /**
@@ -28,7 +31,7 @@ export class Hardware {
   wasResetUnseen = false
   private life = 0
   private hasTimer = false
-  /** From a commit until the next trial is armed, every boot must use this slot. */
+  /** The slot that every boot must use, from the time it is committed until the next trial boot is set up. */
   private committed: SlotName | null = null
 
   constructor(

@@ -19,7 +19,7 @@ interface Convoy {
     readonly input: { readonly type: 'gossip'; readonly heard: VerifiedStatement }
   }[]
   readonly seen: Marks
-  /** Copies in flight, by delivery time. */
+  /** The message copies that are in flight, by delivery time. */
   readonly due: Map<number, Marks>
 }
 
@@ -45,9 +45,9 @@ export interface Floods {
 }
 
 /**
- * Creates the gossip simulation. Each host reads its pending messages in one batch and forwards the new ones. Each copy
- * is lost independently. A fleet of 10,000 takes gigabytes and is bound by memory latency, so copies are stored as bits
- * and hosts are visited in memory order.
+ * Creates the gossip simulation. Each host reads its pending messages in one batch and forwards the new ones. Packet
+ * loss applies to each copy of a message independently. Simulating 10,000 hosts takes gigabytes and is bound by memory
+ * latency, so copies are stored as bits and hosts are visited in memory order.
  */
 export function createFloods(init: FloodsInit): Floods {
   const { hosts, grain, weather, statements, sent } = init

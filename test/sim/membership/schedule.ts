@@ -8,7 +8,7 @@ import { assemble, createWorld, type Host, type World, type WorldOptions } from 
  */
 const SETTLES_IN = 240_000
 
-/** The fleet size from which schedules use `LARGE_PLAN`. */
+/** Schedules use `LARGE_PLAN` for fleets of at least this size. */
 const LARGE = 50
 
 /** Schedule parameters for one fleet size. Durations are in milliseconds. */

@@ -62,7 +62,10 @@ export function createStatements(
       if (tag === 'record') host.said = body as NodeRecord
       return statement
     }
-  /** Marks a stopped host as pruned by a force-leave, unless the host has a newer record, which voids the prune. */
+  /**
+   * Records that a force-leave has pruned a stopped host. Does nothing if the host has signed a newer record, because
+   * that record overrides the force-leave.
+   */
   const notePruning = ({ subject, epoch, seq, presence, prune }: Dismissal): void => {
     const host = byId.get(subject)!
     const { said: last, process } = host

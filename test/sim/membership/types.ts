@@ -35,7 +35,7 @@ export interface WorldOptions {
    * counted. `handed`: they are passed as objects without counting.
    */
   readonly frames?: 'coded' | 'counted' | 'handed'
-  /** How often a node reads gossip, and so the latency per hop. 1 ms by default. */
+  /** The interval at which a node reads gossip, which determines the latency per hop. The default is 1 ms. */
   readonly gossipGrain?: number
   /** Called for each member event that a host emits. */
   readonly onEvent?: (host: Host, of: Host, event: MemberEvent) => void

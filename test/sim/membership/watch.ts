@@ -3,7 +3,7 @@ import { HostSet } from './host-set.ts'
 import type { Host, Process, WorldOptions } from './types.ts'
 import type { Weather } from './weather.ts'
 
-/** How many machines have their internal invariants checked per inspection, round-robin. */
+/** The number of state machines whose internal invariants each inspection checks. They are picked round-robin. */
 const EXAMINED = 16
 /** The inspection interval in milliseconds. */
 const EVERY = 1_000
@@ -31,7 +31,10 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
   const disturbedUntil = new Float64Array(hosts.length)
   /** Hosts that some node may list as failed. */
   const accused = new HostSet(hosts.length)
-  /** For each responsive host, the nodes that wrongly list it as failed, and since when in simulation time. */
+  /**
+   * Maps each responsive host to the nodes that wrongly list it as failed, each with the simulation time at which it
+   * began to do so.
+   */
   const wronged = new Map<Host, Map<Process, number>>()
   const told = (process: Process, other: Host, event: MemberEvent): void => {
     const { host, failed } = process
@@ -82,8 +85,8 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
       for (const other of process.dropped) if (!other.pruned) process.dropped.delete(other)
       for (const other of pruned) {
         const status = process.machine.status(other.id)
-        // Count the member as dropped only if the process has its record. A restarted process may know only the
-        // address, and can legitimately receive the record before the prune.
+        // Count the member as dropped only if the process has the member's record. A restarted process may know only
+        // the member's address, and can legitimately receive the record before it learns that the member was pruned.
         if (status === undefined) {
           if (process.machine.record(other.id) !== undefined) process.dropped.add(other)
         } else if (process.dropped.has(other))

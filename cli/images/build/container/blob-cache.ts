@@ -8,7 +8,7 @@ import type { BlobStore } from './blobs.ts'
 import type { BlobDescriptor } from './image.ts'
 
 const LIMITS: CacheLimits = { files: 2048, bytes: 10 * 1024 ** 3 }
-/** The free disk space that the cache always leaves unused. */
+/** The minimum disk space that the cache must leave free. */
 const RESERVE_BYTES = 256 * 1024 ** 2
 
 const ignore = (): undefined => undefined

@@ -1,7 +1,7 @@
 import { brokeOff, type Response } from './http.ts'
 import { Retries, type RetryOptions, TransientError } from './retry.ts'
 
-/** The fraction of a download that must arrive before its retry count is reset. This bounds the total retries. */
+/** The retry count is reset only after this fraction of the download has arrived, which bounds the total retries. */
 const PROGRESS_SHARE = 0.01
 
 export interface DownloadOptions extends RetryOptions {

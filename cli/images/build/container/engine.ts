@@ -32,7 +32,10 @@ export interface LocalImage {
   /** The image ID, without the `sha256:` prefix. */
   readonly id: string
   readonly architecture: string | undefined
-  /** Whether a registry may have the image. With podman, this is also true of local builds not named `localhost/…`. */
+  /**
+   * Whether the image may also exist in a registry. With podman, this is true even for a locally built image, unless
+   * its name starts with `localhost/`.
+   */
   readonly isFromRegistry: boolean
   /** The exposed ports, such as `80/tcp`. */
   readonly ports: readonly string[]

@@ -6,7 +6,10 @@ import { TransientError } from './retry.ts'
 const IDLE_TIMEOUT_MS = 30_000
 const MAX_REDIRECTS = 5
 const MAX_ANSWER_BYTES = 256 * 1024
-/** The retry limit for a host that has never answered. It is low, since a typo is likelier than a restart. */
+/**
+ * The retry limit for a host that has never answered. It is low, because the host name is more likely to be mistyped
+ * than the server is to be restarting.
+ */
 const RETRIES_FOR_STRANGERS = 2
 
 export interface RegistryRequest {

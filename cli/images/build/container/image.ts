@@ -121,7 +121,10 @@ export const isImageEntry = ({ mediaType, artifactType, annotations }: BlobDescr
   annotations?.['vnd.docker.reference.type'] !== 'attestation-manifest' &&
   annotations?.['io.containerd.manifest.subject'] === undefined
 
-/** Collects the blobs of the wanted platforms. The first is the manifest, or a new index for several platforms. */
+/**
+ * Collects the blobs of the wanted platforms. The first blob is the image's manifest or, if there are several
+ * platforms, a newly built index.
+ */
 export async function collectImage(
   origin: ContainerOrigin,
   store: BlobStore,

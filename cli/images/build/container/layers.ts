@@ -38,7 +38,10 @@ export class PlainLayers {
     )
   }
 
-  /** Decompresses a layer. Like the engines, it detects the format from the content, as media types are often wrong. */
+  /**
+   * Decompresses a layer. Like podman and Docker, it detects the format from the content, because media types are often
+   * wrong.
+   */
   private async unpack(layer: ContentBlob): Promise<ContentBlob> {
     const path = this.store.pathOf(layer)
     const compression = await compressionOfFile(path)

@@ -1,4 +1,4 @@
-// Reads images out of the local engine.
+// Reads container images from the local podman or Docker.
 import { FleetError } from '../../../../protocol/errors.ts'
 import { short } from '../../../output/text.ts'
 import { openArchive } from './archive.ts'
@@ -21,7 +21,7 @@ import { addJson, type ContainerOrigin, describe, MEDIA_TYPE } from './image.ts'
 export const localSource = (images: readonly LocalImage[]): string =>
   TRANSPORT[images[0]!.engine] + images.map(({ id }) => id).join(',')
 
-/** Finds the engine that has an image and returns its `source` string, or else each engine's reason for failing. */
+/** Returns the `source` string for a local image. If no engine can supply the image, returns each engine's reason. */
 export async function locateImage(caller: Caller, name: string): Promise<{ source: string } | { absence: string }> {
   const found = await findLocalImages(caller, name)
   if (new Set(found.map(({ id }) => id)).size > 1)

@@ -9,7 +9,7 @@ import {
 } from '../../../../protocol/index.ts'
 import { plural } from '../../../output/text.ts'
 
-/** The platforms included by default even if no current host needs them, to suit most hosts that join later. */
+/** The default platforms. They are included even if no host needs them yet, to cover most hosts that join later. */
 const DEFAULT_PLATFORMS = ['linux/amd64', 'linux/arm64']
 
 interface Offer {
@@ -69,7 +69,7 @@ export function choosePlatforms<T extends Offer>(offered: readonly T[], wanted: 
 const unserved = (chosen: readonly Offer[], hosts: readonly Host[]): Host[] =>
   hosts.filter(({ platform }) => bestForHost(chosen, platform) === undefined)
 
-/** Adds an image for each host that can run none of the chosen ones. */
+/** Adds a suitable platform image for each host that cannot run any of the images chosen so far. */
 export function withHostPlatforms<T extends Offer>(
   offered: readonly T[],
   chosen: readonly T[],
@@ -79,7 +79,7 @@ export function withHostPlatforms<T extends Offer>(
   return offered.filter(offer => chosen.includes(offer) || added.includes(offer))
 }
 
-/** A warning for each platform whose hosts will refuse the release. */
+/** Returns a warning for each host platform that the chosen images lack. Those hosts will refuse the release. */
 export function hostWarnings(chosen: readonly Offer[], hosts: readonly Host[]): string[] {
   const refusing = unserved(chosen, hosts)
   return namesOf(refusing).map(name => {

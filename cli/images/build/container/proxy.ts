@@ -30,7 +30,10 @@ export function assertUsable({ variable, url }: ProxySettings): void {
   )
 }
 
-/** Whether NO_PROXY exempts the host through `*` or an IP range such as 10.0.0.0/8. undici only matches host names. */
+/**
+ * Whether NO_PROXY exempts the host through `*` or an IP range such as 10.0.0.0/8. These forms are checked here because
+ * undici only matches host names.
+ */
 export function isExempt({ hostname }: URL, { noProxy }: ProxySettings): boolean {
   const entries = noProxy.split(/[,\s]+/)
   const address = hostname.replaceAll(/[[\]]/g, '')

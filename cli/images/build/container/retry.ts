@@ -36,7 +36,10 @@ export function retryAfterMs(header: string | undefined, now: number): number | 
   return Number.isFinite(ms) ? Math.max(0, ms) : undefined
 }
 
-/** Returns the backoff after `failures` failed attempts, or the error to give up with. `random` (0 to 1) is jitter. */
+/**
+ * Returns the delay before the next attempt, or the error to throw if there should be none. `failures` counts the
+ * failed attempts, and `random` (0 to 1) adds jitter.
+ */
 export function nextDelayMs(error: TransientError, failures: number, random: number): number | FleetError {
   const { remedy, retryAfterMs = 0, maxRetries = MAX_RETRIES } = error.advice
   const giveUp = (why: string): FleetError =>

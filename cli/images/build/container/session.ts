@@ -14,7 +14,7 @@ const errorsSchema = z.object({ errors: z.array(z.object({ message: z.string() }
 
 type Headers = Record<string, string>
 
-/** Requests to one repository, with the authorization that its registry asks for. */
+/** Sends requests to one repository, and authenticates when the registry asks for it. */
 export class Session {
   private readonly http: HttpClient
   private base: URL

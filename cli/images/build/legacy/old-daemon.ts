@@ -18,8 +18,9 @@ const LOSSY =
   'readable by all users, and .pyc files are stale; upgrade fleetd on this host and build again'
 
 /**
- * Asks a daemon without upload support to build from `path` itself. Throws `refused` unless the daemon is local and
- * reads the same content. Even behind a unix socket it may see different files, if fleetctl runs in a container.
+ * Asks a daemon that does not support uploads to build the image directly from `path`. Throws `refused` unless the
+ * daemon is local and reads the same content as fleetctl. A Unix socket does not guarantee that, because fleetctl may
+ * run in a container.
  */
 export async function buildOnOldDaemon(context: Context, path: string, manifest: Manifest): Promise<Built> {
   const { client } = context

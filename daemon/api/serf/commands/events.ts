@@ -69,7 +69,7 @@ export function lineOf({ at, level, message }: SerfLogLine): string {
   return `${day} ${time} [${NAMES.get(level) ?? 'ERR'}] fleetd: ${message}`
 }
 
-/** Ends a stream or the monitor. Like Serf's, it always succeeds, because the client has already stopped listening. */
+/** Ends a stream or the monitor. As in Serf, it always succeeds, because the client has already stopped listening. */
 export const stop: Command = command(z.object({ Stop: counter }), ({ Stop }, client) => {
   client.streams.get(Stop)?.()
   client.streams.delete(Stop)

@@ -80,7 +80,7 @@ function inOrder(client: SerfClient, seq: Seq): { on(answer: SerfAnswer): void; 
   }
 }
 
-/** Rethrows if `work` rejects within this turn of the event loop. Does not wait for it otherwise. */
+/** Throws if `work` rejects within this turn of the event loop. Otherwise returns without waiting for `work`. */
 async function notRefused(work: Promise<void>): Promise<void> {
   let turn: NodeJS.Immediate | undefined
   const next = new Promise<void>(done => {

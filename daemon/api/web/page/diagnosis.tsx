@@ -5,7 +5,7 @@ import { useAnswer } from './live.ts'
 /** The poll interval and request timeout for voter status. Unresponsive voters can delay the answer this long. */
 const VOTERS_POLL_MS = 10_000
 
-/** Renders a banner for each lost quorum. It appears above every view, because no other fix works without a quorum. */
+/** Renders a banner for each lost quorum, above every view, since other problems cannot be fixed without a quorum. */
 export function LostQuorums() {
   const answer = useAnswer<{ groups: GroupVoters[] }>('v1/voters?lost=true', VOTERS_POLL_MS)
   if (answer.state !== 'answered') return null

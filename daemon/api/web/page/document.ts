@@ -13,7 +13,7 @@ export interface SignedDocument {
   readonly signed: string
 }
 
-/** The maximum length of a file that the page parses. No document that a daemon accepts is this long. */
+/** The maximum length of a file that the page parses. It exceeds that of any document that a daemon accepts. */
 const MAX_LENGTH = 4 * 1024 * 1024
 
 /** Returns undefined if the text is not a signed document of a kind that the page can submit. */

@@ -26,7 +26,7 @@ export function bytesOf(bytes: number): string {
 /** Abbreviates a digest or id for display. */
 export const short = (text: string): string => text.slice(0, 12)
 
-/** The last characters of a node id, since all ids share a prefix. */
+/** Abbreviates a node id to its last characters, because all ids start with the same prefix. */
 export const shortId = (id: string): string => `…${id.slice(-8)}`
 
 export const percent = (part: number, whole: number): string =>

@@ -8,7 +8,7 @@ const STEP = 6
 
 export interface Column<T> {
   readonly name: string
-  /** Hide this column on narrow screens. */
+  /** Whether the column is hidden on narrow screens. */
   readonly wide?: true
   readonly cell: (item: T) => ComponentChildren
 }
@@ -43,7 +43,7 @@ export function List<T>({ label, items, columns, keyOf, open }: ListProps<T>) {
   const start = Math.max(0, Math.min(first, items.length - seen) - BEYOND)
   const end = Math.min(items.length, start + seen + STEP + 2 * BEYOND)
 
-  /** Updates the first visible row. It uses the event's target, because the list may already be unmounted. */
+  /** Updates the first visible row. It reads the event's target, because the `box` ref is null after unmounting. */
   const onScroll = ({ currentTarget }: { readonly currentTarget: HTMLElement }): void => {
     const at = Math.floor(currentTarget.scrollTop / height.row)
     setFirst(at - (at % STEP))

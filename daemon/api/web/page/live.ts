@@ -4,18 +4,21 @@ import { createFleetReader, type Fleet, NOBODY } from './fleet.ts'
 
 /** Milliseconds before reopening a stream that the daemon refused. */
 const RETRY = 3_000
-/** How many seconds the daemon may take to answer a poll, the first request for a long list, and a submission. */
+/** The daemon's time limits for answering a poll, the first request for a long list, and a submitted document. */
 const WAIT_SECONDS = { poll: 5, first: 120, send: 10 }
 /** Milliseconds before retrying a failed one-off request. */
 const ONCE_MORE = 30_000
-/** Milliseconds to wait beyond the daemon's time limit before aborting a poll, as a dead SSH tunnel gives no error. */
+/**
+ * A request is aborted this many milliseconds after the daemon's time limit has passed. Otherwise it would hang on a
+ * dead SSH tunnel, which reports no error.
+ */
 const SILENCE = 10_000
 
 export type Connection = 'connecting' | 'live' | 'lost'
 
 /**
- * Follows an event stream until `stop`, calling `open` on each connection. The stream closes while the tab is hidden,
- * because a browser allows only six connections per server.
+ * Follows an event stream until `stop` is called, and calls `open` each time it connects. The stream is closed while
+ * the tab is hidden, because a browser allows only six connections per server.
  */
 export function follow<U>(
   path: string,

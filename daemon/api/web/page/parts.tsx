@@ -47,7 +47,7 @@ export function shapeAt(condition: Condition, x: number, y: number, size: number
   }
 }
 
-/** Member counts by condition, as links. Empty conditions are omitted. */
+/** Shows the number of members in each condition, as links. Conditions with no members are omitted. */
 export function Tally({ counts, filter = {} }: { counts: Counts; filter?: { zone?: string; group?: string } }) {
   return (
     <ul class="tally">

@@ -5,7 +5,7 @@ export type PageRoute =
   | { readonly view: 'fleet' | 'apps' | 'rollouts' | 'images' | 'divergence' | 'events' }
   | { readonly view: 'members'; readonly filter: Filter }
   | { readonly view: 'member' | 'image'; readonly name: string }
-  /** One rollout in group `name`: that of `app`, or the group's newest if `app` is unset. */
+  /** The rollout of `app` in the group `name`, or the group's newest rollout if `app` is unset. */
   | { readonly view: 'rollout'; readonly name: string; readonly app?: string }
   | { readonly view: 'app'; readonly group: string; readonly name: string }
   /** A node's audit log. An empty `node` means this daemon. */

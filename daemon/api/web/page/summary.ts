@@ -93,7 +93,7 @@ export function divergenceOf(fleet: Fleet): LayerImages[] {
     .sort((a, b) => compare(a.layer, b.layer))
 }
 
-/** A group's image download progress. Undefined when no member is fetching. */
+/** Counts the image downloads on `members`, and averages their progress. Returns undefined if there are none. */
 export function fetchingOf(members: readonly MemberView[]): { count: number; mean: number } | undefined {
   const progress = members.flatMap(({ layers }) =>
     layers.filter(({ state }) => state === 'fetching').map(layer => layer.progress),

@@ -4,7 +4,10 @@ import type { CheckConfig, Health } from '../../../../protocol/index.ts'
 export interface Check extends CheckConfig {
   /** A command to run on the host without a shell. If set, `exec` is used only in messages. */
   readonly argv?: readonly string[]
-  /** Until the check is first marked passing or failing, it runs at `interval` and ignores failures for `period`. */
+  /**
+   * Overrides that apply until the check is first marked passing or failing: it runs every `startup.interval`, and
+   * failures within `startup.period` of the program's start are ignored.
+   */
   readonly startup?: { readonly period: number; readonly interval: number }
   /** Disables the extra probes that normally run between intervals until the check first passes. */
   readonly keepsInterval?: true
@@ -12,9 +15,9 @@ export interface Check extends CheckConfig {
 
 /** The results of one check since the program started. */
 export interface CheckTally {
-  /** Consecutive failures. */
+  /** The number of consecutive failures. */
   readonly failures: number
-  /** Consecutive successes. */
+  /** The number of consecutive successes. */
   readonly successes: number
   readonly verdict: 'waiting' | 'passing' | 'failing'
   /** Why the check last failed. Empty once it passes. */
@@ -22,9 +25,9 @@ export interface CheckTally {
 }
 
 export interface Thresholds {
-  /** Consecutive failures after which a check is failing. At least 1. */
+  /** The number of consecutive failures after which a check is failing. At least 1. */
   readonly failures: number
-  /** Consecutive successes after which a check is passing. At least 1. */
+  /** The number of consecutive successes after which a check is passing. At least 1. */
   readonly successes: number
 }
 

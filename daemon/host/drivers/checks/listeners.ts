@@ -14,7 +14,10 @@ export interface Listener {
 
 const TCP_LISTEN = '0A'
 const UNIX_LISTENING = '00010000'
-/** The highest file descriptor searched. Servers listen before accepting connections, so listeners have low numbers. */
+/**
+ * The highest file descriptor searched for listening sockets. A server opens those before it accepts any connection, so
+ * their descriptors are low.
+ */
 const MAX_DESCRIPTOR = 4096
 
 const isLoopback = (address: string): boolean => address === '::1' || (isIP(address) === 4 && /^127\./.test(address))
@@ -58,7 +61,7 @@ export async function unixListeners(): Promise<string[]> {
   return rows.filter(row => row[3] === UNIX_LISTENING).map(row => row[6]!)
 }
 
-/** Returns the listeners that could accept a connection to this address and port: those bound most specifically. */
+/** Returns the listeners that would get a connection to this address and port. An exact address beats a wildcard. */
 export function answering(listeners: readonly Listener[], address: string, port: number): Listener[] {
   const target = { '0.0.0.0': '127.0.0.1', '::': '::1' }[address] ?? address
   for (const bound of isIP(target) === 4 ? [target, '0.0.0.0', '::'] : [target, '::']) {

@@ -46,7 +46,10 @@ export function isMistaken(
   return mentions(program, endpoint.port) || (check.http !== undefined && (holder.app !== undefined || isForwarder))
 }
 
-/** Returns an error message if a different process answered a passing check. Undefined if not, or if unsure. */
+/**
+ * Returns an error message if a check passed because a process other than the program answered. Returns undefined if
+ * the program answered, or if that cannot be determined.
+ */
 export async function foreignAnswer(program: CheckedProgram, check: CheckConfig): Promise<string | undefined> {
   const endpoint = endpointOf(check)
   const finding = endpoint && (await investigate(program, endpoint))

@@ -49,7 +49,10 @@ export function binds(user: PortUser, { host, port }: Endpoint): boolean {
 const offers = ({ services }: RunSettings, port: number): boolean =>
   Object.values(services).some(service => service.port === port && service.protocol !== 'udp')
 
-/** Whether a declared service or the command line (`--port 80`, `-b :80`) names the port. A proxy may still own it. */
+/**
+ * Whether a declared service or the command line (`--port 80`, `-b :80`) names the port. This does not prove that the
+ * program listens there, because the port may belong to a proxy.
+ */
 export function mentions({ run }: PortUser, port: number): boolean {
   const command = [run.command ?? []].flat().join(' ')
   return offers(run, port) || new RegExp(`[\\s=]((0\\.0\\.0\\.0|\\[::\\])?:)?${port}(\\s|$)`).test(command)
@@ -62,7 +65,7 @@ export function sharedPort(a: PortUser, b: PortUser, isLocal: (host: string) => 
       const endpoint = endpointOf(check)
       return endpoint !== undefined && isLocal(endpoint.host) ? [{ ...endpoint, url: check.http }] : []
     })
-  // Apps often share their environment, so treat PORT as bound only if a health check also uses that port.
+  // Treat PORT as bound only if a health check also uses that port, because several apps often get the same variables.
   const boundBy = (user: PortUser): Published[] => [
     ...publishedBy(user),
     ...checkedBy(user).flatMap(each => (binds(user, each) ? [{ ...each, first: each.port, last: each.port }] : [])),

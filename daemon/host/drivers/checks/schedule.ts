@@ -1,7 +1,10 @@
 import { advance, type Check, type CheckTally, UNKNOWN } from './health.ts'
 
 const MIN_EARLY_WAIT_MS = 100
-/** The delay between extra startup probes, as a fraction of the program's uptime. Fewer than 100 run in an hour. */
+/**
+ * The delay between extra startup probes, as a fraction of the program's uptime. As the delay grows, fewer than 100
+ * extra probes run in the first hour.
+ */
 const EARLY_WAIT_SHARE = 1 / 8
 
 /**

@@ -1,4 +1,4 @@
-// Makes FLEET_DATA and its volumes writable for a container's user, also after another user has written there.
+// Makes FLEET_DATA and its volumes writable for a container's user, even if another user has written files there.
 import { chownSync } from 'node:fs'
 import { chmod, chown, mkdir, readFile, realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -33,7 +33,7 @@ export interface Access {
 /** Decides how to give a container's user write access to its volumes. Throws `refused` if the engine cannot. */
 export function accessFor(engine: Engine, user: ContainerUser): Access {
   if (engine.idMap !== undefined) return remappedAccess(engine.idMap, user)
-  // Leave ownership alone for root: such images often chown their directories to a service user themselves.
+  // Leave ownership alone if the container runs as root: such images often chown their directories to a service user.
   if (user.uid === 0) return { flags: [] }
   if (isRoot()) return { owner: user, flags: [] }
   if (engine.name === 'docker')

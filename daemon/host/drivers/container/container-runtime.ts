@@ -22,8 +22,8 @@ import { checkSources, type Mount, planMounts } from './mounts.ts'
 export const ENGINE_FILES = ['oom']
 
 /**
- * Runs the OCI layout in a slot with the host's podman or docker. The supervised process is the engine's client, which
- * passes on output and the exit code.
+ * Runs a slot's OCI image with the host's container engine, podman or docker. fleetd supervises the engine's client
+ * process, which relays the container's output and exit code.
  */
 export const createContainerRuntime = (init: RuntimeInit): ContainerRuntime => new ContainerRuntime(init)
 
@@ -53,7 +53,7 @@ export class ContainerRuntime implements Runtime {
 
   async limitProblem({ resources }: RunSettings): Promise<string | undefined> {
     if (resources === undefined) return undefined
-    // A missing engine is reported when the container is verified or started.
+    // Ignore a missing engine here. It is reported when the container is verified or started.
     return this.engine().then(
       engine => limitProblem(engine, resources),
       () => undefined,
@@ -183,6 +183,6 @@ function publishFlag(port: string): string {
   const problem = settings.portProblem(port)
   if (problem !== undefined)
     throw new FleetError('refused', `invalid port ${JSON.stringify(port)} on this host: ${problem}`)
-  // Compose allows an IPv6 address without brackets, and the engines do not.
+  // Put an IPv6 address in brackets. Compose allows omitting them, but podman and Docker do not.
   return `--publish=${port.toLowerCase().replace(/^([^[]*:.*)(:[\d-]*:[^:]+)$/, '[$1]$2')}`
 }

@@ -15,8 +15,8 @@ import { type ContainerUser, findUser } from './user.ts'
 import { VolumePins } from './volume-pins.ts'
 
 /**
- * The supervisor captures the output and runs the checks, so the engine does neither. MKNOD is dropped because a device
- * node that a container created in FLEET_DATA would also be usable on the host.
+ * The flags for every container. The engine's logging and health checks are off, because fleetd does both itself. MKNOD
+ * is dropped because a device node that a container created in FLEET_DATA would also be usable on the host.
  */
 const FIXED_FLAGS = ['--pull=never', '--log-driver=none', '--no-healthcheck', '--cap-drop=MKNOD']
 const KILLED_EXIT_CODE = '137'
@@ -37,7 +37,7 @@ export interface ContainerInit {
   readonly isMain: boolean
 }
 
-/** One named container of an app, and what the daemon keeps for it on the host. */
+/** Manages one named container of an app, and the container's files on the host. */
 export class Container {
   readonly name: string
   private readonly envFile: string
@@ -99,7 +99,10 @@ export class Container {
     return { command: [engine.name, 'run', ...flags, ...program], env: environment.client }
   }
 
-  /** Whether the exited container was OOM-killed. Works only with a memory limit, as other containers run with --rm. */
+  /**
+   * Whether the exited container was OOM-killed. This works only if it had a memory limit: containers without one run
+   * with --rm, and cannot be inspected after they exit.
+   */
   async ranOutOfMemory(engine: Engine): Promise<boolean> {
     const format = '--format={{.State.OOMKilled}} {{.State.ExitCode}}'
     const state = await call(engine, ['container', 'inspect', format, this.name]).catch(() => '')

@@ -6,8 +6,8 @@ const MAX_LINE_BYTES = 65_000
 
 /**
  * The name suffixes allowed for multi-line or very long secrets. Such secrets do not fit an env file, so they are
- * passed in the environment of the podman or docker client. Arbitrary names there could affect the client, its helpers
- * or the dynamic loader.
+ * passed in the environment of the podman or docker client. Their names are restricted because an arbitrary variable
+ * could affect the client, its helpers or the dynamic loader.
  */
 const SECRET_ENDINGS = ['KEY', 'CERT', 'CERTIFICATE', 'CA', 'PEM', 'JSON', 'SECRET', 'TOKEN', 'PASSWORD', 'CREDENTIALS']
 const ENGINE_PREFIX = /^(_|(BUILDAH|BUILDKIT|CONTAINERS?|DOCKER|FLEET|LD|OTEL|PODMAN|REGISTRY|SSH|STORAGE|XDG)_)/
@@ -15,7 +15,7 @@ const ENGINE_PREFIX = /^(_|(BUILDAH|BUILDKIT|CONTAINERS?|DOCKER|FLEET|LD|OTEL|PO
 const mayPassThroughClient = (name: string): boolean =>
   SECRET_ENDINGS.includes(name.split('_').at(-1)!) && !ENGINE_PREFIX.test(name) && process.env[name] === undefined
 
-/** How variables reach the container. No secret is among the flags, which anybody on the host can read. */
+/** How variables are passed to the container. Secrets never go in `flags`, which any user on the host can read. */
 export interface ContainerEnvironment {
   /** The content of the env file. */
   readonly file: string

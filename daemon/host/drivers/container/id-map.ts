@@ -14,7 +14,7 @@ export interface IdMap {
 /** The number of subordinate ids that `useradd` gives an account by default. */
 const USUAL_COUNT = 65_536
 
-/** Parses /etc/subuid or /etc/subgid, and returns all ranges of the account that has one starting at host id `root`. */
+/** Parses /etc/subuid or /etc/subgid. Finds the account with a range starting at `root`, and returns all its ranges. */
 export function remappedRanges(file: string, root: number): IdRange[] {
   const entries = [...file.matchAll(/^([^#:\n]+):(\d+):(\d+)\s*$/gm)].map(([, account, start, count]) => ({
     account,
@@ -23,8 +23,8 @@ export function remappedRanges(file: string, root: number): IdRange[] {
   const owner = entries.find(({ range }) => range.start === root)
   if (owner === undefined) return [{ start: root, count: USUAL_COUNT }]
   const ranges = entries.filter(({ account }) => account === owner.account).map(({ range }) => range)
-  // Some Docker versions sort the ranges, and others keep the file's order. Root's range always comes first, so sort
-  // only if it is not already first in the file.
+  // Some Docker versions sort the ranges, and others keep the file's order. The range that holds the container's root
+  // is always first in Docker's order, so sort only if that range is not first in the file.
   return ranges[0] === owner.range ? ranges : ranges.toSorted((a, b) => a.start - b.start)
 }
 

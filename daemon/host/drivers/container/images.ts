@@ -10,7 +10,7 @@ const LOAD_TIMEOUT_MS = 3_600_000
 
 /** One layer's images in the engine's store. */
 export class EngineImages {
-  /** `records`: a directory with a file per slot, which names the image that was loaded from it. */
+  /** `records` is a directory with one file per slot. Each file names the image that was loaded from that slot. */
   constructor(
     private readonly repository: string,
     private readonly slots: string,
@@ -32,7 +32,7 @@ export class EngineImages {
     throw new FleetError('unavailable', `${engine.name} did not load the image: ${said.toString().trim().slice(-500)}`)
   }
 
-  /** Loads the image of a slot that was just unpacked, and removes what the slot held before. */
+  /** Loads a newly unpacked slot's image into the engine. Removes the slot's old image unless another slot holds it. */
   async stage(engine: Engine, image: Digest, slot: string, signal: AbortSignal): Promise<void> {
     await mkdir(this.records, { recursive: true, mode: 0o700 })
     const before = (await this.recorded()).get(slot)

@@ -14,7 +14,7 @@ export function limitProblem(engine: Engine, resources: RunSettings['resources']
   return `${engine.name} has no ${missing.map(key => CONTROLLERS[key]).join(' or ')} cgroup controller; ${remedy}`
 }
 
-/** The flags for `run.resources`, without those that the engine would fail on. */
+/** Builds the flags for `run.resources`, omitting any limit that the engine cannot enforce. */
 export function limitFlags(engine: Engine, resources: RunSettings['resources'] = {}): string[] {
   const memory = engine.canLimit.memory ? resources.memory : undefined
   const cpus = engine.canLimit.cpus ? resources.cpus : undefined

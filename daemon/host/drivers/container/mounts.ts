@@ -108,7 +108,7 @@ export async function prepareMounts(mounts: readonly Mount[], places: MountPlace
   return flags
 }
 
-/** Creates a volume's directory, and returns a path for the engine that an app cannot redirect with a symlink. */
+/** Creates a volume's directory, and returns the path to mount. An app cannot redirect that path with a symlink. */
 async function prepareVolume(
   name: string,
   source: string,

@@ -39,7 +39,7 @@ function unknown(kind: 'user' | 'group', name: string): never {
  */
 export async function resolveUser(user: string, read: ImageFile): Promise<ContainerUser> {
   const [name = '', group = ''] = user.split(':')
-  // Skip the lookup for root, which most images run as: its group does not affect write access.
+  // Skip the lookup for root, the user of most images. Root's group does not affect its write access.
   if (['', '0', 'root'].includes(name) && group === '') return { uid: 0, gid: 0 }
   const id = name === '' ? 0 : numeric(name)
   const accounts = id === undefined || group === '' ? entriesOf(await read('/etc/passwd')) : []
@@ -50,7 +50,7 @@ export async function resolveUser(user: string, read: ImageFile): Promise<Contai
   return { uid, gid: gid ?? unknown('group', group) }
 }
 
-/** Resolves a user by reading the image's files from a temporary, never-started container. `scratch` is its name. */
+/** Resolves a user by reading the image's files from a temporary container named `scratch`, which is never started. */
 export async function findUser(engine: Engine, image: string, user: string, scratch: string): Promise<ContainerUser> {
   const create = async (): Promise<void> => {
     await removeContainer(engine, scratch, 0)

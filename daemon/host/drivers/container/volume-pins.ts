@@ -1,6 +1,6 @@
-// Prevents a symlink race on volumes. An engine resolves a volume's path after fleetd has checked it, so a host process
-// with the container's uid could swap in a symlink and have any path mounted. The checked directory is therefore
-// "pinned": bind-mounted at a path that only root can change, which is then passed to the engine.
+// Prevents a symlink race on volumes. An engine resolves a volume's path after fleetd has checked it. In between, a
+// host process with the container's uid could swap in a symlink, and make the engine mount any host path. The checked
+// directory is therefore "pinned": bind-mounted at a path that only root can change, which is passed to the engine.
 import { execFile } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

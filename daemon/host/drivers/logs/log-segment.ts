@@ -19,7 +19,8 @@ interface Header {
   /** The position of the first byte in the log as a whole. */
   readonly base: number
   /**
-   * The file offset at which the data starts. A program that writes without O_APPEND leaves a hole after each rotation.
+   * The file offset at which the data starts. It is nonzero if the program writes without O_APPEND, which leaves a
+   * sparse hole at the start of the file after each rotation.
    */
   readonly start: number
   /** Whether the segment's first line began in the previous segment. */
@@ -199,7 +200,7 @@ export async function loadStamps(segment: LogSegment): Promise<(test: (stamp: St
   }
 }
 
-/** The bytes from position `from` on, up to the next stamp, were written by the time `at`. */
+/** The bytes from position `from` up to the next index entry were written no later than `at`. */
 export interface StampRange {
   readonly from: number
   readonly at: number

@@ -53,7 +53,7 @@ export class LogView {
     return segment.base + (bytes.indexOf(NEWLINE) + 1 || bytes.length)
   }
 
-  /** The contiguous range that contains a position. */
+  /** Returns the gap-free range of the log that contains `position`. */
   stretchAt(position: number): { from: number; to: number } {
     const first = this.segments[0]!
     if (first.end === this.current.base) return { from: first.base, to: this.end }
@@ -78,7 +78,7 @@ export class LogView {
     return count
   }
 
-  /** Where the last `count` lines before position `to` begin. A line without a newline counts. */
+  /** Returns where the last `count` lines before position `to` begin. An unterminated line counts as a line. */
   async startOfLines(count: number, to: number): Promise<number> {
     if (count === 0) return to
     let left = count
@@ -112,7 +112,7 @@ export class LogView {
   }
 }
 
-/** Queues that serialize this process's access to each log. They are keyed by path, which is all that callers share. */
+/** Queues that serialize this process's access to each log. The key is the path, because callers share no object. */
 const queues = new Map<string, { readonly queue: SerialQueue; users: number }>()
 
 /** Calls `use` with the log as it is now. The view is undefined if there is no log. */

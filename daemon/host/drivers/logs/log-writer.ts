@@ -130,7 +130,7 @@ export class LogWriter {
       await this.setLosses({ rotated })
     })
     this.openFile()
-    // Make the next append create the new index. Until then, readers derive its header from the rotated file.
+    // Make the next append create the new index. Until then, readers derive the index header from the rotated file.
     this.stampedAt = Number.NEGATIVE_INFINITY
   }
 }

@@ -46,7 +46,9 @@ export class WriterProcess {
     while (!signal.aborted && (await this.isRunning())) await pause(DRAIN.pollMs, signal)
   }
 
-  /** Restarts the log writer whenever it exits. Meanwhile the pipe buffers output, and blocks the program when full. */
+  /**
+   * Restarts the log writer whenever it exits. The pipe buffers output meanwhile; if it fills up, the program blocks.
+   */
   private async watch(signal: AbortSignal): Promise<void> {
     for (await pause(untilNextSecondMs(), signal); !signal.aborted; await pause(untilNextSecondMs(), signal)) {
       if (await this.isRunning()) continue
@@ -64,7 +66,8 @@ export class WriterProcess {
     try {
       if (await this.isRunning()) return
       const pipe = realpathSync(this.pipe)
-      // At first, look for a writer left by an earlier daemon. Match the uid too, since any user can set the variable.
+      // The first time, look for a writer left by an earlier daemon. Match the uid too, because any user can start a
+      // process with PIPE_VARIABLE set.
       const mayBeLeft = this.process === undefined
       this.process = mayBeLeft ? await findByEnvironment(PIPE_VARIABLE, pipe, process.getuid?.()) : undefined
       this.process ??= await this.start(pipe, isNewRun)

@@ -22,7 +22,8 @@ export interface BootControl {
   readonly before: BootState | undefined
   state(): BootState
   /**
-   * Runs boot steps. The caller must serialize calls. `trialSeconds` applies to `try` steps, and the rest to `write`.
+   * Runs boot steps. The caller must serialize calls. `trialSeconds` applies to `try` steps, and the other options to
+   * `write` steps.
    */
   run(
     steps: readonly BootStep[],
@@ -77,8 +78,8 @@ export async function openBootControl(
     } catch (error) {
       log.error({ err: error, step: step.type }, 'cannot record which slot this machine has booted')
       if (step.type !== 'save') break
-      // Mark any trial failure as unproven: on a full disk, the new system's fleetd may have started without being able
-      // to record its start.
+      // Mark any trial failure as unproven, so that the image is not blamed: on a full disk, the new system's fleetd
+      // may have started without being able to record its start.
       const { trial } = step.state
       state = {
         ...step.state,

@@ -5,7 +5,7 @@ import { type Partitions, SLOTS } from './boot-loader.ts'
 import { optionOf, wordsOf } from './kernel-options.ts'
 import { deviceOf } from './partitions.ts'
 
-// Files in the format of the Boot Loader Specification's type 1 entries, which loader.conf shares.
+// Handles the file format of type 1 entries in the Boot Loader Specification. loader.conf uses the same format.
 
 export type Lines = readonly (readonly [key: string, value: string])[]
 

@@ -14,8 +14,8 @@ const journalctl = (...args: string[]): Promise<string> =>
 export const journalOfThisBoot = (): Promise<string> => journalctl('--boot=0', `--lines=${LINES}`, ...MATCHES)
 
 /**
- * Returns the journal of a failed trial boot. If the previous boot in the journal is `armedIn`, the boot that scheduled
- * the trial, then the trial logged nothing, as after an early panic.
+ * Returns the journal of a failed trial boot. `armedIn` is the id of the boot that scheduled the trial. If the journal
+ * lists that as the previous boot, then the trial logged nothing, as happens after an early kernel panic.
  */
 export async function journalOfTrial(armedIn: string): Promise<string> {
   const id = (await journalctl('--boot=-1', '--lines=1', '--output=cat', '--output-fields=_BOOT_ID')).trim()

@@ -15,7 +15,7 @@ const PARTS = {
   root: { pattern: /^root(fs)?\.img$|\.(raw|ext[234]|squashfs|erofs)$/, name: 'root file system', example: 'root.img' },
 } as const
 
-/** The machine types of the PE format, as Node's `process.arch`. */
+/** Maps the machine types of the PE executable format to Node's `process.arch` values. */
 const PE_MACHINES: Readonly<Record<number, string>> = {
   332: 'ia32',
   450: 'arm',
@@ -78,7 +78,7 @@ function assertBootable(kernel: TopFile, { architecture, needsEfi }: Parameters<
   if (builtFor !== architecture) throw refuse(`the image's kernel is for ${builtFor}, but this host is ${architecture}`)
 }
 
-/** Reads a PE header. `bytes` is where its last section ends. */
+/** Reads a kernel's PE header. In the result, `bytes` is the file offset at which the last section ends. */
 function efiHeaderOf(kernel: TopFile): { architecture: string; bytes: number } | undefined {
   const head = Buffer.from(kernel.head)
   const at = hasAt(kernel, 0, '4d5a') && head.byteLength >= 64 ? head.readUInt32LE(60) : -1

@@ -27,10 +27,9 @@ const variablePath = (name: string): string =>
   `/sys/firmware/efi/efivars/LoaderEntry${name}-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f`
 
 /**
- * Controls systemd-boot using only files. A trial entry has the highest version, so it boots first, and a boot counter
- * of 1 in its file name. That boot uses up the counter, and the boot loader then sorts the entry last. A committed
- * entry has no counter, so it survives any number of resets. `fleetd/SLOT.entry` keeps a slot's boot settings even
- * while the slot has no entry.
+ * Controls systemd-boot using only files. A trial entry has the highest version, so it boots first. Its file name has a
+ * boot counter of 1, so after one boot the boot loader sorts it last. A committed entry has no counter, so it survives
+ * any number of resets. `fleetd/SLOT.entry` keeps a slot's boot settings even while the slot has no entry.
  */
 export class SystemdBoot implements BootLoader {
   readonly needsEfi = true
@@ -65,7 +64,7 @@ export class SystemdBoot implements BootLoader {
     const notReady = (why: string): FleetError => new FleetError('unavailable', why)
     if (!existsSync(this.entries))
       throw notReady(`${this.entries} does not exist; mount the boot partition, or set bootPartition`)
-    // Refuse an explicitly chosen entry, because systemd-boot would boot it even if it has no tries left.
+    // Refuse if a default entry is set explicitly: systemd-boot would boot that entry even with no tries left.
     const settings = join(this.root, 'loader/loader.conf')
     if (valuesOf(parseLines(await readFile(settings, 'utf8').catch(() => '')), 'default').length > 0)
       throw notReady(`${settings} chooses a default entry; remove that line to let fleetd choose the boot entry`)

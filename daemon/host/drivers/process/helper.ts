@@ -9,7 +9,7 @@ const DIRECTORY = import.meta.url.endsWith('.ts') ? '../../../../dist' : '.'
 /** Node flags and variables that minimize a helper process's memory use. */
 const NODE_FLAGS = ['--max-semi-space-size=1', '--single-threaded-gc', '--v8-pool-size=1']
 const NODE_VARIABLES = { UV_THREADPOOL_SIZE: '1', MALLOC_ARENA_MAX: '1' }
-/** Unset for helpers, which never use TLS. Parsing the extra CA certificates would double Node's startup cost. */
+/** Variables to unset for helpers, which never use TLS. Parsing extra CA certificates doubles Node's startup cost. */
 const UNUSED_VARIABLES = { NODE_EXTRA_CA_CERTS: undefined }
 
 /** Starts one of fleetd's own programs that outlive the daemon. */

@@ -110,7 +110,10 @@ export class LimitGroup {
   }
 }
 
-/** Lists a cgroup's pids. Omits 0, shown for processes in other pid namespaces: signalling it would hit the daemon. */
+/**
+ * Lists a cgroup's pids. Processes in other pid namespaces appear as pid 0 and are omitted, because signalling pid 0
+ * would signal the daemon itself.
+ */
 const processesIn = async (group: string): Promise<number[]> =>
   (await wordsIn(join(group, 'cgroup.procs'))).map(Number).filter(pid => pid > 0)
 

@@ -3,14 +3,14 @@ import { hasVariable, listProcesses, processInfo, sendSignal, userOf } from './p
 
 /**
  * Signals the process group of `leader`, even if the leader has exited. Does nothing if the leader's pid has been
- * reused: POSIX allows that only once the group is empty.
+ * reused, because POSIX allows reuse only after the group has become empty.
  */
 export async function signalGroup(leader: ProcessIdentity, signal: NodeJS.Signals): Promise<void> {
   const holder = processInfo(leader.pid)
   if (holder === undefined || holder.startTime === leader.startTime) sendSignal(-leader.pid, signal)
 }
 
-/** Finds the oldest process group leader whose environment has `name=value`, among those of `uid` if given. */
+/** Finds the oldest process group leader with `name=value` in its environment. `uid` limits the search to one user. */
 export async function findByEnvironment(
   name: string,
   value: string,

@@ -8,7 +8,7 @@ export interface ProcessInfo extends ProcessIdentity {
   readonly parent: number
   readonly group: number
   readonly session: number
-  /** A zombie whose threads have all ended. In a container without an init it may never be reaped. */
+  /** True for a zombie whose threads have all ended. In a container without an init, it may never be reaped. */
   readonly hasEnded: boolean
 }
 

@@ -14,7 +14,7 @@ const schema = z.object({
   run: z.string(),
   /** The program's working directory. */
   cwd: z.string(),
-  /** Null from the decision to start the program until its pid is known. */
+  /** The program's process. Null while the program is being started and its pid is not yet known. */
   process: z.object({ pid: z.number().int().positive(), startTime: z.string() }).nullable(),
   /** The host variables that the run uses, with their values at its start. fleetd 0.2 does not record them. */
   variables: z.record(z.string(), z.string()).optional(),

@@ -26,7 +26,7 @@ import {
 import { newRunName } from './unrecorded-run.ts'
 
 const DEFAULT_STOP_TIMEOUT_MS = 10_000
-/** How long a reader waits for the last output of a run that has crashed. */
+/** How long `output` waits for a crashed run's last output to reach the log. */
 const FLUSH_WAIT_MS = 2_000
 /** The exit codes by which shells and container engines report a command that is not executable, or not found. */
 const BAD_COMMAND_CODES = [126, 127]
@@ -35,7 +35,10 @@ export type Invocation = Pick<Shell, 'env' | 'isolated'> & Omit<Launch, 'env' | 
 
 export interface ProgramSpec {
   readonly cwd: string
-  /** Milliseconds until SIGKILL for processes left by a crash. Defaults to the `grace` of the last start or stop. */
+  /**
+   * Milliseconds before SIGKILL is sent to the processes that a crashed program left behind. Defaults to the `grace` of
+   * the last start or stop.
+   */
   readonly stopTimeout?: number
   readonly stopMethod?: StopMethod
   /** The user that runs the program. Defaults to the daemon's user. */
@@ -172,7 +175,7 @@ export function createProgram(init: ProgramInit): Program {
     input({ type: 'ended', run, ...ending, ...(cause && { cause, why: `out of memory, ${ending.why}` }) })
   }
 
-  /** Makes a process that an earlier daemon started the current run. */
+  /** Adopts a process that an earlier daemon started, and tracks it as the current run. */
   const adopt = ({ run: name, process, stopMethod }: RunDetails & { run: string; process: ProcessIdentity }): void => {
     const run = machine.view().run + 1
     runs.track(run, name, process, stopMethod ?? spec?.stopMethod)
@@ -247,7 +250,10 @@ export function createProgram(init: ProgramInit): Program {
 
 const detailsOf = (spec: ProgramSpec): RunDetails => ({ variables: spec.variables?.(), stopMethod: spec.stopMethod })
 
-/** Starts one run's process. Returns why it could not start, or else `ended`, which resolves with how it exited. */
+/**
+ * Starts one run's process. Returns either the reason that it could not start, or the process and a promise of its exit
+ * status (`ended`).
+ */
 async function spawnRun(
   name: string,
   { invocation, cwd }: ProgramSpec,

@@ -1,5 +1,6 @@
-// Markers that a run's processes inherit, which identify them even after they detach. Any one marker can be lost: nginx
-// and Redis overwrite their environment and redirect their output, and Python's subprocess closes descriptors.
+// Markers that a run's processes inherit, which identify them even after they detach. Several are used, because any one
+// can be lost: nginx and Redis overwrite their environment and redirect their output, and Python's subprocess module
+// closes descriptors.
 import { closeSync, openSync, rmSync } from 'node:fs'
 import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -26,17 +26,17 @@ export interface ProgramRun {
   readonly directory: string
   /** The process that was started. Undefined if its pid never reached the disk. */
   readonly leader: ProcessIdentity | undefined
-  /** The leader exited while no daemon ran, so its session id may have been reused. */
+  /** True if the leader exited while fleetd was not running, so that its session id may have been reused. */
   readonly isOrphaned?: boolean
   readonly stopMethod?: StopMethod | undefined
 }
 
-/** All processes of one run of a program, also those that have left its process group or lost their parent. */
+/** Tracks all processes of one run of a program, even those that left its process group or lost their parent. */
 export class RunProcesses {
   /** The processes found by the last scan. They still count as part of the run after their parent exits. */
   private known: readonly ProcessInfo[] = []
   private killAt = Number.POSITIVE_INFINITY
-  /** The leader's ancestors, once known. They are the only older processes that can adopt the run's orphans. */
+  /** The leader's ancestors, once known. Of the processes older than the run, only these can inherit its orphans. */
   private ancestors: ReadonlySet<number> | undefined
 
   constructor(private readonly run: ProgramRun) {}
@@ -61,7 +61,7 @@ export class RunProcesses {
         const parent = all.get(info.parent)
         if (!members.has(info.pid) && !sessions.has(info.session) && !(parent && found.has(parent))) continue
         found.add(info)
-        // Do not claim a session whose leader is a live process outside the run.
+        // Count the process's whole session as part of the run, unless another live process leads that session.
         if (info.session === info.pid || all.get(info.session)?.hasEnded !== false) sessions.add(info.session)
       }
     }
@@ -74,7 +74,7 @@ export class RunProcesses {
     const { signal: stopSignal, mode } = this.run.stopMethod ?? DEFAULT_STOP
     const signalledGroups = new Set<number>()
     const beganAt = performance.now()
-    /** How long sending the first signal took. This can be seconds on a busy host, so it extends the grace period. */
+    /** How long it took to send the first signal, possibly seconds on a busy host. It is added to the grace period. */
     let delayMs: number | undefined
     const isKilling = (): boolean =>
       this.killAt <= beganAt || (delayMs !== undefined && performance.now() >= this.killAt + delayMs)
@@ -144,8 +144,8 @@ export class RunProcesses {
   private mayBelong(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>, helpers: ReadonlySet<number>): boolean {
     if (this.isOlder(info) || info.pid === process.pid || info.session === 0) return false
     if (info.group === this.run.leader?.pid) return true
-    // Exclude a process whose session is older than the run. No process can join an existing session, so this one is
-    // not descended from the run and has only copied a marker.
+    // Exclude a process whose session is older than the run. A process cannot join an existing session, so such a
+    // process is not descended from the run, even if it has copied the run's marker.
     const sessionLeader = all.get(info.session)
     if (sessionLeader !== undefined && this.isOlder(sessionLeader)) return false
     let above: ProcessInfo | undefined = info
@@ -154,7 +154,7 @@ export class RunProcesses {
     return true
   }
 
-  /** Whether the process's parent rules out descent from the run, so that its markers need not be read. */
+  /** Whether a process's parent shows that it cannot belong to the run. If so, its markers need not be read. */
   private isStrangersChild(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>): boolean {
     const parent = all.get(info.parent)
     return parent !== undefined && this.isOlder(parent) && this.ancestors?.has(parent.pid) === false
@@ -195,7 +195,7 @@ function ancestorsOf(
   if (info?.startTime !== child?.startTime) return undefined
   const ancestors = new Set<number>()
   for (; info !== undefined && !ancestors.has(info.parent); info = all.get(info.parent)) {
-    // A process that has entered a pid namespace has no parent in it, and its orphans go to that namespace's init.
+    // Parent 0 means that the process entered this pid namespace from outside. Its orphans are reparented to pid 1.
     if (info.parent === 0) return ancestors.add(1)
     ancestors.add(info.parent)
   }

@@ -81,7 +81,7 @@ export class RunTracker {
   }
 
   /**
-   * Repeats `stop` until the engine's client exits, because a stop misses a container that is still starting.
+   * Repeats `stop` until the engine's client exits, because `stop` has no effect on a container that is still starting.
    * Signalling the client instead could interrupt podman while it sets up or removes a network, leaving stale NAT rules
    * that make the next container's ports unreachable.
    */

@@ -41,7 +41,7 @@ export function nextRound(members: readonly Member[], main: number | undefined):
   for (const { pid, isShell } of round)
     for (const child of members) if (isShell && child.parent === pid) round.add(child)
   const signalled = [...round]
-  // A helper that ignores the signal must not hold up a program that obeys it.
+  // If a signalled process other than a shell obeys the signal, do not wait for the helpers that ignore it.
   const isObeyed = signalled.some(({ isShell, ignoresSignal }) => !isShell && !ignoresSignal)
   return { signalled, awaited: signalled.filter(({ ignoresSignal }) => !isObeyed || !ignoresSignal) }
 }

@@ -5,7 +5,7 @@ import type { ProgramExit } from '../program-state.ts'
 const FOREGROUND =
   ' and left processes in the background, but it must stay in the foreground (no "&", and no daemon mode)'
 
-/** Why a program exited, where its exit status does not tell. */
+/** A cause of a program's exit that its exit status does not reveal. */
 export type ExitCause = 'out-of-memory'
 
 export interface Ending {
@@ -241,9 +241,9 @@ function reasonOf(state: State): string {
 export const RESTART_MS = { first: 200, last: 30_000, settledAfter: 10_000 } as const
 
 /**
- * The delay after `failures` consecutive failures (at least 1). It is a random 50 to 100% of the exponential backoff,
- * so that hosts that fail together do not restart together ("equal jitter", M. Brooker, Exponential Backoff And Jitter,
- * 2015).
+ * The restart delay after `failures` consecutive failures (`failures` >= 1). It is a random 50 to 100% of the
+ * exponential backoff, so that hosts that fail together do not restart together ("equal jitter", M. Brooker,
+ * Exponential Backoff And Jitter, 2015).
  */
 export function restartDelay(failures: number, random: Random): number {
   const full = Math.min(RESTART_MS.last, RESTART_MS.first * 2 ** Math.min(failures - 1, 16))

@@ -8,7 +8,7 @@ export const PINNED_SETTINGS = 'settings.json'
 
 export interface Pin {
   readonly workload: Workload
-  /** The image has stayed healthy with these settings for a while. */
+  /** True once the image has stayed healthy with these settings for a while. */
   readonly proven: boolean
   /** The workload before a settings-only change, restored if the new settings fail. */
   readonly before?: Workload | undefined

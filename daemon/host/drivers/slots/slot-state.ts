@@ -23,8 +23,8 @@ const stateSchema = z.object({
       /** The wall-clock time at which the slot last became current. Older fleetd versions do not write it. */
       since: z.number().int().nonnegative().optional(),
       /**
-       * The wall-clock time since which the slot may share hard-linked files with other slots. Absent if it shares
-       * none.
+       * The wall-clock time from which the slot may have files hard-linked with other slots. Absent if it has no such
+       * files.
        */
       sharedAt: z.number().nonnegative().optional(),
       /** The slot's taints. They last until its content is replaced. */

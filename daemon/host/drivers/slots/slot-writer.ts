@@ -17,7 +17,9 @@ export type Unpack = (directory: string, donor?: Donor) => Promise<void>
 
 /** Changes what the slots hold. */
 export interface SlotWriter {
-  /** Removes crash leftovers and slots beyond `keep`. Returns the paths that this user may not delete. */
+  /**
+   * Removes crash leftovers and slots beyond the `keep` limit. Returns the paths that it lacks permission to delete.
+   */
   sweep(): Promise<readonly string[]>
   /**
    * Unpacks the image into a slot and seals the slot, unless the image is already staged. Without `sharing`, unchanged
@@ -118,8 +120,8 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
       if (slot === undefined || slot === table.state.current || !table.isClean(slot)) return
       const { sharedAt, since } = table.state.slots[slot]!
       const hasRun = since !== undefined || slot === table.state.previous
-      // Skip the edit check if scratch paths were used: they always look edited, and unpacking verifies every file
-      // anyway.
+      // If the program has run with scratch paths, unpack again without checking for edits. Those paths always look
+      // edited, and unpacking verifies every file anyway.
       const donor: Donor | undefined =
         hasRun && scratch.length > 0 ? { directory: path(slot), how: 'link', except: scratch } : undefined
       if (donor === undefined && (sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt)))) return
@@ -162,7 +164,7 @@ function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
     await rename(path(slot), aside)
     return aside
   }
-  /** Deletes a slot. If another user's files prevent that, it is moved aside, and each start tries again. */
+  /** Deletes a slot. If another user's files prevent that, moves the slot aside, and each daemon start retries. */
   const remove = (slot: string): Promise<string | undefined> => {
     sealedPublic.delete(slot)
     return erase(path(slot)).then(

@@ -11,7 +11,10 @@ export interface Slots extends SlotWriter {
   load(): Promise<readonly string[]>
   /** Makes the slot with this image current. Throws `not-found`. */
   use(image: Digest): Promise<void>
-  /** Records that this slot (null: none) was made current by other means. Throws `corrupt` if the slot is empty. */
+  /**
+   * Records that `slot` became current without a call to `use`, or with null, that no slot is current. Throws `corrupt`
+   * if the slot is empty.
+   */
   correct(slot: string | null): Promise<void>
   current(): {
     readonly digest: Digest | undefined

@@ -34,7 +34,7 @@ async function terminate({ stopCommand, stopTimeoutMs }: TaskSpec, group: number
   setTimeout(() => sendSignal(-group, 'SIGKILL'), stopTimeoutMs + (stopCommand === undefined ? 0 : SLACK_MS))
   const [program, ...args] = stopCommand ?? []
   if (program === undefined) return void sendSignal(-group, 'SIGTERM')
-  // Repeat the stop command until the runner exits, because it misses a container that is still starting.
+  // Repeat the stop command until the runner exits: the command has no effect on a container that is still starting.
   for (; ; await delay(STOP_RETRY_MS)) await once(spawn(program, args, { stdio: 'ignore' }), 'exit').catch(() => [])
 }
 

@@ -47,7 +47,7 @@ export interface TaskStreams {
   resize(size: TerminalSize): void
 }
 
-/** Starts a runner, which waits for its spec. */
+/** Starts a task runner process, which waits for a `TaskSpec` on its standard input. */
 export async function startRunner(isAttached: boolean): Promise<ChildProcess> {
   const extra = isAttached ? Object.values(ATTACHED_FDS).map(() => 'pipe' as const) : []
   const child = await spawnHelper('fleetd-task-runner.js', [], {}, ['pipe', 'ignore', 'ignore', ...extra])

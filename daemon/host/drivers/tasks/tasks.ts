@@ -41,7 +41,10 @@ export interface TaskSource {
 }
 
 export interface Task {
-  /** Resolves when all the task's processes have exited, or with undefined if the daemon stops first. Never rejects. */
+  /**
+   * Resolves with the result once all the task's processes have exited, or with undefined if the daemon stops first.
+   * Never rejects.
+   */
   readonly result: Promise<RunResult | undefined>
   stop(): void
 }
@@ -114,7 +117,7 @@ export class Tasks {
     return { run, stop: task.stop, result: logged.then(() => task.result), forget: () => this.discard(id) }
   }
 
-  /** Runs a one-off command, which ends with the daemon. The caller must read its output, or stop it. */
+  /** Runs a one-off command, which ends when the daemon stops. The caller must read the output or stop the command. */
   async attach(image: Digest, command: string[], terminal: Terminal | undefined): Promise<Task & TaskStreams> {
     const instance = async (): Promise<ProgramInstance> => {
       const { run, env, ...rest } = await this.source.instance(image, undefined)

@@ -21,8 +21,8 @@ export type AddressVerdict = 'stay' | 'hold' | 'unreachable' | 'outdated'
 /** Decides when a program has to leave the address that it was started with. */
 export class AddressTracker {
   /**
-   * The host's usable addresses at the last time that the program's address was the preferred one. Undefined if this
-   * daemon adopted the program after that time.
+   * The addresses that were usable when the host last preferred the program's address. Undefined if the host has not
+   * preferred that address since this daemon adopted the program.
    */
   private known: readonly string[] | undefined
   private change: { readonly key: string; readonly since: number } | undefined

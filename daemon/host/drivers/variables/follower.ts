@@ -3,7 +3,8 @@ import type { ProgramHost, Variables } from '../runtime.ts'
 import { AddressTracker, type HostAddresses } from './address-tracker.ts'
 
 /**
- * How long the host's variables are cached. Choosing FLEET_ADDRESS reads the routing tables, too costly for every poll.
+ * How long the host's variables are cached. Choosing FLEET_ADDRESS requires reading the routing tables, which is too
+ * costly to do on every poll.
  */
 const REREAD_MS = 15_000
 
@@ -15,7 +16,7 @@ interface Reading extends HostAddresses {
 /** A change in the host's variables that a program needs a restart to pick up. */
 export interface VariableChange {
   readonly reason: string
-  /** No other host can reach the program, so a restart disrupts nobody and needs no permit. */
+  /** True if no other host can reach the program. A restart then disrupts no client, and needs no permit. */
   readonly isUnreachable: boolean
 }
 
@@ -54,7 +55,7 @@ export class VariableFollower {
     })
     if (verdict === 'unreachable') return change('FLEET_ADDRESS')
     const names = Object.keys(this.given)
-    // Report no change if a tag in use was removed, because the running program could not be restarted without it.
+    // Report no change if a tag that the program uses was removed, because a restart would fail without that tag.
     if (names.some(name => current[name] === undefined)) return undefined
     const changed = names.find(name =>
       name === 'FLEET_ADDRESS' ? verdict === 'outdated' : current[name] !== this.given[name],

@@ -51,7 +51,7 @@ test('serves an image pushed to another node, fetching chunks on demand', async 
   })
   expect(Buffer.compare(range.bytes, image.layers[0]!.subarray(8_999_990))).toBe(0)
   const stored = b.images.list()[0]!
-  // Layers are fetched in segments. The requested range lies past the first segment, so its 64 chunks must be absent.
+  // Layers are fetched in segments of 64 chunks. The request skipped the first segment, so those chunks are absent.
   expect(b.images.heldChunks(stored)).toBeLessThanOrEqual(stored.index.length - 64)
   await expectPull(b, 'shop', 'v1', image)
 })
@@ -144,7 +144,7 @@ test("ignores a revoked node's pushes, and denies pushes under a publishers-only
   expect((await ask(b, 'GET', '/v2/shop/manifests/v1')).status).toBe(404)
   await world.close()
 
-  // Revoking the host that a tag was pushed to does not remove the tag if it has also been pushed to another host.
+  // A tag that was pushed to two hosts survives when one of them is revoked.
   world = await registryWorld(2)
   const [old, next] = world.nodes as [RegistryNode, RegistryNode]
   await pushImage(old, 'shop', 'v1', image)

@@ -106,7 +106,7 @@ describeInBrowser('web UI in a browser', () => {
       await page.keyboard.press('ArrowDown')
       await page.keyboard.press('Enter')
       await page.getByRole('heading', { name: 'Layers' }).waitFor()
-      // Scroll events fire one frame late, so check that an event on the unmounted list causes no error.
+      // A scroll event fires one frame late, possibly after the list is unmounted. Check that this causes no error.
       await scrolled!.evaluate(gone => gone.dispatchEvent(new Event('scroll')))
       expect(rows).toContain((await page.locator('h1').textContent())!.trim())
       await page.goBack()

@@ -10,7 +10,9 @@ const old = node(home)
 const LATER = at(48 * HOUR)
 const LABELS = { class: 'cloud', group: 'web', zone: 'a', tags: {} } as const
 
-/** Joins a host with a fresh invite two days after `old` joined, and returns the host's decision on admitting `old`. */
+/**
+ * Adds a new host with a fresh invite two days after `old` joined. Returns the new host's decision on admitting `old`.
+ */
 async function joined(met: { known: boolean; alone: boolean }, dialled = true) {
   const { invite, inviteKey } = node(home, { expires: at(49 * HOUR) })
   const trust = createTrust({

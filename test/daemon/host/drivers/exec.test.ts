@@ -19,7 +19,10 @@ afterEach(async () => {
 })
 
 const at = (name: string): string => join(place.directory, name)
-/** Builds a shell command that logs `name`, its version, its slot and the current image, and then runs `then`. */
+/**
+ * Builds a shell command that logs `name`, the slot's version and directory name, and the current image. The command
+ * then runs `then`.
+ */
 const says = (name: string, then = 'true'): string =>
   `echo "${name} $(cat version) $(basename "$FLEET_DIRECTORY") from=$(echo $FLEET_IMAGE_CURRENT | cut -c1-4)" >> ${at('said')}; ${then}`
 const said = async (): Promise<string[]> => (await readFile(at('said'), 'utf8')).trim().split('\n')
@@ -154,7 +157,8 @@ test('fails the undrain until the undrain hook succeeds', async () => {
 })
 
 test('a restarted daemon waits for a running switch command before starting another', async () => {
-  // The command checks that its stdout is a file, because writing to a pipe would kill it after the daemon exits.
+  // The command checks that its stdout is a file. With a pipe, a write after the daemon has exited would kill the
+  // command.
   const config = {
     switch: `test -f /proc/self/fd/1 && echo begin >> ${at('said')}; sleep 0.5; echo end >> ${at('said')}`,
   }

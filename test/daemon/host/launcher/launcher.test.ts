@@ -114,7 +114,8 @@ test('kills a new fleetd that hangs past the trial timeout and starts the previo
 })
 
 test('rolls back an upgrade that is confirmed too late', async () => {
-  // The script expires its own trial, so that its trap is certain to be set by then.
+  // The script triggers the launcher's trial timeout itself (SIGUSR1), so the timeout cannot fire before the script has
+  // set its SIGTERM trap.
   slot('a', 'trap "rm launch/trial; exit 0" TERM; while :; do kill -USR1 $PPID; sleep 1 & wait; done')
   expect(await launch(program('first', `[ -e launch/refused ] && exit 5; ${SWITCH}`))).toBe(5)
 })

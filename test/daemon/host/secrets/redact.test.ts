@@ -67,7 +67,7 @@ test('reads a log about as often for 1,000 secrets as for one', () => {
     return reads
   }
   const forOne = readsFor([values[500]!])
-  // This fails if the scan bypasses the counter, as a search of the whole text for each secret would.
+  // Check that the proxy counts every character read. A native string search for each secret would bypass the count.
   expect(forOne).toBeGreaterThan(log.length)
   expect(readsFor(values)).toBeLessThan(1.5 * forOne)
 })

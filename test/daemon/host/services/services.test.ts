@@ -61,8 +61,8 @@ test('draining a host waits for the longest drain delay of its services', async 
   })
   const stop = new AbortController()
   const host = quiesce(null, stop.signal)
-  // Wait for the `app` layer's short drain delay, then abort the host drain, which must still be waiting. Had the host
-  // drain wrongly used that short delay, it would have finished first, because equal timers fire in order.
+  // Drain the `app` layer, whose delay is short, and then check that the host drain is still pending by aborting it. If
+  // the host drain used the same short delay, it would already have finished, because its timer was set first.
   await quiesce('app', stop.signal)
   stop.abort()
   await expect(host).rejects.toMatchObject({ name: 'AbortError' })

@@ -35,8 +35,8 @@ afterEach(async () => {
 })
 
 /**
- * Creates a host that has built the given image versions. A test's first host is the seed: the only image provider that
- * the other hosts know.
+ * Creates a host that has built the given image versions. A test's first host is the seed, which is the only image
+ * provider known to the other hosts.
  */
 async function host(versions: readonly Uint8Array[], options: Partial<PatchContext> & { zone?: string } = {}) {
   const self = nodeNumber(zones.size + 1)

@@ -162,8 +162,8 @@ test('stops sending hints to a peer after three invalid patches and logs a warni
   const before = Array.from({ length: 120 }, () => randomBytes(60_000))
   const { types, warnings, banned } = await fetchNext(before, spoilt, nextOf(before, 2))
   expect(types.filter(type => type === 'like').length).toBeGreaterThanOrEqual(3)
-  // 60 chunks changed, but only the chunks requested before the third invalid patch get a hint. Those add up to a
-  // little over 1 MiB.
+  // 60 chunks changed, but hints are sent only for the chunks requested before the third invalid patch arrives, which
+  // total a little over 1 MiB.
   expect(types.filter(type => type === 'like').length).toBeLessThanOrEqual(30)
   expect(warnings).toEqual([expect.stringMatching(/sent 3 patches that failed verification/)])
   expect(banned).toBeUndefined()

@@ -12,7 +12,10 @@ import { quiet, soon } from '../../network/support.ts'
 const node = NODES[0]!
 const nothing = async () => undefined
 
-/** A host that runs `app` and `db`. It was granted a permit when it had only `app`, and the reply was lost. */
+/**
+ * Creates a host that runs `app` and `db`. The ledger granted it a permit when it ran only `app`, but the host never
+ * received the reply.
+ */
 function hostWithEarlierPermit(purpose: object) {
   const ledger = group().roll('v1').roll('db1', { layer: 'db' })
   ledger.act(grant(node, { ...purpose, apps: ['app'] }))

@@ -88,7 +88,8 @@ test('blocks layer updates until a rebooted host is healthy, even after ledger r
   }
   host.ail('passing')
   await after.reboots.unlock('zincati', signal)
-  // Unlocking does not release the permit from the ledger recovery. The layer does that, as on any host in service.
+  // Unlocking keeps the permit that the ledger recovery issued. The layer releases that permit, as it does on any host
+  // that is in service.
   expect(host.holds()).toEqual(['recover'])
   expect(after.turns.take('app')).toBeUndefined()
 })

@@ -24,7 +24,8 @@ const ledger = (...permits: Permit[]): DrainInput => ({
 const ORDER: DrainInput = { type: 'drain', reason: 'new disk', by: 'ab' }
 
 /**
- * Drives a drain state machine whose disk writes complete at once. Each step returns the types of its other effects.
+ * Drives a drain state machine whose disk writes complete at once. Each step returns the types of the resulting
+ * effects, except disk writes and timers.
  */
 function host(intent: DrainIntent | null = null) {
   const machine = createDrain({ node, intent, random: seededRandom(1) })

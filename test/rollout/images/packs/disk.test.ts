@@ -49,7 +49,8 @@ test('preserves file content across mixed direct writes, buffered writes and tru
       }
       for (const { how, back, lengths } of changes) {
         const position = Math.max(0, expected.byteLength - back)
-        // Write at least to the current end, because a write does not truncate.
+        // Make each write reach at least the current end of the file. `expected` drops any old bytes after the written
+        // range, but a real write would keep them.
         const parts = how === 'truncate' ? [] : [...lengths, back].map(next)
         await Promise.all([
           how === 'truncate' ? file.truncate(position) : file[how](parts, position),

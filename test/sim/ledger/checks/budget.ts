@@ -29,8 +29,9 @@ function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
     others.filter(
       other => layerOf(other, name).current !== null && isKnownNotToServe(world, other, [layerOf(other, name)]),
     )
-  // A drain counts against every layer of the host. So does a system update, unless the system is already failing (the
-  // host then does not count as serving) or the ledger has the legacy format (which cannot identify the system layer).
+  // A drain or a system update counts against every layer of the host. There are two exceptions for a system update: a
+  // host whose system is already failing does not count as serving, and the legacy ledger format cannot identify the
+  // system layer.
   const isWholeHost = asker === undefined || (asker.isSystem && !isFailing(asker) && hasApps(world.watch.newest()))
   const serving = (isWholeHost ? host.layers : [asker]).filter(each => each.current !== null && !isFailing(each))
   const inGroup = others.filter(other =>

@@ -27,7 +27,10 @@ export function misplaced(world: World, name: string): string | undefined {
   return `P1: ${name} runs on ${running.length} hosts instead of ${wanted}`
 }
 
-/** Checks that only a completed plan changes a placement, and that a pinned replica stays while its host matches. */
+/**
+ * Checks that only a completed plan changes a placement, and that a pinned replica does not move while its host still
+ * matches the placement.
+ */
 export function checkPlacements({ watch, plan, hosts }: World, before: LedgerValue, value: LedgerValue): void {
   for (const app of hasApps(value) ? value.apps : []) {
     const wanted = app.phase === 'done' ? plan(app.plan)?.body.placement : undefined

@@ -23,7 +23,7 @@ const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
 const ASKED = Symbol('asked')
 interface Asked {
   readonly action: LedgerAction
-  /** The hosts that were down, or unreachable for some host, when the action was proposed. */
+  /** The hosts that were down, or unreachable from at least one other host, when the action was proposed. */
   readonly absent: readonly NodeId[]
 }
 const askedOf = (action: LedgerAction & { [ASKED]?: Asked }): Asked | undefined => action[ASKED]

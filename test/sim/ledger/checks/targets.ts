@@ -32,8 +32,8 @@ function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   let image = storedTarget(world.begin, layer.name) ?? undefined
   let plans: Plan[] = []
   for (const { plan, phase } of rollouts) {
-    // If a completed plan's undo is aborted, its image remains the target. Only the per-app format then still records
-    // which hosts the plan applies to.
+    // If the undo of a completed plan is aborted, the plan's image remains the target. In that case, only the per-app
+    // format still records which hosts the plan applies to.
     const isBinding = phase === 'done' || (phase === 'aborted' && world.checks.targets.wasDonePerApp(plan))
     if (!isBinding && phase === 'aborted' && world.checks.targets.hadCompleted(plan)) [image, plans] = [plan.image, []]
     if (!isBinding) continue

@@ -50,7 +50,7 @@ export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self:
 
 type Entry = AuditList['entries'][number]
 
-/** Requests only new entries after the first load, since a log can be megabytes and the link slow. */
+/** Makes each poll after the first fetch only new entries, because a whole log can be megabytes on a slow link. */
 const GROWN = {
   rest: ({ entries }: AuditList): string => `&since=${entries.at(-1)?.seq ?? 0}`,
   join: (known: AuditList, more: AuditList): AuditList => ({

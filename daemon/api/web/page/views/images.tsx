@@ -5,7 +5,7 @@ import { useAnswer } from '../live.ts'
 import { Answered, Progress, Section } from '../parts.tsx'
 import { imageLink, memberLink } from '../route.ts'
 
-/** The images that this daemon has or fetches, and how many members run each. */
+/** Lists the images that this daemon has stored or is fetching, and how many members run each image. */
 export function ImagesView({ fleet }: { fleet: Fleet }) {
   const answer = useAnswer<ImageList>('v1/images', 2_000)
   return (

@@ -18,7 +18,7 @@ interface Row {
 /** Streams an app's logs, like `fleetctl logs --follow`. */
 export function Logs({ group, app, hosts }: { group: string; app: string; hosts: readonly AppHost[] }) {
   const [node, setNode] = useState('')
-  // Compute the lines per host only once, because a changed value would reopen the stream.
+  // Compute the number of lines to request per host only once, because a change would reopen the stream.
   const [tailOfEach] = useState(() =>
     Math.max(TAIL_LINES.least, Math.min(TAIL_LINES.most, Math.floor(KEPT_LINES / hosts.length))),
   )

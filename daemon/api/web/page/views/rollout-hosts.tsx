@@ -5,7 +5,7 @@ import { useNow } from '../live.ts'
 import { Section, Swatch } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
-/** The maximum number of hosts listed. The daemon fetches the rollout stage from at most this many. */
+/** The maximum number of hosts listed. It matches the number of hosts that the daemon asks for their rollout stage. */
 const SHOWN = 32
 
 const STAGE_WORDS: Readonly<Record<RolloutHost['steps'][number]['stage'], string>> = {

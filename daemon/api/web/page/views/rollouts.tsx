@@ -81,8 +81,8 @@ const unhealthyOf = ({ ok }: { readonly ok: number }, healths: readonly (LayerHe
   Math.min(ok, healths.filter(health => health !== undefined && isUnhealthy(health)).length)
 
 /**
- * The progress bar segments for hosts that passed their checks during the rollout. They are green only if the host is
- * still healthy and the rollout has not been undone.
+ * Returns the progress bar segments for hosts that passed their checks during the rollout. A host is shown in green
+ * only if it is still healthy and the rollout has not been undone.
  */
 const passedParts = (status: RolloutStatusView, ok: number, unhealthy: number): Part[] => [
   { count: ok - unhealthy, ...(isUndone(status) ? { kind: 'unsure', word: 'had it' } : { kind: 'ok', word: 'on it' }) },

@@ -1,5 +1,5 @@
-// A program that version 0.1 or 0.2 started writes straight to its log file. Until it restarts, the daemon indexes that
-// file and rotates it by copying, which can exceed the size limit for a moment and lose lines.
+// A program started by fleetd 0.1 or 0.2 writes straight to its log file. Until the program restarts, the daemon
+// indexes that file and rotates it by copying. Such a rotation can briefly exceed the size limit, and can lose lines.
 import { appendFileSync, type FSWatcher, ftruncateSync, readSync, watch } from 'node:fs'
 import { appendFile, open, readlink, realpath, rm } from 'node:fs/promises'
 import type { Logger } from 'pino'
@@ -66,7 +66,7 @@ async function rotate(segment: LogSegment, log: Logger): Promise<void> {
     await moveIndex(path, copy)
     await saveIndex({ ...segment, path: copy, start: 0, isSaved: false })
   } catch (error) {
-    // Most likely the disk is full, which is all the more reason to truncate.
+    // Truncate even though the copy failed: the disk is probably full, and truncating frees space.
     log.warn({ err: error, path }, "cannot copy the program's log; it was truncated, and its content is lost")
     await rm(copy, { force: true }).catch(() => undefined)
     await file.truncate(0)

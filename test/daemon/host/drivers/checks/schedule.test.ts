@@ -7,7 +7,7 @@ const CHECK: Check = { name: 'http', interval: 10_000, timeout: 1_000, failures:
 
 interface Outcome {
   readonly probes: number[]
-  /** The time in ms at which the check first became passing, and first became failing. */
+  /** The times, in ms, at which the check first reached the passing and the failing state. */
   readonly reached: { passing?: number; failing?: number }
 }
 
