@@ -35,8 +35,8 @@ try {
   await pipeline(
     function* () {
       for (let at = 0; at < SIZE; at += 2 ** 20) yield randomBytes(2 ** 20)
-      // `flush` writes the file out now, so that writeback does not compete with the receiver for the disk.
     },
+    // `flush` writes the file out now, so that writeback does not compete with the receiver for the disk.
     createWriteStream(file, { flush: true }),
   )
   // Measure the baselines again in every round, because a shared machine's speed can change by 50% within minutes.

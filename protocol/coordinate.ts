@@ -9,7 +9,7 @@ export interface Coordinate {
   readonly vector: readonly number[]
   /** The relative error of this coordinate's estimates: 0 is exact, and 1.5 means no measurements yet. */
   readonly error: number
-  /** An offset added to every estimate that involves this node (Ledlie et al., NSDI 2007). Within +-10. */
+  /** An offset added to every estimate that involves this node (Lee et al., 2006). Within +-10. */
   readonly adjustment: number
   /** The latency of the node's access link, which every path shares. 0 to 10. */
   readonly height: number

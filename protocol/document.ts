@@ -6,7 +6,7 @@ import { LIMITS } from './limits.ts'
 import { isName, NeedsUpgradeError } from './newer.ts'
 import { idOf } from './statement.ts'
 
-/** A document is an operator's statement that every member stores permanently and syncs to its peers. */
+/** A document is an operator's statement that every member stores on disk and syncs to its peers. */
 export type DocumentKind = 'plan' | 'policy' | 'revocation' | 'recovery' | 'copies'
 
 const KINDS: readonly unknown[] = ['plan', 'policy', 'revocation', 'recovery', 'copies'] satisfies DocumentKind[]
