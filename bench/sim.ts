@@ -1,5 +1,5 @@
 // Simulates fleets of 100, 1,000 and 10,000 nodes:
-// `npm run bench -- sim [--sizes 100,1000] [--only load,crash-one] [--minutes 10] [--gib 8]`
+// `npm run bench -- sim [--sizes 100,1000] [--only load,crash-one] [--minutes 20] [--gib 8]`
 // Each experiment runs in its own process, limited to `--gib` of heap and `--minutes` of CPU time. `--only` also lifts
 // an experiment's default size limit. Experiments that do not run keep their previous results.
 import { spawnSync } from 'node:child_process'
@@ -26,7 +26,7 @@ const { values } = parseArgs({
   options: {
     sizes: { type: 'string', default: '100,1000,10000' },
     only: { type: 'string' },
-    minutes: { type: 'string', default: '10' },
+    minutes: { type: 'string', default: '20' },
     gib: { type: 'string', default: '8' },
   },
 })
@@ -48,7 +48,7 @@ mkdirSync(results, { recursive: true })
 try {
   for (const nodes of values.sizes.split(',').map(Number))
     for (const name of values.only?.split(',') ?? Object.keys(EXPERIMENTS)) {
-      const most = (values.only === undefined ? EXPERIMENTS[name]!.most : undefined) ?? Number.POSITIVE_INFINITY
+      const most = values.only === undefined ? (EXPERIMENTS[name]!.most ?? 1_000) : Number.POSITIVE_INFINITY
       if (nodes <= most) run(name, nodes)
       else if (!load().runs.some(each => each.experiment === name && each.nodes === nodes))
         save({ experiment: name, nodes, why: `not run above ${most} nodes unless asked for by name` })

@@ -1,4 +1,4 @@
-// Writes docs/benchmarks.md from bench/results. With --check it fails if the page is out of date instead.
+// Writes docs/benchmarks.md from bench/results. With --check, it writes nothing and fails if the page is out of date.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import type { Figure } from '../bench/report.ts'
 import type { Run } from '../bench/sim/plot.ts'
@@ -101,7 +101,7 @@ const SECTIONS: readonly Section[] = [
     title: 'One sender, one receiver',
     command: 'stream --mib 256 --rounds 3',
     method:
-      'Random bytes on loopback, as medians. Raw TCP with AES-GCM is the limit, and a commit id is an earlier release: 36cb64e is 0.1, and b4a3b74 is 0.2.',
+      'Random bytes on loopback, as medians. Raw TCP with AES-GCM is the limit, and b4a3b74 is release 0.2. fleetd also hashes and stores the data, and this processor has no SHA instructions.',
     files: { stream: 'measured' },
   },
   {
@@ -149,7 +149,7 @@ const SECTIONS: readonly Section[] = [
       'This project’s node_modules, until it runs on a second host. After a change, rsync uses `--link-dest`. The ' +
       'small app is a Node server with 1 MiB of data. A daemon’s processor time includes its children that have ended. ' +
       'The first deploy is limited by the two cores that `fleetctl` and both daemons share. Each of the three hashes the ' +
-      'tree, and this processor has no SHA instructions. On an AMD EPYC the ratio is 1.9, and varies with rsync’s time.',
+      'tree, and this processor has no SHA instructions.',
     files: { deploy: '' },
     split: /^(?<column>[^:]*): (?<row>.*)$/,
   },
@@ -209,6 +209,7 @@ function simulated(): string {
 
 \`npm run bench -- sim\` on ${runs[0]?.processor}, one seed. Every node runs the real membership machine in virtual time. Frames take 1 to 4 ms and
 gossip 20 ms a hop. Bandwidth, signature checks, health reports and TCP's retransmission are left out, so bursts take real daemons longer.
+Experiments with an empty cell run at that size only with \`--only\`, because they are slow.
 
 ${table(cells)}`
 }

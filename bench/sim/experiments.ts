@@ -14,7 +14,10 @@ export interface Measured {
 export type Experiment = (nodes: number) => Measured[]
 
 const SEED = 7
-/** Milliseconds per gossip hop, including verification. In the Serf benchmark, two real hops take about 40 ms. */
+/**
+ * The simulated duration of one gossip hop in milliseconds, including verification. The value comes from the Serf
+ * benchmark, where two real hops take about 40 ms.
+ */
 const GOSSIP_HOP = 20
 /** The index of the host whose tags are changed. */
 const CHANGED = 1
@@ -195,7 +198,10 @@ function heldFailed({ world, faulty }: Fleet): number {
   return (100 * count) / pairs
 }
 
-/** Returns the number of on/off fault cycles to run. One cycle with 10,000 nodes takes ten minutes to simulate. */
+/**
+ * Returns the number of times to turn a fault on and off. Large fleets get only one such cycle, because simulating it
+ * for 10,000 nodes takes ten minutes.
+ */
 const cyclesFor = (nodes: number): number => (nodes > 1_000 ? 1 : 3)
 const deafTwenty: Experiment = nodes => {
   const it = fleet(nodes, { frames: 'handed' })
@@ -286,21 +292,23 @@ const joined =
   }
 
 /**
- * The experiments by name. `about` explains the figures. `most` is the largest fleet size to run, which keeps the
- * experiment within ten minutes and 8 GiB. Selecting the experiment with `--only` lifts that limit.
+ * The experiments by name. `about` explains the figures. `most` is the largest fleet size to run (1,000 by
+ * default), to limit the run time. Selecting the experiment with `--only` lifts that limit.
  */
 export const EXPERIMENTS: Readonly<Record<string, { run: Experiment; about: string; most?: number }>> = {
   load: {
     run: load,
+    most: 10_000,
     about:
       'Load: frames that a node sends while nothing happens, over 20 s; copies of gossip for one statement to everybody',
   },
   'crash-one': {
     run: crashOne,
+    most: 10_000,
     about:
       'One node ends: killed, its host resets connections; silent, its host is gone. Until everybody derives failed',
   },
-  'crash-10': { run: crashTenth, about: 'One in ten is killed in one moment' },
+  'crash-10': { run: crashTenth, most: 10_000, about: 'One in ten is killed in one moment' },
   'loss-1': { run: lossy(0.01), about: 'One frame, copy of gossip and dial in a hundred is lost, everywhere' },
   'loss-10': {
     run: lossy(0.1),
@@ -321,8 +329,7 @@ export const EXPERIMENTS: Readonly<Record<string, { run: Experiment; about: stri
     run: partition,
     about:
       'Two halves hear nothing of each other until each holds the other for failed, and 10 s more; then all is well again',
-    most: 1_000,
   },
   'join-10': { run: joined(0.1), about: 'One in ten start, a millisecond apart, and join the others' },
-  join: { run: joined(1), about: 'All start, a millisecond apart, and join the first', most: 1_000 },
+  join: { run: joined(1), about: 'All start, a millisecond apart, and join the first' },
 }
