@@ -10,7 +10,7 @@ import { failureList } from './test/support/failure-list.ts'
  */
 const PURE = ['protocol', 'membership', 'rollout/!(images)', 'sim'].map(folder => `test/${folder}/**/*.test.ts`)
 
-/** Tests of the rules that hold in both ledger formats. They run again with the format of fleetd 0.1 and 0.2. */
+/** Tests of rules that hold in both ledger formats. Each runs a second time with the format of fleetd 0.1 and 0.2. */
 const BOTH_FORMATS = [
   'ledger/{acceptor,apply,departures,newer-values,readmit,recovery,seat,stages,local/reconcile,plans/validate}',
   'replacement/{consent,converge,cut-off,head-start,in-flight,permit,replacement,target,upgrade-path}',

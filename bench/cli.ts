@@ -1,4 +1,5 @@
-// Times `fleetctl members` against `node -e 0` and against the released build. Each build queries its own daemons.
+// Times `fleetctl members`, compared with `node -e 0` and with the released build's fleetctl. Each fleetctl queries
+// daemons of its own build.
 import { execFileSync } from 'node:child_process'
 import { sandbox } from '../test/support/daemons.ts'
 import { CURRENT, noWorseThan, RELEASED } from './builds.ts'

@@ -7,9 +7,9 @@ const LONGEST = 900_000
 export type Fetcher = (image: string) => Promise<unknown>
 
 /**
- * Returns a function that makes the daemon fetch an image, as `fleetctl image fetch` does. It calls the API directly,
- * after a warm-up request, so that starting fleetctl and loading the HTTP server do not count as transfer time. Those
- * steps would compete for CPU here, because all hosts share one machine.
+ * Returns a function that makes the daemon fetch an image, as `fleetctl image fetch` does. The function calls the API
+ * directly, after a warm-up request, so that starting fleetctl and loading the daemon's HTTP server do not count as
+ * transfer time. Both would also compete with the transfer for CPU, because all hosts share one machine.
  */
 export async function fetcherOf({ socket }: Daemon): Promise<Fetcher> {
   const client = () =>

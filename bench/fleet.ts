@@ -25,7 +25,10 @@ const { values } = parseArgs({
 })
 /** How long to keep measuring after fleetctl returns, while the last health reports are still in flight. */
 const TAIL_MS = 3_000
-/** The number of hosts whose metrics are scraped, including the voters. Each scrape costs a daemon 100 ms. */
+/**
+ * The number of hosts whose metrics are scraped, including the voters. Only a sample is scraped, because each scrape
+ * costs a daemon 100 ms.
+ */
 const SCRAPED = 16
 const HOST_CPU = 'deploy, CPU time of the median host'
 

@@ -140,7 +140,10 @@ function since(began: number): number {
   return (performance.now() - began) / 1_000
 }
 
-/** Polls each daemon until `holds` is true for its member list, and then stops polling it to keep the load low. */
+/**
+ * Waits until `holds` is true for every daemon's member list. To keep the load low, a daemon that has passed is not
+ * polled again.
+ */
 async function until(what: string, daemons: readonly Daemon[], holds: (seen: Statuses) => boolean): Promise<void> {
   const isHeld = async (daemon: Daemon): Promise<boolean> => {
     const { members } = await clientOf(daemon).call('GET /v1/members')

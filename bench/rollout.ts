@@ -1,5 +1,6 @@
-// Times a rolling update of 50 daemons, five at a time, while a client sends requests to all hosts. Compares it with
-// the theoretical minimum and with an Ansible playbook that uses `serial`. Also simulates 1,000 and 4,096 nodes.
+// Times a rolling update of 50 daemons, five at a time, while a client sends requests to all hosts. Compares the
+// duration with the theoretical minimum and with an Ansible playbook that uses `serial`. Also simulates rollouts to
+// 1,000 and 4,096 nodes.
 // `npm run bench -- rollout [--count 50 --budget 5 --min-healthy 30 --only fleetd]`
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'

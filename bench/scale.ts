@@ -33,7 +33,10 @@ const REST_MS = 10_000
 const SETTLE_MS = 100
 /** How long to wait for the daemon's delayed write of the members' audit log heads. */
 const STORE_MS = 6_000
-/** The interval between gossiped audit log heads. A real fleet averages one per 50 ms, so this is 25 times faster. */
+/**
+ * The interval at which the benchmark gossips audit log heads. A real fleet averages one head per 50 ms, so the
+ * benchmark runs at 25 times the real rate.
+ */
 const AUDIT_HEAD_INTERVAL_MS = 2
 const PATIENCE_SECONDS = 120
 

@@ -69,8 +69,8 @@ export type Perform = (
 ) => Promise<void>
 
 /**
- * Builds the command-line parser. Adds subcommands only for the command group named in `argv`, because adding those of
- * every group would take as long as running a command.
+ * Builds the command-line parser. To keep startup fast, registers subcommands only for the command group named in
+ * `argv`. Registering all subcommands would take as long as running a command.
  */
 export function createProgram(version: string, argv: readonly string[], perform: Perform): Command {
   const program = new Command('fleetctl')
@@ -115,7 +115,10 @@ export function createProgram(version: string, argv: readonly string[], perform:
   return program
 }
 
-/** Records every flag value in the returned list during parsing. Commander itself keeps only the final value. */
+/**
+ * Returns a list that collects every flag value during parsing. Commander itself keeps only the last value of a
+ * repeated flag.
+ */
 export function recordFlags(command: Command, uses: FlagUse[] = []): readonly FlagUse[] {
   for (const option of command.options.filter(({ required }) => required))
     command.on(`option:${option.name()}`, (text: string) =>

@@ -24,7 +24,8 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
   let code = 0
   let what = ''
   /**
-   * Warnings deferred until the command ends. With --format json, stderr must hold only the error object on failure.
+   * Warnings held back until the command ends. If a command fails with --format json, stderr must contain only the
+   * error object.
    */
   let heldWarnings: string[] = []
   const program: Command = createProgram(VERSION, argv, async (name, options, load, args) => {
@@ -74,8 +75,8 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
 }
 
 /**
- * Commands that act on the daemon's own host. To avoid changing the wrong host, they refuse to use a remote daemon that
- * was selected only by the current context.
+ * Commands that act on the daemon's own host. To avoid changing the wrong host, they accept a remote daemon only if the
+ * user selects it explicitly. Being the current context is not enough.
  */
 const FOR_ONE_HOST = ['shutdown', 'leave', 'join', 'report']
 

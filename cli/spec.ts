@@ -33,7 +33,7 @@ export interface Spec {
   /** The allowed values of the command's only argument. */
   readonly choices?: readonly string[]
   readonly flags?: readonly Flag[]
-  /** Pass --timeout to the action as an option, instead of aborting the command when it expires. */
+  /** If set, the action receives --timeout as an option, and the command is not aborted when the timeout expires. */
   readonly ownTimeout?: true
   /** Shown by --help: a command line and what it does. */
   readonly example: string

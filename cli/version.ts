@@ -1,6 +1,6 @@
 declare const __VERSION__: string | undefined
 
-/** fleetctl's version, which the build injects. It is a placeholder when running from source. */
+/** fleetctl's version, injected by the build. When running from source, a placeholder is used. */
 export const VERSION = typeof __VERSION__ === 'string' ? __VERSION__ : '0.0.0-source'
 
 const naturally = (a: string, b: string): number => a.localeCompare(b, 'en', { numeric: true })

@@ -2,7 +2,10 @@ import type { Millis } from '../protocol/index.ts'
 
 /** How long items are collected before they are emitted, in milliseconds. */
 export interface CoalescePeriods {
-  /** Emit after this long without a new item. Longer means fewer and later handler runs. Serf's agent uses 1,000. */
+  /**
+   * Emit after this long without a new item. A higher value makes handlers run later and less often. Serf's agent uses
+   * 1,000.
+   */
   readonly quiescent: number
   /** Emit at most this long after the first item, even if more keep arriving. Serf's agent uses 3,000. */
   readonly period: number
@@ -19,7 +22,7 @@ const MAX_KEYS = 4_096
  * the order in which the last item of each key arrived.
  */
 export interface Coalescer<T> {
-  /** Adds an item. Returns the items to emit at once: none, unless the key limit was reached. */
+  /** Adds an item. Returns the items to emit immediately because the key limit was reached, or else an empty array. */
   add(now: Millis, item: T): T[]
   /** Removes and returns all pending items if they are due, else none. */
   due(now: Millis): T[]
@@ -64,8 +67,9 @@ export function createCoalescer<T>(
 }
 
 /**
- * Merges two events of one member: the later wins, except that an `update` keeps the earlier event type. So a join
- * handler still runs for a member that joined and changed a tag at once. In Serf the update replaces the join.
+ * Merges two events for the same member. The later event wins, but if it is an `update`, the result keeps the earlier
+ * event's type. This way, a join handler still runs for a member that joins and immediately changes a tag. In Serf, the
+ * update replaces the join.
  */
 export function lastOfMember<T extends { readonly event: string }>(before: T, next: T): T {
   return next.event === 'update' ? { ...next, event: before.event } : next

@@ -105,7 +105,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
       onFailed()
     },
   })
-  /** Applies a change of this node's coordinate locally, and schedules it for gossip if it moved enough. */
+  /** Copies this node's coordinate to its own member entry, and schedules gossip if the coordinate has moved enough. */
   const locate = (now: Millis): void => {
     const { own } = coordinates
     const me = tracker.members.get(self)

@@ -8,10 +8,11 @@ import type { Membership, MembershipEffect, MembershipInit, MembershipInput } fr
 import { isSuspected } from './sync/responder.ts'
 
 /**
- * The membership state machine (docs/internals/membership.md). It keeps a table of signed statements that merges like a
- * set, probes the nodes that the overlay assigns to it, and derives every member's status from the table: no node
- * declares another failed. With `like` it starts as a copy of another machine that shares its node index, which lets
- * the simulator start a converged fleet.
+ * Creates the membership state machine (docs/internals/membership.md). It keeps a table of signed statements that
+ * merges like a set, and probes the nodes that the overlay assigns to it. Every member's status is derived from the
+ * table, so no node ever declares another failed.
+ * If `like` is given, the new machine starts as a copy of it, which lets the simulator start a converged fleet. The two
+ * machines must share a node index.
  */
 export function createMembership(init: MembershipInit, like?: Membership): Membership {
   const { self, profile } = init
@@ -73,7 +74,8 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       if (input.type === 'heard' || input.type === 'frame' || input.type === 'linkUp') directAt.set(input.peer, now)
       if (now - askedToWake > 2 * profile.probeInterval) resume(now, now - askedToWake)
       else if (input.type === 'heard' && !isSuspected(tracker.members.get(input.peer))) {
-        // Fast path: all traffic from a peer lands here, and changes no status.
+        // Fast path: all traffic from a peer produces a `heard` input, which changes no status if the peer is not a
+        // suspect.
         tracker.heard(now, input.peer)
         // If this was the last heartbeat expected in the round, none can become overdue, so postpone the wake timer.
         const isPostponed = now < askedToWake && watched?.at === askedToWake && detector.nextAt() > askedToWake

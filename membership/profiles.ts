@@ -1,16 +1,16 @@
 /** Timing of the membership machine. All durations are in milliseconds. */
 export interface Profile {
   /**
-   * SWIM's protocol period T': how often an observer checks each subject. A subject heard in the meantime is not
-   * probed. A shorter period costs more frames and detects silent nodes sooner (about two periods plus the suspicion
-   * timeout). An unanswered probe lasts max(probeInterval, 2 * probeTimeout) * (health score + 1) and blocks the next,
-   * so an unhealthy node probes up to nine times less often (Lifeguard §IV-A).
+   * SWIM's protocol period T': how often an observer checks each subject. A subject is not probed if it was heard from
+   * during the period. A shorter period costs more frames but detects silent nodes sooner: detection takes about two
+   * periods plus the suspicion timeout. An unanswered probe delays the next probe for max(probeInterval, 2 *
+   * probeTimeout) * (health score + 1), so an unhealthy node probes up to nine times less often (Lifeguard §IV-A).
    */
   readonly probeInterval: number
   /**
-   * How long to wait for an ack before requesting indirect probes: a generous 99th percentile of the round-trip time,
-   * multiplied by (health score + 1). Too short causes needless indirect probes; more than half the interval makes
-   * rounds overlap.
+   * How long to wait for an ack before requesting indirect probes. Set it comfortably above the 99th percentile of the
+   * round-trip time; the detector multiplies it by (health score + 1). Too low a value causes needless indirect probes,
+   * and a value above half of `probeInterval` makes rounds overlap.
    */
   readonly probeTimeout: number
   /**
@@ -25,15 +25,16 @@ export interface Profile {
    */
   readonly tcpProbeTimeout: number
   /**
-   * Timeout of an `unreachable` suspicion (the host has stopped answering TCP probes) once enough observers report it,
-   * at any fleet size. Must cover a gossip round trip, so that a member that others can reach has time to refute.
+   * The timeout of an `unreachable` suspicion (the host has stopped answering TCP probes) that enough observers have
+   * reported. It does not depend on the fleet size. It must cover a gossip round trip, so that a member that others can
+   * still reach has time to refute.
    */
   readonly unreachableGrace: number
   /**
-   * Scales the minimum timeout of a `silence` suspicion (the daemon is silent, and its host answers or cannot be
-   * checked). Two confirmations reduce the timeout to that minimum: mult * max(1, log10 N) * probeInterval. It applies
-   * only to stalled processes, so it can be long. A larger value tolerates longer pauses (a suspended machine, a
-   * stalled disk) but detects hung processes later.
+   * Sets the minimum timeout of a `silence` suspicion: suspicionMult * max(1, log10 N) * probeInterval. The timeout
+   * drops to this minimum after two confirmations. `silence` means that the daemon is silent while its host answers or
+   * cannot be checked, so the timeout concerns only stalled processes and can be long. A larger value tolerates longer
+   * pauses (a suspended machine, a stalled disk) but detects hung processes later.
    */
   readonly suspicionMult: number
   /**
@@ -47,13 +48,13 @@ export interface Profile {
    */
   readonly refusedGrace: number
   /**
-   * Mean interval, ±50%, of anti-entropy with a random neighbour. Bounds how long a statement that gossip dropped stays
-   * missing. Costs one frame of about 600 bytes when nothing differs.
+   * The mean interval between anti-entropy syncs with a random neighbour, with ±50% jitter. It bounds the time to
+   * recover a statement that gossip dropped. A sync costs one frame of about 600 bytes when nothing differs.
    */
   readonly syncInterval: number
   /**
-   * Redial backoff: doubles from `redialFirst` to `redialLast`, with jitter down to half. `redialLast` bounds how long
-   * a healed partition goes unnoticed.
+   * The redial delay doubles from `redialFirst` up to `redialLast`, and jitter shortens each delay by up to half.
+   * `redialLast` bounds how long a healed partition goes unnoticed.
    */
   readonly redialFirst: number
   readonly redialLast: number
@@ -73,7 +74,7 @@ export interface Profile {
    * interval detects absence sooner, but each announcement goes to every member and wakes the node's radio.
    */
   readonly announceInterval: number
-  /** How long failed and left members stay listed. A failed member counts against its apps' budgets until then. */
+  /** How long failed and left members stay listed. While listed, a failed member counts against its apps' budgets. */
   readonly reapAfter: number
 }
 

@@ -2,7 +2,7 @@ import type { Millis } from '../protocol/index.ts'
 
 /** A token bucket that holds up to `burst` tokens and gains `rate` per second. */
 export interface TokenBucket {
-  /** Takes `amount` tokens (at most `burst`). Returns false and takes none if there are too few. */
+  /** Takes `amount` tokens (at most `burst`). If too few are available, takes none and returns false. */
   take(now: Millis, amount: number): boolean
   /** When `amount` tokens will be available. */
   readyAt(now: Millis, amount: number): number
@@ -26,7 +26,8 @@ export function createTokenBucket(rate: number, burst: number): TokenBucket {
     readyAt(now, amount) {
       fill(now)
       const lacking = Math.min(amount, burst) * 1_000 - level
-      // Round the wait up separately: added to a large timestamp, a tiny wait would vanish and the caller would spin.
+      // Round the wait up before adding it. Otherwise a tiny wait would be lost to floating-point precision, and the
+      // caller would spin.
       return lacking <= 0 ? now : Math.ceil(now) + Math.ceil(lacking / rate)
     },
   }

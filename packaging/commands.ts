@@ -7,7 +7,7 @@ export interface Documented extends Spec {
   readonly whole: string
 }
 
-/** Every fleetctl command under its heading in --help, for the man page and the reference. */
+/** Lists all fleetctl commands, grouped by their --help headings, for the man page and the reference. */
 export const commands = (): { readonly heading: string; readonly commands: readonly Documented[] }[] =>
   SECTIONS.map(({ heading, entries }) => ({ heading, commands: entries.flatMap(commandsIn) }))
 

@@ -66,7 +66,8 @@ function writeControl(tree: string, version: string, architecture: Architecture,
     'Section: admin',
     'Priority: optional',
     `Depends: ${['adduser', 'init-system-helpers (>= 1.54)', ...depends].join(', ')}`,
-    // Suggest nodejs so that `apt autoremove` keeps it: earlier fleetd packages depended on it, and apps may use it.
+    // List nodejs under Suggests, so that `apt autoremove` does not remove it. Earlier fleetd packages installed nodejs
+    // as a dependency, and apps may rely on it.
     ...(runtime === undefined ? [] : ['Suggests: nodejs']),
     'Description: peer-to-peer daemon for deploying software to a fleet',
     ' fleetd runs on every host. The daemons track members and their health, pass',

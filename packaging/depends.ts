@@ -2,7 +2,7 @@ import type { Elf } from './elf.ts'
 
 // Derives a Debian package's library dependencies from its binaries.
 
-/** The libraries that a packaged binary may load, by the Debian package that holds them. */
+/** The shared libraries that a packaged binary may load, keyed by the Debian package that provides them. */
 const PACKAGES: Readonly<Record<string, RegExp>> = {
   libc6: /^(lib(c|m|dl|rt|pthread|util)\.so\.\d|ld-linux.*)$/,
   'libstdc++6': /^libstdc\+\+\.so\.6$/,
@@ -10,7 +10,9 @@ const PACKAGES: Readonly<Record<string, RegExp>> = {
   libatomic1: /^libatomic\.so\.1$/,
 }
 
-/** The first libstdc++6 that has each symbol version. Older symbol versions are in 5.2. */
+/**
+ * The first libstdc++6 release that provides each symbol version. Release 5.2 also provides all older symbol versions.
+ */
 const LIBSTDCXX: readonly (readonly [symbol: string, release: string])[] = [
   ['GLIBCXX_3.4.21', '5.2'],
   ['GLIBCXX_3.4.22', '6'],

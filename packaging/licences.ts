@@ -74,7 +74,7 @@ export function parts(): Part[] {
     .map(([path, { version, license }]) => ({ path, version, licence: license, dev: !shipped.has(path) }))
 }
 
-/** The paths of the named packages and of all that they depend on. */
+/** Returns the paths of the named packages and their transitive dependencies. */
 function closureOf(names: readonly string[], packages: Readonly<Record<string, Locked>>): Set<string> {
   /** Resolves a package name as Node does, in the nearest node_modules directory that has it. */
   const find = (name: string, from: string): string[] => {
@@ -112,8 +112,8 @@ function isAllowed(licence: string, allowed: readonly string[]): boolean {
 }
 
 /**
- * The licence texts of all shipped dependencies. A text is repeated for each package, since it names the copyright
- * holder.
+ * Returns the licence texts of all shipped dependencies. Packages with the same licence each get their own copy, since
+ * each copy names its copyright holder.
  */
 export function texts(): string {
   return parts()

@@ -20,7 +20,7 @@ interface Manifest {
 
 export const MANIFEST = JSON.parse(readFileSync(resolve(ROOT, 'package.json'), 'utf8')) as Manifest
 
-/** Runs a program in the checkout and returns its output. Throws if it fails; its errors go to stderr. */
+/** Runs a program in the checkout and returns its stdout, passing its stderr through. Throws if the program fails. */
 export function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): string {
   return execFileSync(program, args, {
     cwd: ROOT,

@@ -12,7 +12,7 @@ import type { Runtime } from './runtime.ts'
 // Builds a relocatable directory that holds the programs and Node. The Debian package and the tarball both contain it.
 
 export interface PackageOptions {
-  /** The version that the programs report, as package.json writes it. */
+  /** The version that the programs report, in the format used by package.json. */
   readonly version: string
   /** The target architecture. Defaults to the architecture of the Node binary. */
   readonly architecture?: Architecture | undefined

@@ -11,10 +11,13 @@ export const ARCHITECTURE_LABEL = 'architecture'
 
 const FEATURE_PREFIX = 'agent:'
 
-/** The feature flag that advertises a member's agent layer, since health reports omit the layer until it is in use. */
+/**
+ * The feature flag by which a member advertises its agent layer. The flag is needed because health reports omit the
+ * layer until it is in use.
+ */
 export const agentFeature = (architecture: string): string => `${FEATURE_PREFIX}${architecture}`
 
-/** The architecture of a member with the agent layer. Undefined if it announces no such layer. */
+/** Reads a member's architecture from its agent layer feature flag. Undefined if the member has no such flag. */
 export const agentArchitectureOf = (features: readonly string[] = []): string | undefined =>
   features.find(feature => feature.startsWith(FEATURE_PREFIX))?.slice(FEATURE_PREFIX.length)
 

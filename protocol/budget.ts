@@ -12,7 +12,10 @@ export function amountOf(amount: number | string, of: number): number {
 export const isProtected = (policy: Policy, group: string): boolean =>
   (policy.groups[group] ?? policy.groups['*'])?.protected === true
 
-/** The policy's disruption budget for a group of `size` members; undefined if it leaves that to each plan. */
+/**
+ * Returns the policy's disruption budget for a group of `size` members, or undefined if the policy lets each plan set
+ * its own.
+ */
 export function budgetOf(policy: Policy, group: string, size: number): number | undefined {
   const budget = (policy.groups[group] ?? policy.groups['*'])?.maxUnavailable
   return budget === undefined ? undefined : amountOf(budget, size)

@@ -51,8 +51,8 @@ export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uin
   const parts: (Uint8Array | number)[] = []
   let done = 0
   /**
-   * Where the last copied range ended in `base`. The search for the next match first assumes that the bytes after it
-   * have not shifted, since a changed field often keeps its length.
+   * The offset in `base` where the last copied range ended. The search for the next match first tries the same
+   * alignment as that range, since a changed field often keeps its length.
    */
   let end = 0
   for (let at = 0; at + BLOCK_BYTES <= target.length; ) {
@@ -99,5 +99,5 @@ function copyOf(base: Uint8Array, from: unknown, length: unknown): Uint8Array {
   return base.subarray(from, from + length)
 }
 
-/** Returns the id by which a delta refers to the message that it applies to: the first 128 bits of its SHA-256. */
+/** Returns the id that a delta uses to refer to its base message: the first 128 bits of the message's SHA-256. */
 export const baseIdOf = (bytes: Uint8Array): Uint8Array => hash('sha256', bytes, 'buffer').subarray(0, BASE_ID_BYTES)

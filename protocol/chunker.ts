@@ -12,14 +12,18 @@ export const GEAR = Int32Array.from(
   (_, index) => Number.parseInt(sha256(Buffer.from(`fleetd gear ${index}`)).slice(0, 8), 16) | 0,
 )
 
-// Normalisation level 2: a 16-bit mask matches once per 64 KiB, so use 18 bits before the target size and 14 after. The
-// masks take the high bits, which depend on the last 32 bytes; the low bits depend on fewer.
+// FastCDC normalisation level 2. A 16-bit mask would match once per 64 KiB, the target size, so use two more bits below
+// that size and two fewer above it. The masks select the hash's high bits, because those depend on the last 32 input
+// bytes, while the low bits depend on fewer.
 const MASK_BEFORE_TARGET = 0xffff_c000 | 0
 const MASK_AFTER_TARGET = 0xfffc_0000 | 0
-/** The window of the rolling hash. Older bytes have been shifted out and no longer affect it. */
+/** The window size of the rolling hash. Bytes before the window have been shifted out and no longer affect the hash. */
 const HASH_WINDOW_BYTES = 32
 
-/** Returns the length of the chunk at `from`. `data` must hold the rest of the input, or CHUNK.max bytes of it. */
+/**
+ * Returns the length of the chunk that starts at `from`. `data` must extend at least CHUNK.max bytes past `from`, or to
+ * the end of the input.
+ */
 export function cut(data: Uint8Array, from = 0): number {
   const length = data.byteLength - from
   if (length <= CHUNK.min) return length
@@ -63,9 +67,9 @@ function findCut(view: DataView, start: number, end: number, mask: number): numb
 const WINDOW_BYTES = 4 * CHUNK.max
 
 /**
- * Cuts a stream into chunks, whose boundaries do not depend on how the input is split. One buffer is reused, because
- * allocating costs more than cutting, so a chunk is valid only until the next is requested. The current input piece
- * must also stay valid until then.
+ * Cuts a stream into chunks. The chunk boundaries do not depend on the sizes of the input buffers. Each chunk is valid
+ * only until the next one is requested: one output buffer is reused, because allocating costs more than cutting. The
+ * caller must also leave the current input buffer unchanged until then.
  */
 export async function* chunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const window = Buffer.allocUnsafeSlow(WINDOW_BYTES)

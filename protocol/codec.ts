@@ -2,8 +2,8 @@ import { Packr } from 'msgpackr'
 import { FleetError } from './errors.ts'
 import { assertPlain, plainLength } from './msgpack-guard.ts'
 
-// Plain msgpack: no records, no shared structures, no extension types beyond the standard ones. A peer written
-// in another language can speak it, and no state is carried from one frame to the next.
+// Use plain msgpack, without msgpackr's records, shared structures or non-standard extension types. This lets peers
+// written in other languages decode it, and carries no state from one frame to the next.
 const packr = new Packr({
   useRecords: false,
   mapsAsObjects: true,
@@ -11,10 +11,13 @@ const packr = new Packr({
   encodeUndefinedAsNil: false,
 } as ConstructorParameters<typeof Packr>[0])
 
-/** Encodes a plain value (no class instances, no undefined). Keys keep their insertion order, so this is repeatable. */
+/**
+ * Encodes a plain value (no class instances, no undefined). The output is deterministic, with keys in insertion order.
+ */
 export function encode(value: unknown): Uint8Array {
   const bytes = packr.encode(value)
-  // Copy the result, as msgpackr returns a view of a pooled buffer. This keeps statements immutable and frees the pool.
+  // Copy the result, as msgpackr returns a view of a pooled buffer. The copy keeps statements immutable and lets that
+  // buffer be freed.
   return Uint8Array.prototype.slice.call(bytes)
 }
 
@@ -31,7 +34,7 @@ export function decode(bytes: Uint8Array, maxBytes: number, maxValues?: number):
 
 function unpack(bytes: Uint8Array): unknown {
   try {
-    // msgpackr attaches a DataView to its input, so pass a new view instead of the caller's array.
+    // msgpackr adds a DataView property to its input, so pass a new view to avoid modifying the caller's array.
     return packr.decode(bytes.subarray())
   } catch (cause) {
     throw new FleetError('corrupt', 'not valid msgpack', { cause })

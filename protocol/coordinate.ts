@@ -9,7 +9,7 @@ export interface Coordinate {
   readonly vector: readonly number[]
   /** The relative error of this coordinate's estimates: 0 is exact, and 1.5 means no measurements yet. */
   readonly error: number
-  /** An offset added to every estimate that involves this node (Lee et al., 2006). Within +-10. */
+  /** An offset added to every estimate that involves this node (Lee et al., 2006). Ranges from -10 to 10. */
   readonly adjustment: number
   /** The latency of the node's access link, which every path shares. 0 to 10. */
   readonly height: number
@@ -22,7 +22,10 @@ export const COORDINATE_ERROR_MAX = 1.5
 export const COORDINATE_SPAN = 10
 
 const FLOATS = COORDINATE_DIMENSIONS + 3
-/** The size of a packed coordinate: eleven big-endian 32-bit floats (44 bytes), precise to a nanosecond at 10 ms. */
+/**
+ * The size of a packed coordinate: eleven big-endian 32-bit floats (44 bytes). Such a float stores a value of 10 ms
+ * with nanosecond precision.
+ */
 export const COORDINATE_BYTES = 4 * FLOATS
 
 /** Encodes a coordinate for the wire: vector, height, error, adjustment. */
@@ -58,7 +61,10 @@ export function isSane({ vector, error, adjustment, height }: Coordinate): boole
   )
 }
 
-/** A coordinate field of a statement or frame. It stays packed, so that the signed bytes are the bytes sent. */
+/**
+ * A coordinate field of a statement or frame. Parsing does not unpack it, so that exactly the same bytes are signed and
+ * sent.
+ */
 export const packedCoordinate = z.custom<Uint8Array>(
   value => value instanceof Uint8Array && unpackCoordinate(value) !== undefined,
   `expected a network coordinate of ${COORDINATE_BYTES} bytes with every number in its range`,

@@ -31,8 +31,8 @@ const isReplacingSystem = ({ state, wholeHost }: NonNullable<HostFacts['layers']
   wholeHost === true && ['draining', 'starting', 'verifying', 'reverting'].includes(state)
 
 /**
- * Explains why a host is out of service, and how to fix that. Suggested commands use the node id if another of
- * `members`, such as a rebuilt host, has the same name.
+ * Explains why a host is out of service, and how to fix that. If another member has the same name, e.g. after the host
+ * was rebuilt, the suggested commands use the node id instead.
  */
 export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDiagnosis {
   const { id: node, name, status, permit, reclaimAfterMs } = host

@@ -9,7 +9,7 @@ import { counter, digest, label, nodeId, time } from './statements/fields.ts'
 
 const text = z.string().max(2048)
 
-/** The diagnostic data that is saved from a slot before it is replaced. */
+/** The diagnostic data that is saved from a slot before the slot is replaced. */
 export const evidenceSchema = z.object({
   format: z.literal('fleetd/evidence/1'),
   node: nodeId,
@@ -30,7 +30,10 @@ export const evidenceSchema = z.object({
   health: z.object({ health: z.string().max(32), reason: text }),
   /** The tail of the program's output. */
   log: z.string().max(64 * 1024),
-  /** How the slot differs from its image; null if not compared. `content` is a small changed file, in base64. */
+  /**
+   * How the slot differs from its image, or null if they were not compared. For a small changed file, `content` holds
+   * its contents in base64.
+   */
   drift: z
     .object({
       total: counter,
@@ -51,7 +54,7 @@ export const evidenceSchema = z.object({
 })
 export type Evidence = z.infer<typeof evidenceSchema>
 
-/** Encodes evidence for storage: JSON, named by its SHA-256. */
+/** Encodes evidence as JSON for storage. Also returns the SHA-256 digest that identifies it. */
 export function encodeEvidence(evidence: Evidence): { readonly digest: Digest; readonly bytes: Uint8Array } {
   const bytes = Buffer.from(JSON.stringify(evidence))
   return { digest: sha256(bytes), bytes }

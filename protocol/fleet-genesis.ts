@@ -10,7 +10,8 @@ import type { InviteToken } from './token.ts'
 const FIRST_INVITE_TTL_MS = 10 * 60_000
 
 /**
- * Creates a fleet: policy 1, with `first` as every group's initial voter, and the invite with which that node joins.
+ * Creates a fleet's first policy, which makes the node `first` the initial voter of every group. Returns the invite
+ * token that this node uses to join.
  */
 export function createFleetGenesis(operator: KeyPair, first: NodeId, now: Millis): InviteToken {
   const policy = sign(

@@ -4,7 +4,7 @@ import { FleetError } from './errors.ts'
 declare const brand: unique symbol
 type Brand<T, Name extends string> = T & { readonly [brand]: Name }
 
-/** A libp2p PeerId of an Ed25519 key in its base58btc text form (`12D3Koo...`). The identity of a node; a name is only a label. */
+/** A node's identity: the libp2p PeerId of its Ed25519 key, in base58btc (`12D3Koo...`). Node names are only labels. */
 export type NodeId = Brand<string, 'NodeId'>
 /** The digest of policy 1, a fleet's permanent id. 64 lower-case hex digits. */
 export type FleetId = Brand<string, 'FleetId'>
@@ -14,7 +14,7 @@ export type Digest = Brand<string, 'Digest'>
 export type PublicKey = Brand<string, 'PublicKey'>
 /** Milliseconds: either a Unix timestamp or a duration. */
 export type Millis = Brand<number, 'Millis'>
-/** How a node is reached: a multiaddr in text form, `/ip4/192.0.2.1/tcp/7946`. Without a trailing `/p2p/ID`. */
+/** A node's network address, as a multiaddr with no trailing `/p2p/ID`, e.g. `/ip4/192.0.2.1/tcp/7946`. */
 export type Address = Brand<string, 'Address'>
 
 export const millis = (value: number): Millis => value as Millis

@@ -30,7 +30,10 @@ export function encodeIndexDelta(index: readonly ChunkRef[], base: readonly Chun
   return Buffer.concat(pieces)
 }
 
-/** Rebuilds an index of `chunks` entries, which the caller must check against its manifest. Throws `corrupt`. */
+/**
+ * Applies a delta to `base` to rebuild an index with `chunks` entries. The caller must verify the result against the
+ * image's manifest. Throws `corrupt`.
+ */
 export function applyIndexDelta(delta: Uint8Array, base: readonly ChunkRef[], chunks: number): Uint8Array {
   const view = Buffer.from(delta.buffer, delta.byteOffset, delta.byteLength)
   const invalid = (): FleetError =>

@@ -8,7 +8,8 @@ const PATH = /^(\.{1,2}|~)\/|^\/[A-Za-z][a-z0-9._-]*\/|\.[a-z]{2,5}$/
 const SEED_LENGTH = 43
 
 /**
- * Returns the key file content in `value`, if any. Decodes base64, since some CI systems allow only one-line secrets.
+ * Returns the contents of a key file if `value` holds them, either directly or in base64. Base64 is accepted because
+ * some CI systems allow only one-line secrets.
  */
 export function keyContentOf(value: string): string | undefined {
   const decoded = BASE64.test(value) ? Buffer.from(value, 'base64').toString() : value

@@ -38,7 +38,7 @@ export function keyPairFromSeed(seed: Uint8Array): KeyPair {
   }
 }
 
-/** True when `signature` is by `key` over exactly `bytes`. Never throws. */
+/** Whether `signature` is a valid signature of `bytes` by `key`. Never throws. */
 export function verifySignature(key: PublicKey, bytes: Uint8Array, signature: Uint8Array): boolean {
   if (signature.byteLength !== 64) return false
   try {

@@ -144,8 +144,9 @@ export const LIMITS = {
   /** How far a signer's clock may be ahead of this host's before the statement is refused. */
   clockSkew: 5 * 60_000,
   /**
-   * How long a connection may stay open without presenting a certificate. When a whole fleet dials one small host, the
-   * concurrent handshakes slow each other down. With a shorter timeout, they would all fail and retry forever.
+   * How long a connection may stay open without presenting a certificate. The timeout is generous because handshakes
+   * are slow when a whole fleet dials one small host at once. With a shorter timeout, they would all fail and retry
+   * forever.
    */
   admission: 15_000,
   /**

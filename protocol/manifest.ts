@@ -13,7 +13,10 @@ import { digest, label, repository, tag } from './statements/fields.ts'
 
 const text = z.string().max(512)
 
-/** An image's origin. It holds only what was passed to the builder, so the digest is reproducible on any host. */
+/**
+ * An image's build provenance. It holds only values passed explicitly to the builder, so that the same build gives the
+ * same digest on any host.
+ */
 export const provenanceSchema = z.strictObject({
   configRevision: text.optional(),
   appRevision: text.optional(),
@@ -37,8 +40,8 @@ export const blobSchema = z.tuple([digest, z.number().int().nonnegative().max(Nu
  */
 export const manifestSchema = z.object({
   /**
-   * 2 for a release and 1 for any other image, so that old daemons reject a release instead of ignoring its run
-   * settings.
+   * The manifest format: 2 for a release and 1 for any other image. The separate number makes old daemons reject a
+   * release instead of ignoring its run settings.
    */
   format: z.literal([1, 2]),
   name: imageName,
@@ -61,7 +64,7 @@ export const manifestSchema = z.object({
   provenance: provenanceSchema,
   /** Images that have to be running before this one, as layer -> digest. */
   requires: z.record(label, digest),
-  /** A version that may not be skipped on the way to a newer one. */
+  /** If true, hosts may not skip this version when updating to a newer one. */
   barrier: z.boolean(),
   /** False if the image cannot be rolled back, e.g. because it migrates state. */
   reversible: z.boolean(),
@@ -84,7 +87,7 @@ export const ENDORSEMENT: StatementKind<Endorsement> = {
 const sorted = <T>(record: Readonly<Record<string, T>>): Record<string, T> =>
   Object.fromEntries(Object.entries(record).sort(([a], [b]) => (a < b ? -1 : 1)))
 
-/** A plain value with the keys of all its maps sorted, and undefined entries left out. */
+/** Returns a copy of a plain value, with the keys of every map sorted and undefined entries removed. */
 function canonical(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(canonical)
   if (typeof value !== 'object' || value === null) return value
@@ -119,7 +122,10 @@ export function encodeManifest(manifest: Manifest): Uint8Array {
   })
 }
 
-/** Limits on a manifest's maps, to bound validation time. Some applications have a thousand dependencies. */
+/**
+ * Limits on the number of entries in a manifest's maps, to bound validation time. The limit for `dependencies` is
+ * higher because some applications have a thousand.
+ */
 const MAX_ENTRIES = { labels: 256, requires: 256, dependencies: 2048 } as const
 
 function hasTooManyEntries(raw: unknown): boolean {
@@ -167,7 +173,10 @@ function laterFormat(raw: unknown): string | undefined {
   return isLater ? `manifest format ${format}` : undefined
 }
 
-/** An `oci` image must have distinct blobs that add up to its size. Other kinds must have none. */
+/**
+ * Whether a manifest's blob list is valid. An `oci` image must list distinct blobs whose sizes add up to the image's
+ * size. Other kinds must list no blobs.
+ */
 function hasItsBlobs({ kind, blobs, size }: Manifest): boolean {
   if (kind !== 'oci' || blobs === undefined) return kind !== 'oci' && blobs === undefined
   return (
@@ -176,7 +185,7 @@ function hasItsBlobs({ kind, blobs, size }: Manifest): boolean {
   )
 }
 
-/** One chunk of an image's content: SHA-256 and length, in order. */
+/** The SHA-256 and length of one chunk of an image. A chunk index lists these in content order. */
 export interface ChunkRef {
   readonly digest: Digest
   readonly length: number
@@ -185,7 +194,10 @@ export interface ChunkRef {
 /** The size of one entry in a chunk index. */
 export const INDEX_ENTRY_BYTES = 36
 
-/** Encodes a chunk index: a 32-byte digest and a 4-byte big-endian length per chunk. Its SHA-256 identifies it. */
+/**
+ * Encodes a chunk index: a 32-byte digest and a 4-byte big-endian length per chunk. An index is identified by the
+ * SHA-256 of this encoding.
+ */
 export function encodeIndex(refs: readonly ChunkRef[]): Uint8Array {
   const bytes = Buffer.alloc(refs.length * INDEX_ENTRY_BYTES)
   for (const [at, ref] of refs.entries()) {

@@ -13,8 +13,8 @@ const MAX_ENTRIES = 32 * 1024
 
 /**
  * Throws `corrupt` unless `bytes` are exactly one msgpack value made of nil, booleans, numbers, strings, binaries,
- * arrays and maps, within the depth and size limits. It scans only the tags, so that the decoder never sees an
- * extension type: msgpackr's extensions would compile record readers from untrusted bytes.
+ * arrays and maps, within the depth and size limits. This check scans the type tags without decoding anything. It keeps
+ * extension types away from msgpackr, which would compile record readers from their untrusted bytes.
  */
 export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
   if (plainLength(bytes, maxValues) !== bytes.byteLength) throw new FleetError('corrupt', 'message has trailing bytes')
@@ -39,7 +39,7 @@ export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
     return size === 1 ? view.getUint8(at - 1) : size === 2 ? view.getUint16(at - 2) : view.getUint32(at - 4)
   }
   const enter = (count: number): void => {
-    // Each value takes at least one byte, so a short message cannot claim a huge count.
+    // Each value takes at least one byte, so reject a count that exceeds the number of remaining bytes.
     if (count > bytes.byteLength - at) throw new FleetError('corrupt', 'message is truncated')
     if (count === 0) return
     values += count

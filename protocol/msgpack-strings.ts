@@ -1,5 +1,6 @@
-// Stands in for msgpackr-extract, the native module that a bundle cannot load. Without one, msgpackr decodes strings of
-// up to 64 bytes, such as node ids and digests, a byte at a time, which is slow until V8 has optimized the loop.
+// Replaces msgpackr-extract, a native module that bundled code cannot load. Without a replacement, msgpackr decodes
+// strings of up to 64 bytes (such as node ids and digests) one byte at a time, which is slow until V8 has optimized the
+// loop.
 
 const STR_8 = 0xd9
 

@@ -6,7 +6,7 @@ interface Named {
   readonly status: string
 }
 
-/** Whether a member still owns its name. `away` counts, because it is normal for an intermittent member. */
+/** Whether a member still owns its name. An `away` member does, because intermittent members are often away. */
 export const isLiving = ({ status }: Pick<Named, 'status'>): boolean =>
   status === 'alive' || status === 'suspect' || status === 'away'
 
@@ -19,8 +19,8 @@ export function withoutSuperseded<T extends Named>(members: readonly T[]): reado
 }
 
 /**
- * Finds members by name, id, or a prefix of either. An id matches whatever the member's status. If several members
- * share a name, running members are preferred, then those that are away, then the rest.
+ * Finds members by name, id, or a prefix of either. A match by id ignores the member's status. If several members share
+ * a name, running members are preferred, then those that are away, then the rest.
  */
 export function membersCalled<T extends Named & { readonly id: string }>(
   members: readonly T[],

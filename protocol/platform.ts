@@ -40,13 +40,16 @@ function normalized({ os, architecture, variant }: Platform): Platform {
   return { os: os.toLowerCase(), architecture: name, variant: variant || implied }
 }
 
-/** The platform of a host, from Node's `process.arch`. Node calls little-endian POWER ppc64. */
+/** Returns a host's platform, given Node's `process.arch`. Note that Node reports little-endian POWER as `ppc64`. */
 export function hostPlatform(arch: string, armVersion = '7'): Platform {
   const variant = arch === 'arm' ? `v${armVersion}` : undefined
   return normalized({ os: 'linux', architecture: arch === 'ppc64' ? 'ppc64le' : arch, variant })
 }
 
-/** Returns a variant's numeric level: 7 for `v7`, `7` or `armv7`. A processor runs images up to its own level. */
+/**
+ * Returns a variant's numeric level: 7 for `v7`, `7` or `armv7`. A processor can run images built for its own level or
+ * a lower one.
+ */
 const levelOf = ({ architecture, variant = '' }: Platform): number =>
   Number(/\d+(\.\d+)?/.exec(variant)?.[0] ?? DEFAULT_LEVELS.get(architecture) ?? 0)
 

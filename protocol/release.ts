@@ -10,8 +10,8 @@ import { secretName } from './statements/secret.ts'
 export const releaseSchema = z.strictObject({
   layer: label,
   /**
-   * The `run` section as its author wrote it. It is parsed only where it is run (`runSettingsOf`), so a host can store and
-   * pass on a release with settings that it does not know.
+   * The raw `run` section. Only hosts that run the release parse it (with `runSettingsOf`), so other hosts can store
+   * and forward a release even if they do not recognize its settings.
    */
   run: recordOf(z.string().max(64), z.unknown(), 64),
   /** The version of each secret that the program gets as an environment variable. */
@@ -23,7 +23,7 @@ export const releaseSchema = z.strictObject({
 })
 export type Release = z.infer<typeof releaseSchema>
 
-/** The versions of the empty releases that `undeploy` rolls out. No other release may have them. */
+/** The version names reserved for the empty releases that `undeploy` rolls out. */
 export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } as const
 
 /** Whether a `name:version` label identifies one of the empty releases that `undeploy` rolls out. */

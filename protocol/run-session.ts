@@ -13,8 +13,9 @@ import { bytes } from './statements/fields.ts'
 import { runResultSchema } from './statements/run.ts'
 
 /**
- * The session's TLS options. TLS 1.3 with a public pre-shared key is a plain Diffie-Hellman exchange and needs no
- * certificate. Each end signs the TLS exporter value, so a man in the middle cannot forward the signatures.
+ * The session's TLS options. The pre-shared key is not secret: it turns TLS 1.3 into an unauthenticated Diffie-Hellman
+ * exchange that needs no certificate. Each end then authenticates by signing the connection's TLS exporter value, so a
+ * man in the middle cannot reuse the signatures.
  */
 export const RUN_TLS = {
   minVersion: 'TLSv1.3',

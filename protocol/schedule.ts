@@ -60,7 +60,7 @@ export function isTimeZone(timeZone: string): boolean {
   }
 }
 
-/** Validates a cron expression. Returns an error message, or undefined if it is valid. */
+/** Returns an error message for an invalid cron expression, or undefined for a valid one. */
 export function scheduleProblem(schedule: string): string | undefined {
   const expected = 'expected a cron expression such as "0 3 * * *" or @daily'
   // Reject colons, because the cron library would parse the text as a single date.

@@ -12,8 +12,8 @@ export type CheckedValue<T> =
   | { readonly success: false; readonly issue: ValidationIssue }
 
 /**
- * Validates an untrusted value and never throws. zod itself can throw: given a map in place of a list, it compares the
- * map's `length` with a number, which fails for `{ length: { toString: 1 } }`.
+ * Validates an untrusted value and never throws, even where zod does. For example, given a map in place of a list, zod
+ * compares the map's `length` with a number, which throws for `{ length: { toString: 1 } }`.
  */
 export function check<T>(
   schema: z.ZodType<T>,

@@ -18,7 +18,10 @@ export function shortNames(refs: readonly Pick<ChunkRef, 'digest'>[], from = 0, 
   return names
 }
 
-/** Resolves each prefix to a known chunk, or undefined. Memory use depends on `names`, not on `known`. */
+/**
+ * Resolves each digest prefix in `names` to a chunk in `known`, or to undefined if none matches. Memory use grows with
+ * the size of `names` only.
+ */
 export function chunksNamed(names: Uint8Array, known: Iterable<ChunkRef>): (ChunkRef | undefined)[] {
   const view = Buffer.from(names.buffer, names.byteOffset, names.byteLength)
   const keys = Array.from({ length: Math.floor(names.byteLength / SHORT_NAME_BYTES) }, (_, at) =>

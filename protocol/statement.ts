@@ -14,7 +14,10 @@ export interface StatementKind<T> {
   readonly schema: z.ZodType<T>
   /** The largest envelope accepted, in bytes. */
   readonly maxBytes: number
-  /** Converts a body to the signed form that older fleetd versions can read. `schema` converts it back. */
+  /**
+   * Converts a body, before signing, to a wire format that older fleetd versions can read. Parsing with `schema`
+   * reverses the conversion.
+   */
   toWire?(body: T): unknown
   /** The subject and advice of the `too-large` error. Set it if user input can exceed `maxBytes`. */
   readonly tooLarge?: { readonly subject: string; readonly remedy: string }
@@ -138,7 +141,7 @@ const MAX_ENVELOPE = 64
  * statement that only a newer fleetd understands.
  */
 export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint8Array): Statement<T> {
-  // Copy the input: the body's byte strings are views, and the caller may reuse its buffer.
+  // Copy the input, because the decoded byte strings point into it and the caller may reuse the buffer.
   const own = bytes.byteLength > kind.maxBytes ? bytes : new Uint8Array(bytes)
   const envelope = check(envelopeSchema, decode(own, kind.maxBytes, MAX_ENVELOPE))
   if (!envelope.success) throw new FleetError('corrupt', `${kind.domain}: not a signed envelope`)

@@ -12,7 +12,10 @@ export const INSTALLED_SYSTEM = '0'.repeat(64) as Digest
 export const shortNameOf = (image: Digest): string =>
   image === INSTALLED_SYSTEM ? 'the installed system' : image.slice(0, 12)
 
-/** Whether a layer is empty. A system layer never is: without an image, it runs the host's original system. */
+/**
+ * Whether a layer runs nothing. Always false for a system layer, which runs the host's original operating system if it
+ * has no image.
+ */
 export const runsNothing = ({ digest, wholeHost }: Pick<LayerStatus, 'digest' | 'wholeHost'>): boolean =>
   digest === null && wholeHost !== true
 

@@ -4,7 +4,7 @@ import { FleetError } from './errors.ts'
 export const MAX_TOKEN_FILE_BYTES = 1_024
 const MAX_TOKEN_BYTES = 512
 
-/** The syntax of a bearer token (RFC 6750, 2.1). Sixteen random characters are too many to guess. */
+/** The syntax of a bearer token (RFC 6750, 2.1). The minimum length of 16 makes a random token infeasible to guess. */
 const BEARER = /^[A-Za-z0-9._~+/-]{16,512}={0,2}$/
 
 export interface TokenFile {

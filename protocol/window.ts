@@ -67,7 +67,8 @@ export function windowsAt(windows: readonly MaintenanceWindow[], now: Millis): W
       if (began !== undefined && began <= now) closes = Math.max(closes ?? 0, began + window.duration)
       else if (began !== undefined) opens = Math.min(opens ?? began, began)
     } catch {
-      // The window was valid when signed. If this host does not know its zone, fail safe and treat it as closed.
+      // The window was valid when signed, but this host may not know its time zone. To be safe, treat the window as
+      // closed.
     }
   }
   if (closes !== undefined) return { open: true, closes: millis(closes) }

@@ -62,7 +62,7 @@ export async function fleetd({ seed, receivers }: Hosts): Promise<Fleetd> {
       return (await daemon.json<{ digest: string }>('--timeout', '120s', ...args)).digest
     }
   const storeBoth = async (store: Store, before: string, after: string) => {
-    // Remove the images of earlier measurements. The receiver would reuse their chunks and transfer fewer bytes.
+    // Remove the images of earlier measurements. Otherwise the receiver would reuse their chunks and fetch fewer bytes.
     const { images } = await receiver.json<{ images: { digest: string }[] }>('image', 'list')
     for (const { digest } of images) await onReceiver('image', 'rm', digest)
     const name = `image${made++}`

@@ -14,7 +14,7 @@ const TICKS_PER_SECOND = 100
 
 export interface Timing {
   readonly seconds: number
-  /** The duration of each consecutive phase. They add up to `seconds`. */
+  /** The duration of each phase of the deploy. The durations add up to `seconds`. */
   readonly phases: Readonly<Record<string, number>>
   /** The CPU time of each process, including its exited children. */
   readonly cpuSeconds: Readonly<Record<'fleetctl' | 'first daemon' | 'second daemon', number>>
@@ -25,7 +25,10 @@ export interface Pair {
   configure(run: object): void
   /** Deploys the sandbox's `tree` directory, and resolves when the second host runs the release. */
   deploy(): Promise<Timing>
-  /** Times `deploy --dry-run`, in seconds. It builds the image with a separate cache and skips the upload. */
+  /**
+   * Returns the duration of `deploy --dry-run` in seconds. The dry run builds the image with a separate cache and skips
+   * the upload.
+   */
   build(): Promise<number>
   peakMb(): Record<string, number>
   /** Returns the number of times that either daemon has listed a member as suspect or failed. */

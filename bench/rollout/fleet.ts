@@ -51,7 +51,7 @@ export async function rollByFleetd(box: Sandbox, { count, budget, minHealthy }: 
     )
     if (code !== 0) throw new Error(`the rollout ended with ${code}: ${stderr}`)
   }
-  // Roll out v1 before the other hosts join. They then install it on joining, without waiting for permits.
+  // Roll out v1 before the other hosts join, so that they install v1 as they join, without waiting for permits.
   await roll('v1', '--min-healthy', '100ms')
   const daemons = [first]
   for (let from = 1; from < count; from += AT_ONCE) {

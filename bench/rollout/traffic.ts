@@ -11,8 +11,8 @@ import { type Figure, median } from '../report.ts'
  */
 const GOSSIP_COPIES = 4
 /**
- * Message sizes of real daemons: a ledger announcement without its delta, and a delta-encoded health report including
- * the audit log head.
+ * Message sizes taken from real daemons. The ledger announcement's size excludes the ledger delta. The health report is
+ * delta-encoded and includes the audit log head.
  */
 const ANNOUNCEMENT_BYTES = 420
 const REPORT_BYTES = 600

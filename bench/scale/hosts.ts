@@ -82,7 +82,7 @@ export class MockHost {
     return sign(VITALS, this.#token.fleet, wallClock(), body, [this.key])
   }
 
-  /** Signs a suspicion that is backdated, so that the receiver marks its subject as failed immediately. */
+  /** Signs a backdated suspicion, so that the receiver immediately marks the suspected node as failed. */
   suspicionOf({ body: { node, epoch, seq } }: Statement<NodeRecord>): Statement<Suspicion> {
     const since = millis(wallClock() - FAILED_FOR_MS)
     return sign(SUSPICION, this.#token.fleet, since, { subject: node, epoch, seq, evidence: 'refused', since }, [

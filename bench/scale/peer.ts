@@ -58,7 +58,10 @@ export async function startMockPeer({ fleet, hosts, running, daemon }: MockPeerI
   const addressOf = (host: MockHost): Address => (host === self ? network.addresses()[0]! : sink.address)
   const send = (peer: NodeId, frame: Frame): void => void network.send(peer, encodeFrame(frame))
 
-  /** Refutes suspicions of live mock hosts. They answer no probes, so the daemon would otherwise mark them failed. */
+  /**
+   * Refutes suspicions of live mock hosts. Mock hosts answer no probes, so the daemon would otherwise mark them as
+   * failed.
+   */
   function refute(message: Uint8Array): void {
     const [kind, bytes] = decodeGossip(message)
     const host = kind === 'suspicion' ? byNode.get(open(SUSPICION, fleet, bytes).body.subject) : undefined
@@ -137,7 +140,10 @@ function withWholeMembers(frames: readonly Frame[]): Frame[] {
   return lists.map((items, at) => ({ type: 'items', items, last: at === lists.length - 1 }))
 }
 
-/** Starts a server that accepts connections and never answers. All mock hosts but the peer advertise its address. */
+/**
+ * Starts a server that accepts connections and never answers. Every mock host except the peer advertises this server's
+ * address.
+ */
 async function startSink(): Promise<{ readonly address: Address; close(): void }> {
   const sockets = new Set<Socket>()
   const server = createServer(socket => {

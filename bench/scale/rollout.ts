@@ -40,8 +40,8 @@ interface Holder {
 }
 
 /**
- * Updates the mock hosts with the budget fully used: permits are only released once new requests are refused. Returns
- * the peak number of permits held.
+ * Updates the mock hosts and returns the peak number of permits held. To use the whole budget, hosts release their
+ * permits only after the daemon starts refusing new permit requests.
  */
 export async function updateHosts(init: RolloutInit): Promise<number> {
   const { peer, hosts, from, to, limitMs } = init
@@ -82,7 +82,7 @@ async function propose(
   { peer, daemon }: RolloutInit,
   action: LedgerAction,
 ): Promise<Exclude<ProposerOutcome, { type: 'no-quorum' }>> {
-  // Retry, because the daemon periodically closes the connection: the mock peer is not one of its probe neighbours.
+  // Retry on failure. The mock peer is not a probe neighbour, so the daemon periodically closes their connection.
   for (const signal = AbortSignal.timeout(PROPOSE_TIMEOUT_MS); ; await sleep(RETRY_MS)) {
     const outcome = await peer.network
       .request(daemon, PROPOSE_SERVICE, encodeProposal(GROUP, action), { signal })

@@ -19,7 +19,7 @@ export interface SerfClient {
 const BARE: ReadonlySet<string> = new Set(['handshake', 'auth', 'event', 'monitor', 'stream', 'leave', 'tags'])
 /** The timeout for an expected log line, in milliseconds. */
 const LOGGED_WITHIN = 180_000
-/** The RPC timeout, in milliseconds. A paused agent does not answer, so callers retry later. */
+/** The RPC timeout, in milliseconds. A request to a paused agent times out, and the caller retries later. */
 const PATIENCE = 10_000
 
 export async function connectSerf(host: string, key: string): Promise<SerfClient> {

@@ -52,8 +52,9 @@ interface Seat {
 }
 
 /**
- * Adds static ARP entries between all hosts. All namespaces share one kernel neighbour table, limited to 1,024 dynamic
- * entries (gc_thresh3 in arp(7)). A 50-agent run needs 2,550, and would lose packets for seconds at a time.
+ * Adds static ARP entries between all hosts. All namespaces share one kernel neighbour table, which holds at most 1,024
+ * dynamic entries (gc_thresh3 in arp(7)). A 50-agent run needs 2,550 entries, so without static ones it would lose
+ * packets for seconds at a time.
  */
 function acquaint(seats: readonly Seat[]): void {
   const neighbours = seats.map(({ host, address }) => {

@@ -115,8 +115,9 @@ export const http: Contender = {
 }
 
 /**
- * A baseline for the capacity of the emulated links. Every host already has the file and sends it to the next host,
- * which discards it. This produces the traffic of a perfect swarm, without encryption, verification or storage.
+ * A baseline that measures the capacity of the emulated links. Every host starts with the file and sends a copy to the
+ * next host, which discards the data. The traffic equals that of a perfect swarm, but nothing is encrypted, verified or
+ * stored.
  */
 export const links: Contender = {
   name: 'links',
@@ -137,7 +138,7 @@ function curl({ host }: Node, url: string, to: string): Promise<unknown> {
   return run(program!, args, LONG)
 }
 
-/** Starts serve.ts on a host. It acts as both the BitTorrent tracker and the HTTP file server. */
+/** Starts serve.ts on a host, as both the BitTorrent tracker and the HTTP file server. */
 function serve({ host }: Node, file: string): ChildProcess {
   const [program, ...args] = [
     ...host.within,

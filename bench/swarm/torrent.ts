@@ -4,7 +4,7 @@ import { stat } from 'node:fs/promises'
 import { basename } from 'node:path'
 import bencode from 'bencode'
 
-/** The piece size in bytes. Torrent tools typically choose it for a file as large as the benchmark's. */
+/** The piece size in bytes. Torrent tools typically choose this size for a file as large as the benchmark's. */
 const PIECE = 256 * 1024
 
 /** Builds the .torrent metainfo for one file (BEP 3). */

@@ -71,8 +71,9 @@ function assertBuiltFor(platform: string, { engine, architecture }: LocalImage, 
 }
 
 /**
- * Derives an image tag from the app and the build flags. The tag protects the image and its build cache from pruning,
- * so an unchanged build gives the same image. Builds with different flags get different tags and can run concurrently.
+ * Derives an image tag from the app and the build flags. Tagging protects the image and its build cache from pruning,
+ * so rebuilding unchanged sources gives the same image. Builds with different flags get different tags, so they can run
+ * concurrently.
  */
 function tagOf(app: string, flags: readonly string[]): string {
   const name = ['fleetctl', ...(app.toLowerCase().match(/[a-z0-9]+/g) ?? [])].join('-')

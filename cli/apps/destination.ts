@@ -43,7 +43,10 @@ async function impliedGroup(context: Context, file: DeployFile, groups: string[]
   return file.environment === undefined ? (await findApp(context, file.layer, undefined))?.group : undefined
 }
 
-/** Throws if the group belongs to another environment, so that a missing or wrong --env cannot misconfigure it. */
+/**
+ * Throws if the group belongs to another environment. Otherwise a missing or wrong --env would deploy the wrong
+ * settings to that group.
+ */
 function assertNotOfAnotherEnvironment(file: DeployFile, group: string): void {
   const owner = file.others.find(other => other.group === group && other.layer === file.layer)
   if (owner === undefined || group === file.group) return

@@ -29,7 +29,10 @@ export async function rolloutToSupersede(
   return hasEnded(status) || endsByItself || (phase === 'paused' && cause?.code !== 'stalled') ? undefined : generation
 }
 
-/** Aborts the earlier rollout, unless it has just ended. Its hosts then update directly to the image of `plan`. */
+/**
+ * Aborts the earlier rollout if it has not ended in the meantime. That rollout's hosts then update directly to the
+ * image of `plan`.
+ */
 export async function supersede(context: Context, signer: Signer, plan: Plan, generation: number): Promise<void> {
   const order = { group: plan.group, generation, verb: 'abort', reason: `superseded by ${plan.version}` } as const
   try {

@@ -87,7 +87,8 @@ function expand(text: string, variables: Stage['variables']): string {
       use: (name, value) => value ?? `$${name}`,
     })
   } catch {
-    // Keep the text unexpanded. The image builder supports more operators than this parser, and reports real errors.
+    // Keep the text unexpanded: it may use an operator that this parser lacks. If the text is really invalid, the image
+    // builder will report it.
     return text
   }
 }

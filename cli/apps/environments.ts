@@ -106,7 +106,7 @@ function removalProblem(base: unknown, path: Path): string | undefined {
   return `null removes an inherited key, but the file has no ${path.join('.')} to remove; ${remedy}`
 }
 
-/** Reports an empty override of an existing key. It is ambiguous: it could mean to keep or to remove the base value. */
+/** Reports an empty override of an existing key, because the user could mean to keep or to remove the base value. */
 const emptyKeyProblem = (base: unknown, path: Path): string | undefined =>
   valueAt(base, path) == null
     ? undefined
@@ -140,9 +140,9 @@ const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Findin
   ) ?? problem
 
 /**
- * Validates every variant and returns the parsed results, or throws `bad-input` with all problems. The base variant may
- * omit required keys that the environments supply, unless it is the `chosen` variant. An incomplete base variant has no
- * entry in the results.
+ * Validates every variant and returns the parsed results, or throws `bad-input` with all problems. If the base variant
+ * is not the `chosen` one, it may omit required keys that the environments supply. Such an incomplete base variant is
+ * left out of the results.
  */
 export function checkVariants<S extends z.ZodType, V extends Variant>(
   yaml: YamlFile,

@@ -22,7 +22,10 @@ import { isUnderWay, rollOut } from './roll-out.ts'
 /** The settings that only the group's voters can enforce. */
 const SHARED = ['strategy', 'canary', 'waves', 'soak', 'maxUnavailable', 'maxPerZone', 'orderBy'] as const
 
-/** Throws if the bundle cannot be exported. Called before deploying, so that the failure changes nothing. */
+/**
+ * Throws if the bundle cannot be exported. Called before deploying, so that the command fails before it has changed
+ * anything.
+ */
 export async function assertExportable(
   context: Context,
   { authority, key }: Signer,
@@ -49,8 +52,8 @@ export async function assertExportable(
 }
 
 /**
- * Chooses the rollout options for `--export`. Unless the hosts must share an unavailability budget, it selects local
- * coordination, so that online devices and the bundle can use the same plan.
+ * Chooses the rollout options for `--export`. Selects local coordination unless the hosts must share an unavailability
+ * budget. With local coordination, the bundle can carry the same plan that the online devices follow.
  */
 export function paceForExport(
   asked: RolloutStartOptions,

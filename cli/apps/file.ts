@@ -96,7 +96,7 @@ export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'lay
   readonly others: readonly Destination[]
   /** True if the environment overrides settings but inherits both the group and the app name. */
   readonly inheritsDestination: boolean
-  /** `run` as it goes into the manifest: without defaults, and without the names of secrets. */
+  /** The `run` section as stored in the manifest: without defaults, and without the names of secrets. */
   readonly written: Record<string, unknown>
   /** Warnings about values that may be interpreted differently than the author intended. */
   readonly warnings: readonly string[]
@@ -106,7 +106,10 @@ export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'lay
   assertRunnable(isContainer: boolean): void
 }
 
-/** Finds the deploy file in a directory, or returns undefined. If `place` is not a directory, returns it unchanged. */
+/**
+ * Returns the path of the deploy file in the directory `place`, or undefined if there is none. If `place` is not a
+ * directory, returns `place` itself.
+ */
 export async function findDeployFile(place: string): Promise<string | undefined> {
   const info = await stat(place).catch(() => undefined)
   if (info?.isDirectory() !== true) return place
@@ -137,8 +140,8 @@ export async function readDeployFile(place: string, environment?: string): Promi
   const file = results.get(chosen)!
   const [base, ...environments] = variants as [Resolved, ...Resolved[]]
   const parsed = Object.fromEntries(environments.map(each => [each.environment, results.get(each)]))
-  // Check run settings only for variants with the same source. Other sources are not opened, so it is unknown whether
-  // they are containers.
+  // Check run settings only for variants that share the chosen variant's source. The check needs to know whether the
+  // source is a container, and the other sources are not opened.
   const ofSameSource = [...results]
     .filter(([variant, { source }]) => variant === chosen || (variant !== base && source === file.source))
     .map(([variant, { run }]) => ({
@@ -226,7 +229,7 @@ export async function readDestinations(
   return { path, chosen: destinationOf(chosen), all: variants.map(destinationOf) }
 }
 
-/** Returns the group set in ./deploy.yaml. If `app` is given, the file must be for that app. */
+/** Returns the group set in ./deploy.yaml. Returns undefined if `app` is given and the file is for a different app. */
 export async function deployFileGroup(app?: string): Promise<string | undefined> {
   if ((await findDeployFile('.')) === undefined) return undefined
   // A mistake in the file must not prevent inspecting an app or rolling it back.

@@ -2,7 +2,7 @@ import type { AppView, Call, Result } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 
-/** Fetches the apps. Throws `refused` if the route is missing, which means that the daemon predates apps. */
+/** Fetches the list of apps. Throws `refused` if the daemon is too old to support apps and so lacks the API route. */
 export const readApps = ({ client }: Context, query: Call<'GET /v1/apps'>['query']): Promise<Result<'GET /v1/apps'>> =>
   client.call('GET /v1/apps', { query }).catch((error: unknown) => {
     if (!(error instanceof FleetError) || error.code !== 'not-found') throw error
@@ -48,8 +48,8 @@ export const groupOfApp = async (context: Context, app: string, given: string | 
   (await requireApp(context, app, given)).group
 
 /**
- * Returns the release that the app's next plan will replace. A locally coordinated rollout that still waits for devices
- * counts as done, because starting the next plan completes it.
+ * Returns the release that the app's next plan will replace. A locally coordinated rollout that is still waiting for
+ * devices is treated as complete, because the ledger completes such a rollout when the next plan starts.
  */
 export const settledTarget = ({ rollout, target }: AppView): AppView['target'] =>
   rollout?.local === true && ['rolling', 'soaking'].includes(rollout.phase) ? rollout.image : target

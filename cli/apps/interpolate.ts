@@ -119,7 +119,10 @@ class Scope {
     return parts
   }
 
-  /** Replaces the references to `run.env`. A variable's reference to itself means the value that it inherits. */
+  /**
+   * Expands the references to `run.env` variables. A variable that refers to itself, as in `PATH: $PATH:/x`, means the
+   * value inherited from the environment.
+   */
   resolve(text: string, within: readonly string[] = []): Part[] {
     const parts = settings.parseTemplate(text)
     if (parts === undefined)
@@ -130,8 +133,8 @@ class Scope {
   private lookUp(reference: settings.Reference, within: readonly string[]): Part[] {
     const { name, fallback } = reference
     if (isOfHost(name) || this.isSecret(name) || name === within.at(-1)) return [reference]
-    // Keep an unknown variable used in `run.env`, since the app may inherit it from the host. In other settings, use
-    // the reference's default, if any.
+    // Inside `run.env`, keep a reference to an unknown variable, since the app may inherit that variable from the host.
+    // In other settings, use the reference's default, if any.
     if (!this.env.has(name)) return [within.length === 0 ? (fallback ?? reference) : reference]
     const parts = this.variable(name, within)
     return parts.length === 0 && fallback !== undefined ? [fallback] : parts
@@ -156,7 +159,10 @@ function isPlain(parts: readonly Part[]): boolean {
   )
 }
 
-/** Renders a value outside `run.env`. Rejects secrets, because such values appear in process lists and messages. */
+/**
+ * Renders a setting outside `run.env`. Rejects references to secrets, because these settings are visible in process
+ * lists and messages.
+ */
 function withoutTemplate(parts: readonly Part[], path: Path, scope: Scope): string | number {
   const text = plainText(parts)
   if (isPlain(parts)) return path.at(-1) === 'port' && /^\d+$/.test(text) ? Number(text) : text

@@ -74,7 +74,10 @@ export async function placementToSend(
   return placement
 }
 
-/** Lists the hosts that run the app but are not in `placed`. Dry runs need this, as they get no draft plan. */
+/**
+ * Lists the hosts that run the app but are not in `placed`. Used by dry runs, which have no draft plan to take this
+ * list from.
+ */
 export const hostsThatStop = ({ hosts }: AppView, placed: readonly Host[]): string[] =>
   hosts
     .filter(({ node, digest }) => digest !== null && !placed.some(host => host.node === node))

@@ -72,5 +72,5 @@ export function listed(names: readonly string[]): string {
   return names.length > MAX_NAMES ? `${shown} and ${names.length - MAX_NAMES} more` : shown
 }
 
-/** Prints a warning. Unlike a hint, it is also printed without a terminal, such as in CI logs. */
+/** Prints a warning. Unlike hints, warnings are printed even when there is no terminal, as in CI. */
 export const warn = (context: Context, text: string): void => printWarnings(context, [plain(text)])

@@ -18,7 +18,10 @@ export const digestOf = (manifest: Manifest): Digest => sha256(encodeManifest(ma
 
 export const labelOf = ({ name, version }: Manifest): string => `${name}:${version}`
 
-/** Builds a release's manifest. `version` defaults to a hash of the other fields, so it is reproducible. */
+/**
+ * Builds a release's manifest. The default `version` is a hash of the other fields, so the same input always gives the
+ * same manifest.
+ */
 export function releaseManifest(
   name: string,
   version: string | undefined,

@@ -97,7 +97,10 @@ function endingOf(app: string, status: RolloutStatusView): string {
   return phase === 'paused' ? 'is paused' : phase === 'aborted' ? 'was aborted' : 'was rolled back'
 }
 
-/** Describes the health of the release that a rollback restored. Never rejects, so it cannot alter the exit code. */
+/**
+ * Describes the health of the release that a rollback restored. Never rejects, so that a failed lookup does not change
+ * the command's exit code.
+ */
 async function healthOf(
   context: Context,
   name: string,

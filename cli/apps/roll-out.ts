@@ -57,7 +57,10 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
 export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<AppView['rollout']> =>
   rollout !== null && rollout.phase !== 'rolled-back' && rollout.phase !== 'aborted'
 
-/** Reuses the budget and timings of the app's last deploy, for commands without a deploy file. Flags override them. */
+/**
+ * Returns rollout options for commands that read no deploy file: the budget and timings of the app's last deploy,
+ * overridden by any flags.
+ */
 export function paceOf(
   { pace, hosts }: Pick<AppView, 'pace'> & { readonly hosts: readonly unknown[] },
   flags: RolloutStartOptions,

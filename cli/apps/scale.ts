@@ -51,7 +51,7 @@ export async function scale(
   )
   if (signer === undefined) return 0
   context.hint(`The next deploy applies deploy.yaml again; to keep ${amount}, set placement.replicas there.`)
-  // Cap max-unavailable by the new host count. Later rollouts reuse the limit, so it must leave one replica serving.
+  // Cap max-unavailable so that one replica keeps serving at the new host count. Later rollouts reuse this limit.
   const options = paceOf({ pace: app.pace, hosts }, flags)
   return rollOut(context, signer, {
     action: 'scaling',

@@ -16,7 +16,10 @@ export async function warnOfSharedServices(context: Context, group: string, name
   }
 }
 
-/** Lists the groups that offer a service. Returns none for a deployer key, which may not list services. */
+/**
+ * Lists the groups that offer a service. Returns an empty list if the user has a deployer key, which is not allowed to
+ * list services.
+ */
 async function groupsOffering({ client }: Context, service: string): Promise<string[]> {
   try {
     const { services } = await client.call('GET /v1/services', { query: { service } })

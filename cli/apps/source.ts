@@ -24,7 +24,10 @@ import { DEPLOY_SCHEMA } from './schema-name.ts'
 /** The `source` prefix for an image that is already in the fleet, such as one pushed to the fleet's registry. */
 const IN_FLEET = 'fleet://'
 
-/** Matches a container image name. Requires a tag, a digest or `localhost/`, so a missing directory does not match. */
+/**
+ * Matches a container image name. The name must have a tag, a digest or a `localhost/` prefix, so that the path of a
+ * missing directory is not mistaken for an image.
+ */
 const IMAGE_NAME = /^(?=localhost\/|.*:[^/]+$)[a-z0-9][\w.:/@-]*$/
 
 const isInFleet = (source: string): boolean => source.startsWith(IN_FLEET)

@@ -8,7 +8,10 @@ type Image = NonNullable<AppView['target']>
 
 const FORWARD_PHASES: readonly string[] = ['canary', 'rolling', 'soaking', 'paused']
 
-/** Returns the release being rolled out. The API only reports it as `target` once the rollout is done. */
+/**
+ * Returns the release being rolled out. The app's `target` cannot be used, because it changes only when the rollout is
+ * done.
+ */
 const incoming = ({ rollout }: AppView): Image | undefined =>
   rollout !== null && FORWARD_PHASES.includes(rollout.phase) ? rollout.image : undefined
 

@@ -19,7 +19,7 @@ export async function warnIfUnchecked(context: Context, { path, run }: DeployFil
     const blobs = measured.parts.flatMap(part => ('blob' in part ? [part.blob] : []))
     if (await hasHealthcheck(blobs[0]!, blobs)) return
   }
-  // A fleet:// image is not downloaded to this machine, so it is unknown whether it has a HEALTHCHECK.
+  // fleetctl does not download a fleet:// image, and so cannot tell whether the image has a HEALTHCHECK.
   const unless = mayBringOne && 'stored' in measured ? ', unless its image has a HEALTHCHECK' : ''
   warn(context, `${path} has no run.checks, so the release counts as healthy as long as it keeps running${unless}`)
 }

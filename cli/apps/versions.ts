@@ -46,7 +46,10 @@ const readableManifest = (context: Context, digest: Digest): Promise<Manifest | 
     return undefined
   })
 
-/** Throws `conflict` if reusing the version would make `rollback --to` ambiguous. Changed secret values are allowed. */
+/**
+ * Throws `conflict` if reusing the version name would make `rollback --to` ambiguous. A release that differs only in
+ * its secret values may reuse the name.
+ */
 export function assertVersionFree({ manifest, group }: Candidate, namesakes: readonly Namesake[]): void {
   const same = namesakes.find(({ digest }) => digest === digestOf(manifest))
   if (same?.isOwn === true) return

@@ -18,7 +18,7 @@ const MAX_CANDIDATES = 500
 
 /**
  * `fleetctl __complete WORD...` prints the completions of the last word, one per line (see scripts.ts). If no daemon
- * answers, names from the daemon are silently omitted, so that no error garbles the prompt.
+ * answers, the completions that need one are silently omitted, so that no error garbles the prompt.
  */
 export async function complete(line: readonly string[], terminal: Terminal, interrupted: AbortSignal): Promise<number> {
   const program = createProgram(VERSION, line, async () => undefined)

@@ -1,8 +1,8 @@
 import type { Context } from '../context.ts'
 
 /**
- * Each script passes the words up to the cursor to `fleetctl __complete`, and offers the `WORD<tab>DESCRIPTION` lines
- * that it prints. A `:files` line asks the shell to complete file names itself.
+ * Each script passes the words up to the cursor to `fleetctl __complete`, and offers the resulting
+ * `WORD<tab>DESCRIPTION` lines as completions. A `:files` line asks the shell to complete file names itself.
  */
 const BASH = `# bash completion of fleetctl; load it with: source <(fleetctl completion bash)
 _fleetctl() {

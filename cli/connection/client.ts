@@ -19,9 +19,15 @@ export interface ApiClient {
   call<N extends PlainName>(name: N, ...input: CallArgs<N>): Promise<Result<N>>
   /** Resolves with the stream's result. Throws `unavailable` if the daemon stops first. */
   stream<N extends FiniteName>(name: N, input: Call<N>, onUpdate: (update: Update<N>) => void): Promise<Result<N>>
-  /** Yields a stream's updates until the caller stops reading or the daemon ends it. Throws once `until` aborts. */
+  /**
+   * Yields a stream's updates until the caller stops reading or the daemon ends the stream. Throws if the `until`
+   * signal is aborted.
+   */
   updates<N extends StreamName>(name: N, input: Call<N>, until?: AbortSignal): AsyncGenerator<Update<N>>
-  /** Downloads `size` bytes. Reading throws `unavailable` if the daemon sends fewer. */
+  /**
+   * Starts a download and returns its `size` and content. Reading the content throws `unavailable` if the daemon sends
+   * fewer than `size` bytes.
+   */
   download<N extends DownloadName>(
     name: N,
     input: Call<N>,

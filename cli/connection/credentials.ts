@@ -18,7 +18,10 @@ export async function readToken(path: string): Promise<string> {
   return bearerIn({ path, mode, text: bytes === undefined ? '' : decodeText(bytes) }, API)
 }
 
-/** Normalizes `AB:CD...` or `sha256:abcd...` to upper-case hex. Undefined if it is not a SHA-256 fingerprint. */
+/**
+ * Normalizes a SHA-256 fingerprint (`AB:CD...` or `sha256:abcd...`) to upper-case hex. Returns undefined for any other
+ * text.
+ */
 export function plainFingerprint(text: string): string | undefined {
   const digits = text
     .replace(/^sha-?256[:=]/i, '')

@@ -9,7 +9,10 @@ export interface TlsTarget {
   readonly port: number
   /** The address as the user gave it, for messages. */
   readonly address: string
-  /** The expected certificate's SHA-256, from `plainFingerprint`. If undefined, the host's trusted CAs are used. */
+  /**
+   * The expected SHA-256 fingerprint of the daemon's certificate, as normalized by `plainFingerprint`. If undefined,
+   * the certificate is verified against this machine's trusted CAs.
+   */
   readonly fingerprint: string | undefined
 }
 

@@ -14,7 +14,7 @@ import { gatherVoters } from './voters.ts'
 /** The maximum number of ledgers read at once. It is limited because each read contacts several members. */
 const MAX_CONCURRENT_LEDGER_READS = 8
 
-/** Fetches everything that the checks need from the daemon. Throws if it does not answer. */
+/** Queries the daemon for everything that the checks need. Throws if the daemon does not answer. */
 export async function gather(context: Context): Promise<Facts> {
   const { client } = context
   const info = await client.call('GET /v1/info')

@@ -3,8 +3,8 @@ import { span as inWords, plural, size } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
 /**
- * The clock skew thresholds for a warning and for a problem. Small skew is harmless, but a statement dated over five
- * minutes ahead is refused (LIMITS.clockSkew), and expiry times and maintenance windows need accurate clocks.
+ * The clock skew thresholds for a warning and for a problem. A small skew is harmless. A large one shifts expiry times
+ * and maintenance windows, and nodes refuse any statement dated more than five minutes ahead (LIMITS.clockSkew).
  */
 const CLOCK_SKEW_MS = { warning: 5_000, problem: 60_000 }
 

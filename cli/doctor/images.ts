@@ -6,7 +6,10 @@ import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import type { Check, Finding } from './types.ts'
 
-/** The maximum number of fetching hosts to query per layer. Hosts that fetch the same image give the same answer. */
+/**
+ * The maximum number of hosts per layer that are asked about their image fetch. A few are enough, because hosts that
+ * fetch the same image give the same answer.
+ */
 const ASKED_PER_LAYER = 2
 const MAX_ASKED = 16
 
@@ -36,8 +39,8 @@ export async function gatherFetches(
 export const HOLDERS: Check = {
   name: 'holders',
   inspect({ rollouts, fetches = [], info }) {
-    // Deduplicate findings by remedy, not by image name: most hosts name an image by its version, but hosts without its
-    // manifest use its digest.
+    // Deduplicate findings by remedy, because one image can appear under two names. Most hosts report the image's
+    // version, but hosts that lack the manifest report the digest.
     const found = new Map<string, Finding>()
     const inRollouts = rollouts.flatMap(({ cause, reason, missingImage }) =>
       cause === undefined ? missingImagesInText(reason) : (missingImage ?? []),

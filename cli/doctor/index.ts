@@ -1,5 +1,5 @@
-// `fleetctl doctor`, loaded on demand. facts.ts queries the daemon, diagnose.ts finds problems and their fixes without
-// any I/O, and this file prints them.
+// `fleetctl doctor`, loaded on demand. facts.ts queries the daemon, diagnose.ts derives problems and fixes from those
+// facts without any I/O, and this file prints the results.
 import { EXIT_CODE, FleetError, toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { block, unbroken } from '../output/fit.ts'
@@ -12,7 +12,10 @@ import type { Finding } from './types.ts'
 /** Aligns continuation lines with the text after the severity label ("problem" plus two spaces). */
 const INDENT = ' '.repeat(9)
 
-/** Exits with 1 if there is a problem, and with 0 otherwise, even with warnings. Errors keep their own exit codes. */
+/**
+ * Runs the checks. Returns exit code 1 if any finds a problem, and 0 otherwise, even with warnings. If the command
+ * itself fails, the error determines the exit code.
+ */
 export async function run(context: Context): Promise<number> {
   const checked = await gather(context).then(diagnose, (error: unknown) => {
     const failed = toFleetError(error)

@@ -59,8 +59,8 @@ function sharedNames({ members }: Facts): Finding[] {
 }
 
 /**
- * Lists one permit for each host that holds any. Uses both rollouts and ledgers, because a rollout only lists its own
- * app's permits and a ledger may be unreadable.
+ * Lists one permit for each host that holds any. Combines rollouts and ledgers because either can be incomplete: a
+ * rollout lists only its own app's permits, and a ledger may be unreadable.
  */
 export function permitsOf({ rollouts, ledgers }: Facts): (PermitView & { readonly group: string })[] {
   const all = [...rollouts, ...ledgers.flatMap(({ ledger }) => ledger ?? [])].flatMap(({ group, permits }) =>
@@ -69,7 +69,7 @@ export function permitsOf({ rollouts, ledgers }: Facts): (PermitView & { readonl
   return [...new Map(all).values()]
 }
 
-/** Explains why a host that is down or written off is out of service. The host need not be in the member list. */
+/** Diagnoses a host that is down or written off. The host need not be in the member list. */
 export function diagnoseMember(
   facts: Facts,
   { id, name, group }: Pick<MemberView, 'id' | 'name' | 'group'>,
@@ -102,7 +102,7 @@ function oldIdentities({ info, members }: Facts): Finding[] {
     }))
 }
 
-/** Returns a finding if members recently refused to admit this node and it has no peer connection. */
+/** Returns a finding if this node has no peer connections and members recently refused to admit it. */
 export function lockedOut({ info, members, checkup: { at, links, refusal } }: Facts): Finding | undefined {
   if (refusal === undefined || links > 0 || at - refusal.at > REFUSAL_STALE_MS) return undefined
   const { cause, remedy } = describeRejection(refusal)

@@ -1,7 +1,10 @@
 import { isReachable } from '../../protocol/member-status.ts'
 import { type Check, type Facts, names } from './types.ts'
 
-/** Lists the services that several groups offer. This is harmless if clients include the group in the DNS name. */
+/**
+ * Lists the services that several groups offer. Sharing a service name is harmless if clients include the group in the
+ * DNS name.
+ */
 function sharedServices({ members }: Facts): string[] {
   const groups = new Map<string, Set<string>>()
   for (const { group, services } of members.filter(isReachable))

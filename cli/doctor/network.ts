@@ -7,8 +7,9 @@ import { diagnoseMember, IDENTITY, lockedOut } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names, offlineReport } from './types.ts'
 
 /**
- * Returns the peers that are expected to answer. Skips suspect peers, which are left to the failure detector, and
- * intermittent devices that did not answer, which stay listed as alive for two minutes after going offline.
+ * Returns the peers that are expected to answer. Skips suspect peers, because the failure detector handles them. Also
+ * skips intermittent devices that did not answer, because a device is still listed as alive for two minutes after going
+ * offline.
  */
 function alivePeers({ checkup, members }: Facts): PeerCheck[] {
   const devices = new Set(members.filter(member => member.class === 'intermittent').map(({ id }) => id))

@@ -25,7 +25,7 @@ export function gatherReleases(
   )
 }
 
-/** Lists the deployed apps, each with the reasons why any of its hosts refuse its release. */
+/** Lists the deployed apps. Each entry includes the hosts that refuse the app's release, with their reasons. */
 async function readReleases(context: Context, members: readonly MemberView[]): Promise<ReleaseFact[]> {
   const { client } = context
   const answer = await client.call('GET /v1/apps', { query: {} }).catch(unlessNotFound)

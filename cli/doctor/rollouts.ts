@@ -13,7 +13,10 @@ import { QUORUM } from './voters.ts'
 const appAmong = (all: readonly RolloutStatusView[], { group, app }: RolloutStatusView): string | undefined =>
   all.some(other => other.group === group && other.app !== app) ? app : undefined
 
-/** Reports a paused or blocked rollout. Suggests fixing any blocking hosts first, since resuming cannot bypass them. */
+/**
+ * Reports a paused or blocked rollout. If hosts are blocking the rollout, suggests fixing them first, because resuming
+ * would not unblock it.
+ */
 function stopped(status: RolloutStatusView, { rollouts, info }: Facts): Finding[] {
   const { group, generation, phase, blocked, remedy } = status
   if (phase !== 'paused' && blocked === undefined) return []

@@ -45,7 +45,9 @@ export interface Facts {
   readonly sharedUsersError?: string
   /** Why `releases` could not be read. */
   readonly releasesError?: string
-  /** A comparison of the images that members run with their target images, or the error from reading it. */
+  /**
+   * Each member's running images compared with its target images, or the error if the comparison could not be fetched.
+   */
   readonly targets?: Divergence | { readonly error: string }
 }
 
@@ -74,11 +76,13 @@ export type LedgerFact =
 
 /** A problem and its fix. The field names are part of the JSON output. */
 export interface Finding {
-  /** `problem`: something is broken, or will fail when needed. `warning`: it works but needs attention. */
+  /**
+   * `problem`: something is broken, or will fail when needed. `warning`: nothing is broken, but attention is needed.
+   */
   readonly severity: 'problem' | 'warning'
   /** What is wrong and why, in one sentence. */
   readonly what: string
-  /** How to fix it. */
+  /** How to fix the problem. */
   readonly mend: string
   /** The name of the host on which to execute `run`. */
   readonly on: string

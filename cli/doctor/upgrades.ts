@@ -38,8 +38,8 @@ export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
 }
 
 /**
- * Reports a version mismatch between fleetctl and the daemon. The remedy depends on whether the daemon came from
- * `fleetctl upgrade`, because installing a package does not replace such a daemon.
+ * Reports a version mismatch between fleetctl and the daemon. The remedy differs if the daemon was installed by
+ * `fleetctl upgrade`, because installing an OS package does not replace such a daemon.
  */
 export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] {
   if (fleetctl === info.version) return []

@@ -1,4 +1,4 @@
-// User events, queries and the daemon's live log. This index has their commands, and is loaded on demand.
+// The commands for user events, queries and the daemon's live log, loaded on demand.
 
 import type { EventView, LogLevel, MonitorItem } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
@@ -54,7 +54,7 @@ interface EventsOptions {
 const MAX_PAYLOAD_CHARS = 120
 /** Column widths. A longer name shifts the rest of its line and is never truncated. */
 const EVENT_WIDTHS = { count: 8, time: 20, name: 16 }
-/** In a narrower terminal, each payload is printed below its event. */
+/** The minimum terminal width for printing a payload beside its event. On narrower terminals the payload goes below. */
 const MIN_WIDE_COLUMNS = 120
 
 export async function events(context: Context, options: EventsOptions): Promise<undefined> {
@@ -134,7 +134,7 @@ interface QueryOptions {
   readonly timeout?: number
 }
 
-/** Returns the query timeout to send. The daemon treats 0 as its default, so an explicit 0 causes a warning. */
+/** Returns the query timeout to send. Warns about `--timeout 0`, because the daemon reads 0 as "use the default". */
 function timeoutOf(context: Context, timeout: number | undefined): number {
   if (timeout === 0) printWarnings(context, ['--timeout 0 is ignored; the query uses the default timeout'])
   return timeout ?? 0

@@ -163,7 +163,10 @@ async function addAll(job: Job, candidates: readonly Candidate[]): Promise<numbe
   return 0
 }
 
-/** Throws if creating a fleet may be a mistake. For example, an unreachable host may belong to the intended fleet. */
+/**
+ * Throws if creating a new fleet may be a mistake. For example, one of the hosts is unreachable, and may already belong
+ * to the fleet that the user meant to extend.
+ */
 function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
   const saved = Object.keys(readContexts(job.context.terminal.env).contexts)
   if (saved.length > 0 && job.options.newFleet === undefined)
@@ -220,7 +223,8 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
       `the host's existing data directory belongs to fleet ${short(info.fleet)}; run the command again to use that fleet`,
     )
   if (fleet !== undefined) assertFits(info, fleet, job.labels, name)
-  // Enable the DNS resolver before the host joins, so that its first containers use it. Skip existing members.
+  // Enable the DNS resolver before the host joins, so that even the first containers on the host use the resolver.
+  // Existing members are left unchanged.
   if (info.fleet === null && job.options.resolver !== false) await enableResolver(job.context, host)
   return name === undefined || info.name === name ? info : host.rename(name)
 }

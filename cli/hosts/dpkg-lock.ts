@@ -8,8 +8,9 @@ const LOCKED_LINE = new RegExp(`${LOCKED} (.{1,80})$`)
 
 /**
  * Defines the shell function `dpkg_when_free SECONDS ARGUMENT...`, which retries dpkg while another process holds
- * dpkg's lock. It prints the lock's holder to descriptor 3 every second. If fleetctl has disconnected, that write fails
- * and ends the script. The lock error is detected by its text, because dpkg exits with 2 for every fatal error.
+ * dpkg's lock. While waiting, the function prints the lock holder to file descriptor 3 every second. If fleetctl has
+ * disconnected, that write fails and ends the script. The lock error is recognized by its message, because dpkg exits
+ * with 2 for every fatal error.
  */
 export const DPKG_WHEN_FREE = `
 dpkg_when_free() {

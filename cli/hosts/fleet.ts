@@ -63,7 +63,10 @@ export async function resumedFleet(
   )
 }
 
-/** Returns the fleet that the command line selects, or undefined if it selects none. Throws if it is unreachable. */
+/**
+ * Returns the fleet selected by the command line, or undefined if none is selected. Throws if the selected fleet is
+ * unreachable.
+ */
 export async function selectedFleet(context: Context, hosts: readonly Surveyed[]): Promise<Fleet | undefined> {
   const { selection } = context
   const expected = selection.source === 'address' ? undefined : selection.context?.fleet
@@ -89,7 +92,8 @@ async function fleetAt(
     selection.source === 'named' || selection.source === 'current' ? `context ${selection.context!.name}` : ''
   const { fleet } = await client.call('GET /v1/info').catch((thrown: unknown) => {
     const { code, message, detail } = toFleetError(thrown)
-    // Treat the default local socket as "no fleet selected" if its daemon is stopped or the user cannot access it.
+    // If the daemon on the default local socket is stopped or inaccessible to the user, act as if no fleet was
+    // selected.
     if (selection.source === 'local' && (detail.stopped === true || detail.forbidden === true)) return { fleet: null }
     throw new FleetError(
       code,

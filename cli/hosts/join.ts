@@ -56,7 +56,10 @@ export async function isAlive({ client }: Fleet, node: string): Promise<boolean>
   return members.some(({ id, status }) => id === node && status === 'alive')
 }
 
-/** Joins a host to the fleet. Its one-time invite is sent over the API, to keep it out of files and command lines. */
+/**
+ * Joins a host to the fleet with a one-time invite. The invite is sent over the API, so that it never appears in a file
+ * or on a command line.
+ */
 export async function join(
   context: Context,
   { host, node }: { host: Host; node: string },

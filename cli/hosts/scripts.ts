@@ -23,8 +23,8 @@ echo ${READY} "$(dpkg --print-architecture)" "$membership" "$version"
 exec cat >/dev/null`
 
 /**
- * Runs the script $1 as root, with the remaining arguments. Its output goes to standard error, which is shown on
- * failure. Progress written to descriptor 3 reaches fleetctl immediately.
+ * Runs the script $1 as root, with the remaining arguments. The script's output goes to standard error, which fleetctl
+ * shows only on failure. To report progress immediately, the script can write to file descriptor 3.
  */
 export const RUN_AS_ROOT = `${AS_ROOT}
 script=$1
@@ -32,8 +32,8 @@ shift
 as_root sh -ec "exec 3>&1 >&2; PATH=\\$PATH:/usr/sbin:/sbin; $script" fleetctl "$@"`
 
 /**
- * Installs a package of $1 bytes from standard input, unless its version equals $2, the installed version. Waits up to
- * $3 seconds for dpkg's lock.
+ * Reads a package of $1 bytes from standard input and installs it. $2 is the installed version; a package of that
+ * version is skipped. Waits up to $3 seconds for dpkg's lock.
  */
 export const INSTALL = `${DPKG_WHEN_FREE}
 file=$(mktemp "\${TMPDIR:-/var/tmp}/fleetd-XXXXXX")
@@ -52,7 +52,10 @@ const startOrExplain = (verb: string): string =>
 
 export const START = startOrExplain('start')
 
-/** Sets the node name to $1 in a systemd drop-in. Editing fleetd.yaml would stop dpkg from upgrading that file. */
+/**
+ * Sets the node name to $1. Uses a systemd drop-in instead of fleetd.yaml, because dpkg stops upgrading a configuration
+ * file once it has been edited.
+ */
 export const RENAME = `
 dir=/etc/systemd/system/fleetd.service.d
 mkdir -p "$dir"

@@ -110,7 +110,7 @@ async function ambiguityOf({ client }: Context, { digest, name, version }: Built
   ]
 }
 
-/** Resolves image references to digests, which is how a manifest names the images that it requires. */
+/** Resolves image references to digests, because a manifest lists its required images by digest. */
 async function digestsOf(
   { client }: Context,
   named: Readonly<Record<string, string>>,

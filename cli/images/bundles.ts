@@ -29,8 +29,8 @@ async function requestBundle({ client }: Context, ref: string, options: ImageExp
 }
 
 /**
- * Exports an image as a bundle. Writes to a temporary file and renames it once it is complete and synced. An output of
- * `-` means standard output.
+ * Exports an image as a bundle. The bundle is written to a temporary file, synced, and then renamed to `output`. If
+ * `output` is `-`, the bundle goes to standard output.
  */
 export async function imageExport(context: Context, ref: string, options: ImageExportOptions): Promise<undefined> {
   const { output } = options
@@ -74,7 +74,7 @@ export async function imageExport(context: Context, ref: string, options: ImageE
 /** Syncs the directory entry, because the user may unplug the USB drive as soon as the command returns. */
 async function syncDirectory(file: string): Promise<void> {
   const folder = await open(dirname(file))
-  // Some file systems on USB drives cannot sync a directory. The file itself is already synced.
+  // Ignore a failure: some file systems on USB drives cannot sync a directory, and the file itself is already synced.
   await folder.sync().catch(() => undefined)
   await folder.close()
 }

@@ -22,7 +22,7 @@ interface Options {
 const DEFAULT_COPIES = 3
 const POLL_MS = 500
 
-/** Signs an order for a number of replicas of an image, and waits until they are complete. */
+/** Signs an order that sets an image's replica count, and waits until the replicas are complete. */
 export async function imageReplicate(
   context: Context,
   ref: string,
@@ -39,7 +39,8 @@ export async function imageReplicate(
     )
   const { digest, name, version, orderedAt } = await client.call('GET /v1/images/:ref/copies', { params: { ref } })
   const body = checked(copiesOrderSchema, { image: digest, name, version, copies })
-  // The latest timestamp wins, so date this order after the previous one, even if that one is dated in the future.
+  // The order with the latest timestamp wins. Make the new timestamp later than the previous order's, even if that
+  // timestamp is in the future.
   const at = Math.max(Date.now(), orderedAt + 1) as Millis
   const order = sign(COPIES_ORDER, authority.fleet, at, body, [signer])
   const params = { ref: digest }

@@ -17,7 +17,9 @@ export async function imageSign(context: Context, reference: string): Promise<un
   return
 }
 
-/** Returns a function that signs an image on the daemon. Throws `refused` unless the caller's key is a publisher's. */
+/**
+ * Returns a function that signs an image stored on the daemon. Throws `refused` unless the user has a publisher key.
+ */
 export async function endorserOf(context: Context): Promise<(image: Digest) => Promise<void>> {
   const { fleet, policy } = await readAuthority(context)
   const publisher = await loadKey(context)

@@ -14,8 +14,8 @@ export interface FlagUse {
 }
 
 /**
- * Warns about rounded, repeated and non-UTF-8 flag values. The warnings show only durations and the KEY of KEY=VALUE,
- * because other values may be secrets.
+ * Returns warnings about rounded, repeated and non-UTF-8 flag values. A value may be a secret, so the warnings quote
+ * only durations and the KEY of KEY=VALUE.
  */
 export function flagWarnings(uses: readonly FlagUse[], argv: readonly string[]): string[] {
   const found = new Set<string>()

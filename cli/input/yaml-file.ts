@@ -111,7 +111,7 @@ function lossesIn(given: unknown, result: unknown, path: PropertyKey[]): Finding
       const text = `${key} is given more than once; only the last value is used`
       return item === `${key}=${result[key]}` ? [] : [{ path: [...path, at], text }]
     })
-  // A single mapping is accepted in place of a one-item list, so compare it with that item.
+  // The schema accepts a single mapping in place of a one-item list, so compare the mapping with the list's only item.
   if (isRecord(given) && Array.isArray(result)) return lossesIn(given, result[0], path)
   if (!(isRecord(given) || Array.isArray(given)) || typeof result !== 'object' || result === null) return []
   return Object.entries(given).flatMap(([key, item]) =>

@@ -13,8 +13,8 @@ export async function findNode({ client }: Context, text: string): Promise<Membe
 }
 
 /**
- * Like `findNode`, but throws if several members share the name instead of picking the live one. Irreversible commands
- * use it, because they often target the old identity of a rebuilt host.
+ * Like `findNode`, but if several members share the name, throws instead of picking the live one. Used by irreversible
+ * commands, where the user often means the old, dead identity of a rebuilt host.
  */
 export async function findNodeStrictly({ client }: Context, text: string): Promise<MemberView> {
   const { members } = await client.call('GET /v1/members')
@@ -36,7 +36,7 @@ function theOnly(matching: readonly MemberView[], text: string): MemberView {
   return found
 }
 
-/** Returns `group`, or this daemon's own group if it is undefined. */
+/** Returns `group` if given, or else the connected daemon's group. */
 export async function groupOr(context: Context, group: string | undefined): Promise<string> {
   return group ?? (await context.client.call('GET /v1/info')).group
 }

@@ -27,14 +27,14 @@ interface Verb {
   readonly act: MarkOrder['act']
   /** Whether the node has completed the order. Throws if the order has failed. */
   isOver(context: Context, kept: DriftReportView, member: MemberView): boolean | Promise<boolean>
-  /** Messages that follow the node's name: `begun` is printed with --detach, and `over` on completion. */
+  /** The messages printed after the node's name: `begun` with --detach, and `over` on completion. */
   readonly begun: string
   over(name: string): string
   /** Returns warnings to print on completion. */
   warnings?(context: Context, member: MemberView): Promise<string[]>
 }
 
-/** Builds an action that sends the order and follows it until it completes. */
+/** Builds an action that sends the order and follows the node's progress until the order is complete. */
 const command =
   (verb: Verb) =>
   async (context: Context, node: string, { reason = '', detach }: Options): Promise<undefined> => {
@@ -98,7 +98,8 @@ export const drain = command({
   isOver(_context, { name, drain, drainFailure }) {
     if (drain !== null && drain.failure === '' && drain.act !== 'return' && drain.act !== 'release')
       return drain.act === 'stay'
-    // The drain failed or was cancelled. The node may already have returned to service since the last poll.
+    // The drain failed or was cancelled. `drain` is null if the node has already returned to service since the last
+    // poll.
     const why = drainFailure === '' ? 'the host was undrained before the drain finished' : drainFailure
     throw new FleetError('conflict', `${name} stays in service: ${why}`)
   },

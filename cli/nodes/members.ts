@@ -191,11 +191,14 @@ const readProc = (pid: number, file: string): string => {
     return ''
   }
 }
-/** Whether `pid` is a local fleetd. The pid of a remote or containerized daemon may belong to another process here. */
+/**
+ * Whether `pid` is a fleetd process on this machine. A remote or containerized daemon reports a pid that may belong to
+ * an unrelated local process.
+ */
 const isFleetd = (pid: number): boolean => readProc(pid, 'cmdline').includes('fleetd')
 /**
- * Whether fleetctl can wait for the daemon to exit. It cannot if the daemon is the main process of fleetctl's
- * container, because the daemon's exit would kill fleetctl.
+ * Whether fleetctl can wait for the daemon to exit. False if the daemon is the main process of the container that
+ * fleetctl runs in, because the daemon's exit would kill fleetctl.
  */
 function canWaitFor(pid: number): boolean {
   const parent = /\) \S (\d+) /.exec(readProc(pid, 'stat'))?.[1]

@@ -17,7 +17,7 @@ import { findNode } from './find.ts'
 
 type Request = Pick<MarkOrder, 'act' | 'layer' | 'reason'> & { readonly ttl?: number }
 
-/** Signs an order for one node and sends it there through the daemon. */
+/** Signs an order for one node, and asks the connected daemon to deliver the order to that node. */
 export async function sendNodeOrder(
   context: Context,
   member: Pick<MemberView, 'id'>,

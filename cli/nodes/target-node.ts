@@ -10,9 +10,9 @@ export interface TargetNode {
 }
 
 /**
- * Finds the node to revoke or write off. Name prefixes are not accepted, for safety. A node that is no longer a listed
- * member is found by its full id, or by its name if it holds a permit. Such a node's group is taken from its permit,
- * and defaults to this daemon's group. Throws the same errors as `findNode`.
+ * Finds the node to revoke or write off. For safety, name prefixes are not accepted. A node that is no longer in the
+ * member list can be given by full id, or by name if it holds a permit. Such a node's group is taken from the permit;
+ * without a permit, the connected daemon's group is assumed. Throws the same errors as `findNode`.
  */
 export async function findTargetNode(context: Context, text: string): Promise<TargetNode> {
   try {

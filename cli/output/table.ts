@@ -21,7 +21,7 @@ export interface TableColumn<T> {
 }
 
 const GAP = '  '
-/** The last column is wrapped in place only if it gets at least this width. */
+/** The minimum width that the last column needs to wrap its text. With less room, the column moves below the row. */
 const MIN_WRAP_COLUMNS = 32
 const DETAIL_INDENT = ' '.repeat(6)
 const EMPTY_CELL = '-'
@@ -36,9 +36,9 @@ export function tableFor<T>(context: Context, columns: readonly TableColumn<T>[]
 }
 
 /**
- * Formats aligned columns, two spaces apart. If the table is wider than `width`, the last column is wrapped if it has
- * room; otherwise the columns that do not fit are printed below each row, with their names. Without `width`, every row
- * is one line, for scripts.
+ * Formats aligned columns, two spaces apart. In a table wider than `width`, the last column's text is wrapped. If too
+ * little room is left for that, the columns that do not fit are printed below each row, with their names. Without
+ * `width`, every row is one line, for scripts.
  */
 export function table<T>(columns: readonly TableColumn<T>[], rows: readonly T[], paint: Paint, width?: number): string {
   const cells = rows.map(row =>

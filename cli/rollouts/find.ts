@@ -26,7 +26,10 @@ export async function findRollout(context: Context, ref: RolloutRef): Promise<Ro
   return status
 }
 
-/** Finds the rollout that an order such as pause applies to. Throws `bad-input` if --app is needed to choose one. */
+/**
+ * Finds the rollout that an order such as pause applies to. Throws `bad-input` if several apps have rollouts and --app
+ * was not given.
+ */
 export async function rolloutToOrder(context: Context, ref: RolloutRef): Promise<RolloutStatusView> {
   const status = await findRollout(context, ref)
   if (status.generation === 0) throw new FleetError('conflict', noRolloutYet(ref))

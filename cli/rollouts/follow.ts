@@ -18,7 +18,10 @@ const ROLLED_BACK = 3
 /** The exit code for each final phase of a followed rollout. */
 const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': ROLLED_BACK }
 
-/** How long to keep reconnecting. A daemon that upgrades itself is down for seconds while its rollout continues. */
+/**
+ * How long to keep trying to reconnect. During a self-upgrade, the daemon is down for several seconds while the rollout
+ * continues.
+ */
 const RECONNECT_FOR_MS = 60_000
 const RETRY_MS = 500
 
@@ -49,8 +52,8 @@ export interface Report extends View {
   /** Reports the rollout's outcome. `code` is the command's exit code. */
   conclude(status: RolloutStatusView, code: number, failures: readonly Failure[]): Promise<void> | void
   /**
-   * Reports that only offline devices remain to be updated. If a report has this method, the command calls it and exits
-   * instead of waiting, because the devices may be away for weeks.
+   * Reports that only offline devices remain to be updated. If this method is defined, the command calls it and exits
+   * instead of waiting for the devices, which may be away for weeks.
    */
   leave?(status: RolloutStatusView, devices: readonly string[], failures: readonly Failure[]): void
 }
@@ -79,7 +82,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
   const quorum = context.json ? undefined : watchQuorum(context, followed.group, report.note, ended.signal)
   const showPreDeploy = context.json ? undefined : followPreDeploy(context, report.note)
   let { generation, app } = followed
-  /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
+  /** The time at which the status stream disconnected. Undefined while connected, even if no updates arrive. */
   let lostAt: number | undefined
 
   /** Follows the status stream and returns the outcome, or undefined if the stream ends before the rollout does. */

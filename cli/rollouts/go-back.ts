@@ -1,5 +1,5 @@
-// Implements `rollback` and `rollout undo`. Reversing a rollout takes a signed undo order. Going back to any other
-// image takes a new plan. Undoing a "repeat" also takes a new plan. A repeat is a rollout of the image that the layer
+// Implements `rollback` and `rollout undo`. Normally a signed undo order reverses the rollout. A new plan is needed
+// instead to go back to any other image, or to undo a "repeat". A repeat is a rollout of the image that the layer
 // already had, such as a rerun, a later `--select` stage or a restart.
 
 import { type AppView, FleetError, type RolloutStatusView, toFleetError } from '../../protocol/index.ts'
@@ -20,9 +20,12 @@ export type Prepared = RolloutStartOptions & Pick<PlanScope, 'hosts'>
 interface ToImage extends RolloutRef {
   readonly app: string
   readonly to: Image
-  /** The current image. If set, the plan is a rollback, which also restores each host's local settings for `to`. */
+  /**
+   * The current image. If set, the plan is a rollback, so each host also restores its local settings for the image
+   * `to`.
+   */
   readonly from?: Image
-  /** The rollout being undone, if it repeated the current image. It is aborted if it is still in progress. */
+  /** The rollout being undone, set only if it is a repeat of the current image. An unfinished repeat is aborted. */
   readonly repeat?: RolloutStatusView | undefined
   /** Called after the rollback has passed its checks. Returns the plan settings for the given number of hosts. */
   prepare(hosts: number): Promise<Prepared> | Prepared
@@ -75,7 +78,8 @@ async function assertAllowed(
   const query = { layer: app, image: to.digest, select: [] }
   const draft = await client.call('GET /v1/rollouts/:group/draft', { params: { group }, query })
   if (from.digest !== to.digest && force !== true) {
-    // Check whether the image is reversible, using the rollout history or else its manifest. Both may be unavailable.
+    // Look up whether the current image is reversible, in the rollout history or else in the image's manifest. If
+    // neither is available, assume that it is.
     const known =
       draft.lineage.find(({ image }) => image === from.digest) ??
       (await client.call('GET /v1/manifests/:digest', { params: { digest: from.digest } }).catch(error => {

@@ -11,7 +11,9 @@ const POLL_MS = 500
 const SLOW_POLL_MS = 250
 const PAUSE_FACTOR = 8
 const MAX_PAUSE_MS = 15_000
-/** How long a host must stay in one stage before the reason is printed, and the minimum time between such lines. */
+/**
+ * How long a host must stay in one stage before an explanation is printed. Also the minimum time between explanations.
+ */
 const EXPLAIN_AFTER_MS = 10_000
 
 /** The interval between "still ..." lines in brief output, for a host that stays in a stage other than `waiting`. */
@@ -70,8 +72,8 @@ interface Seen {
 }
 
 /**
- * Creates the reporter of host stages. Once the rollout is waiting only for offline devices, it calls `onOffline` with
- * their names.
+ * Creates the reporter of host stages. The reporter calls `onOffline` with the devices' names once the rollout is
+ * waiting only for offline devices.
  */
 export function watchHostStages(
   { client }: Context,
@@ -98,7 +100,10 @@ export function watchHostStages(
     return performance.now() - busyAt > EXPLAIN_AFTER_MS ? `waiting: ${reason}` : undefined
   }
 
-  /** Reports the first exit of a host's program. Omits the output if another host's identical output was quoted. */
+  /**
+   * Reports the first exit of a host's program. Omits the program's output if the same output was already printed for
+   * another host.
+   */
   function reportFirstExit({ node, name, firstExit }: RolloutHost): void {
     if (firstExit === undefined || exits.has(node)) return
     const { reason, output } = firstExit
@@ -116,7 +121,7 @@ export function watchHostStages(
       print(plain(`${name}: ${text}`))
     }
     const current = steps.at(-1)
-    // A host that retries after the same problem repeats its stages, so do not print them again.
+    // A host that retries after hitting the same problem goes through the same stages. Do not print those stages again.
     const isRetrying = problem !== null && problem === last.detail
     for (const { seq, stage } of steps) {
       if (seq <= last.seq || isRetrying) continue

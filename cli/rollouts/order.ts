@@ -71,7 +71,8 @@ export async function saveOrder(
 
 async function signOrder(context: Context, order: OrderRequest, signer: Signer | undefined): Promise<Statement<Order>> {
   const { key: operator, authority } = signer ?? (await signerOf(context))
-  // Deployers may sign rollout orders without being operators. The daemon checks that the app is theirs.
+  // A deployer may sign rollout orders without being an operator. The daemon checks that the deployer's grant covers
+  // the app.
   if (grantsOf(authority.policy, [operator.publicKey]).length === 0 || isNodeVerb(order.verb))
     assertOperator(authority, operator.publicKey, context.keyFile)
   const generation = order.generation ?? (await readRollout(context, order)).generation

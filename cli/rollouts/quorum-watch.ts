@@ -23,7 +23,10 @@ type QuorumState = 'quorum' | 'rebooting' | 'slow' | 'lost'
 const missingVoters = ({ voters }: GroupVoters): GroupVoters['voters'] =>
   voters.filter(({ problem }) => problem !== null)
 
-/** Classifies a missing quorum. It is `rebooting` if the rollout is rebooting all missing voters and none is overdue. */
+/**
+ * Classifies the state of the quorum. Returns `rebooting` if every missing voter is being rebooted by the rollout and
+ * none is overdue.
+ */
 function stateOf(lost: GroupVoters | undefined, permits: RolloutStatusView['permits']): QuorumState {
   if (lost === undefined) return 'quorum'
   const rebooting = permits.filter(({ rebootBy = 0 }) => Date.now() < rebootBy).map(({ node }) => node)

@@ -45,8 +45,8 @@ export function quorumError(lost: GroupVoters): FleetError {
 }
 
 /**
- * Waits for a read of a group's ledger while checking its voters. Throws `no-quorum`, with the remedy, if the group has
- * lost its quorum and this host has no local ledger to show.
+ * Waits for the ledger read `read`, and checks the group's voters in the meantime. Throws `no-quorum`, with the remedy,
+ * if the group has lost its quorum and this host has no local ledger to show.
  */
 export function unlessQuorumLost<T>(context: Context, group: string, read: Promise<T>): Promise<T> {
   const checked = lostQuorums(context, group).then(([lost]) => {

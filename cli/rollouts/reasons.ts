@@ -18,8 +18,8 @@ export function delayOf(status: RolloutStatusView): string {
 }
 
 /**
- * Lists the other commands for a paused rollout, besides the remedy in `reasonsOf`. Daemons on 0.1 and 0.2 do not
- * report them, so resume, undo and abort are all offered.
+ * Lists the commands that a paused rollout accepts, other than the remedy in `reasonsOf`. Daemons on 0.1 and 0.2 do not
+ * report this list, so it defaults to resume, undo and abort.
  */
 export const alternativesOf = (status: Orders): readonly Remedy[] =>
   status.alternatives ?? (['resume', 'undo', 'abort'] as const).map(verb => orderRemedy(verb, status))

@@ -15,7 +15,9 @@ export interface SpareCopyOptions {
   readonly copy?: boolean
 }
 
-/** Copies the plan's image to a second member. A failure only warns, because one copy is usually enough. */
+/**
+ * Copies the plan's image to a second member. On failure, only prints a warning, because one copy is usually enough.
+ */
 export async function ensureSpareCopy(context: Context, plan: Plan, options: SpareCopyOptions): Promise<void> {
   if (options.copy === false) return
   const warn = (why: string): void =>

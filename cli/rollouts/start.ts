@@ -73,15 +73,15 @@ const risksOf = ({ policy }: Authority, { plan, draft }: Drafted): string[] => [
     : []),
 ]
 
-/** Prints a plan's adjusted settings and risks. The `rollout` commands call it before signing. */
+/** Prints a plan's risks and any settings that were adjusted. Called by the `rollout` commands before signing. */
 export function hintAtRisks(context: Context, authority: Authority, drafted: Drafted): void {
   printWarnings(context, drafted.adjusted)
   for (const risk of risksOf(authority, drafted)) context.hint(`Warning: ${risk}.`)
 }
 
 /**
- * Warns about adjusted settings, and about hosts that are down, written off or may skip a barrier. Commands such as
- * `deploy` call it before signing a plan.
+ * Warns about adjusted settings, about hosts that are down or written off, and about hosts that may skip a barrier (a
+ * version that every host must install). Called by commands such as `deploy` before they sign a plan.
  */
 export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafted): void {
   const down = draft.down.length === 0 ? [] : [alreadyDown(plan, draft.down)]

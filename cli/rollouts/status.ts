@@ -135,7 +135,10 @@ export async function ledgerShow(context: Context, group: string | undefined): P
   return
 }
 
-/** Replaces each node id with the member's name, unless the member is no longer listed or shares its name. */
+/**
+ * Replaces each node id with the member's name. Keeps the id if the member is no longer listed or another member has
+ * the same name.
+ */
 async function namesOf({ client }: Context, nodes: readonly string[]): Promise<string[]> {
   if (nodes.length === 0) return []
   const { members } = await client.call('GET /v1/members')

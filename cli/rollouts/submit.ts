@@ -9,8 +9,8 @@ import type { Report } from './follow.ts'
 import { ensureSpareCopy, type SpareCopyOptions } from './spare-copy.ts'
 
 /**
- * The maximum number of attempts to submit a plan. A retry is only needed when another app's plan started first, so
- * this also limits how many deploys can start simultaneously.
+ * The maximum number of attempts to submit a plan. A plan is retried each time another app's plan starts first, so this
+ * number also limits how many deploys can start simultaneously.
  */
 const MAX_ATTEMPTS = 32
 const MAX_JITTER_MS = 200
@@ -22,7 +22,8 @@ export interface Submission {
 }
 
 function signPlan({ authority, key }: Signer, plan: Plan): Statement<Plan> {
-  // Mark these fields as critical: a daemon that ignored them would run the app on every host, or skip its migration.
+  // Mark these fields as critical, so that a daemon that does not know them rejects the plan. Ignoring them would run
+  // the app on every host, or skip the pre-deploy migration.
   const critical = (['placement', 'assignment', 'preDeploy'] as const).filter(field => plan[field] !== undefined)
   const body = critical.length === 0 ? plan : markCritical(plan, ...critical)
   return sign(PLAN, authority.fleet, Date.now() as Millis, body, [key])
@@ -65,7 +66,10 @@ export async function signAndSubmit(
   }
 }
 
-/** Redrafts a stale plan. Returns undefined if the same app changed meanwhile, to avoid overwriting that change. */
+/**
+ * Redrafts a stale plan. Returns undefined if the plan's app has changed since the first draft, so that the change is
+ * not overwritten.
+ */
 async function redraftIfUnchanged(context: Context, { plan, redraft }: Submission): Promise<Plan | undefined> {
   await wait(Math.random() * MAX_JITTER_MS, undefined, { signal: context.signal })
   const next = await redraft()

@@ -87,8 +87,8 @@ async function completed(context: Context, ref: RolloutRef, generation: number):
 }
 
 /**
- * Detects a repeat: a rollout of the image that its layer already had. For a repeat, returns the layer and the most
- * recent other image that completed a rollout. Otherwise returns undefined.
+ * Checks whether a rollout is a repeat, meaning that the layer already had the rollout's image. If so, returns the
+ * layer and the last different image that was fully rolled out. Otherwise returns undefined.
  */
 async function findRepeat(
   context: Context,
@@ -103,7 +103,10 @@ async function findRepeat(
   return { layer: repeat.layer, earlier: apps[0]?.earlier[0] }
 }
 
-/** Reuses the limits of the rollout being undone. Like an undo order, it skips canaries, waves and windows. */
+/**
+ * Returns the options for a plan that undoes a rollout. The plan reuses that rollout's limits but, like an undo order,
+ * skips canaries, waves and windows.
+ */
 function paceOf({ repeat, strategy }: RolloutStatusView, hosts: number): RolloutStartOptions {
   if (repeat == null) return {}
   const { coordination, maxUnavailable, maxPerZone, minHealthy, deadline } = repeat

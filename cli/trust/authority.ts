@@ -30,7 +30,10 @@ export async function readAuthority({ client }: Context): Promise<Authority> {
   )
 }
 
-/** Throws `refused` unless the key is an operator's. The daemon checks too, but this error can name the key file. */
+/**
+ * Throws `refused` unless the key belongs to an operator. The daemon makes the same check, but its error cannot name
+ * the key file.
+ */
 export function assertOperator({ policy }: Authority, key: PublicKey, keyFile: string): void {
   if (!policy.operators.includes(key))
     throw new FleetError('refused', `the key ${keyFile} is not an operator of this fleet; choose another with --key`)

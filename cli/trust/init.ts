@@ -44,7 +44,7 @@ export async function init(context: Context): Promise<undefined> {
   return
 }
 
-/** Creates a fleet with the daemon as its first member. `limits` go into the daemon's own invite. */
+/** Creates a fleet with the daemon as its first member. The daemon joins with an invite that carries `limits`. */
 export async function claim(
   client: ApiClient,
   node: Info['id'],

@@ -14,6 +14,9 @@ export async function signerOf(context: Context): Promise<Signer> {
   return { key, authority: await readAuthority(context) }
 }
 
-/** Whether this key's signature is enough for a plan. Deployers are exempt from the policy's threshold. */
+/**
+ * Whether a plan needs no signature besides this key's. True for any deployer, because deployers are exempt from the
+ * policy's signature threshold.
+ */
 export const signsAlone = ({ authority: { policy }, key }: Signer): boolean =>
   policy.threshold === 1 || grantsOf(policy, [key.publicKey]).length > 0

@@ -42,7 +42,8 @@ export interface NodeDeps {
   /** Starts a shutdown. With `leave`, the node leaves the fleet first. */
   requestStop(options: { leave: boolean }): void
   /**
-   * Releases this host's permit and hands over its voter roles before leaving. Returns the roles that it had to keep.
+   * Releases this host's permit and hands over its voter roles before leaving. Returns the roles that could not be
+   * handed over.
    */
   prepareToLeave(): Promise<readonly KeptVote[]>
   /** Lists the apps whose replicas must move to other hosts before `prepareToLeave` finishes. */

@@ -8,10 +8,10 @@ import { apiAddresses, listen, tcpAddresses } from './http/index.ts'
 type Deps = Pick<NodeDeps, 'config' | 'dataDir'>
 
 /**
- * Checks that every configured server can start. Call it before joining the fleet, or a daemon in a restart loop would
- * join and start its layers on every attempt. Throws `unavailable` for a port in use and `not-found` for a missing
- * token or certificate file. These errors avoid the code `bad-input`, because systemd would then not restart the
- * daemon.
+ * Checks that every configured server can start. Call this before joining the fleet; otherwise a daemon in a restart
+ * loop would join and start its layers on every attempt. Throws `unavailable` for a port in use and `not-found` for a
+ * missing token or certificate file. Neither error uses the code `bad-input`, because systemd does not restart a daemon
+ * that exits with that code.
  */
 export async function assertCanListen(node: Deps): Promise<void> {
   await assertCredentialFiles({ ...node.config, api: apiAddresses(node) })

@@ -47,14 +47,15 @@ const overlap = (a: Listener, b: Listener): boolean =>
   a.host.includes(':') === b.host.includes(':')
 
 /**
- * Checks that the listener's host can be bound, and returns its IP address. It uses an ephemeral port, because a
- * running daemon may hold the configured one.
+ * Checks that the listener's host can be bound, and returns the resolved IP address. The check binds an ephemeral port,
+ * because a running daemon may hold the configured port.
  */
 async function ownAddress({ setting, host, port }: Listener): Promise<string> {
   const address = await bindBriefly(host, 0).catch(({ code }: NodeJS.ErrnoException) => {
     throw new FleetError('bad-input', `${setting}: cannot listen on ${host} (${code}); give an address of this host`)
   })
-  // Test a privileged port directly. This works even if it is in use, as the kernel checks permissions first.
+  // Bind a privileged port itself to check for permission. This works even if the port is in use, because the kernel
+  // checks permissions first.
   if (port < FIRST_UNPRIVILEGED_PORT)
     await bindBriefly(host, port).catch(({ code }: NodeJS.ErrnoException) => {
       if (code === 'EACCES')

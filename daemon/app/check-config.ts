@@ -71,7 +71,7 @@ function assertDirectory(path: string): void {
   try {
     accessSync(existing, constants.W_OK | constants.X_OK)
   } catch (error) {
-    // Only EACCES is an error. On a read-only or full disk, the daemon starts and waits until it can write.
+    // Report only EACCES. A read-only or full disk is not fatal: the daemon starts and waits until it can write.
     if ((error as NodeJS.ErrnoException).code === 'EACCES')
       throw new FleetError(
         'bad-input',
@@ -113,8 +113,8 @@ function membershipChecks(config: Config): Check[] {
 }
 
 /**
- * Checks the size of the host's member record by signing it with a throwaway key. If there is no invite, a minimal one
- * is generated.
+ * Checks that the host's member record fits the size limit, by signing a sample record with a throwaway key. Without
+ * `invite`, the sample uses a minimal generated invite.
  */
 function assertRecordFits(config: Config, invite: InviteToken | undefined): void {
   const [key, now] = [generateKeyPair(), wallClock()]

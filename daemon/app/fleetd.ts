@@ -25,7 +25,7 @@ import {
 /** Time for the response to a leave request to reach its client before the servers close. */
 const RESPONSE_GRACE_MS = 100
 
-/** A started daemon, as main.ts uses it. */
+/** The interface through which main.ts controls a running daemon. */
 export interface RunningDaemon {
   readonly config: Config
   readonly node: Pick<NodeContext, 'network' | 'trust' | 'labels'>
@@ -60,8 +60,8 @@ export async function startFleetd(
   const ledger = createLedger(node, { holdsPermit: layers.holdsPermit, selectors }, config.voterTimeout)
   let servers: Servers | undefined
   const imageServices = await createImageServices(context, {
-    // Returning undefined blocks image garbage collection. Do so until the servers have started, because the OCI
-    // registry must first protect its staged blobs.
+    // Until the servers have started, return undefined to block image garbage collection, because the OCI registry must
+    // first protect its staged blobs.
     inUse: () => servers && layers.imagesInUse(),
     beingRolledOut: () => imagesBeingRolledOut(ledger, wallClock()),
   })

@@ -20,7 +20,7 @@ const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION_
 
 /** How long a stop may take before the process exits anyway. */
 const STOP_TIMEOUT_MS = 15_000
-/** How long leaving the fleet may take before the process exits anyway. Leaving also stops the apps. */
+/** How long leaving the fleet, including stopping the apps, may take before the process exits anyway. */
 const LEAVE_TIMEOUT_MS = 180_000
 /** Time for the result of a shutdown to reach its client before the servers close. */
 const RESPONSE_GRACE_MS = 100
@@ -100,8 +100,8 @@ async function main(): Promise<void> {
       }, RESPONSE_GRACE_MS)
     }
   }
-  // The time of the first signal, used to ignore duplicates: a terminal, or a unit with KillMode=control-group, signals
-  // both fleetd and its parent, and the parent forwards the signal.
+  // When the first signal arrived, used to ignore a duplicate. A signal can arrive twice because a terminal, or a unit
+  // with KillMode=control-group, signals both fleetd and its parent, which forwards the signal to fleetd.
   let signalledAt: number | undefined
   const onSignal = (signal: 'SIGINT' | 'SIGTERM'): void => {
     if (signalledAt !== undefined && performance.now() - signalledAt <= DUPLICATE_SIGNAL_MS) return

@@ -13,9 +13,10 @@ const MAX_ATTEMPTS = 20
 const EXTEND = { everyMs: 5_000, byMs: 20_000 }
 
 /**
- * Reports the daemon's state to systemd (sd_notify(3)); does nothing without NOTIFY_SOCKET. Node has no Unix datagram
- * sockets, so this runs systemd-notify. That is a separate process, so a unit that does not run as root needs
- * `NotifyAccess=all`. Resolves to false if a retry may help. Failures are logged, and it never rejects.
+ * Reports the daemon's state to systemd (sd_notify(3)) if NOTIFY_SOCKET is set. Logs failures instead of rejecting, and
+ * resolves to false if a retry may help.
+ * Node has no Unix datagram sockets, so this runs systemd-notify. Because the message then comes from a child process,
+ * a unit that does not run as root needs `NotifyAccess=all`.
  */
 export function notify(
   state: 'READY=1' | 'STOPPING=1' | 'RELOADING=1' | `EXTEND_TIMEOUT_USEC=${number}`,

@@ -96,7 +96,7 @@ async function programHostOf(config: Config, view: DataDirView, log: Logger): Pr
   return { ...host, usableAddresses: () => usableAddresses(config) }
 }
 
-/** Whether a shutdown drained the host, and neither an operator's drain nor a reboot lock keeps it out of service. */
+/** Whether to undrain the host: true if it was drained by a shutdown, and has no operator drain or reboot lock. */
 async function shouldUndrain(view: DataDirView, log: Logger): Promise<boolean> {
   for (const name of ['drain', 'reboot']) {
     const bytes = await view.readFile(name)

@@ -4,7 +4,10 @@ import { environmentWith } from './environment.ts'
 import { SECRET_CONTEXT_BYTES } from './redaction.ts'
 import { type Launch, prepareSpawn, type Spawn } from './spawn.ts'
 
-/** How long to wait for output after the command exits. A child that left its process group may hold the pipe open. */
+/**
+ * How long to wait for remaining output after the command exits. The wait is limited because a child that left the
+ * command's process group may hold the pipe open.
+ */
 const OUTPUT_WAIT_MS = 500
 /** How much of the end of an output file is read. */
 const TAIL_BYTES = 4 * 1024 + SECRET_CONTEXT_BYTES
@@ -23,7 +26,7 @@ export interface Shell extends Pick<Launch, 'cwd' | 'account' | 'noNewPrivileges
 }
 
 export interface CommandRun extends Shell {
-  /** A shell command line, or a program and its arguments, which run without the interpreter. */
+  /** Either a command line for the interpreter, or an array of a program and its arguments to run directly. */
   readonly command: string | readonly string[]
   /** Milliseconds until the command's process group is killed. */
   readonly timeout: number
@@ -45,7 +48,7 @@ export type CommandEnd =
   | { readonly end: 'timeout' | 'cancelled' }
   | { readonly end: 'not-run'; readonly error: Error }
 
-/** Runs a command line with /bin/sh, and kills the rest of its process group when it exits. Never throws. */
+/** Runs a command, by default with /bin/sh, then kills any processes left in its process group. Never throws. */
 export function runCommand(run: CommandRun): Promise<CommandEnd> {
   const { interpreter = ['/bin/sh', '-c'], command, cwd, env, isolated, account, noNewPrivileges } = run
   const argv = typeof command === 'string' ? [...interpreter, command] : command

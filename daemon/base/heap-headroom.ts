@@ -3,8 +3,8 @@ import { setFlagsFromString } from 'node:v8'
 /** How much the heap may grow after a full garbage collection before the next one starts. */
 const GROWTH_PERCENT = 100
 /**
- * How long the extra heap growth is allowed. By then, a fast transfer has allocated its buffers. A slow transfer needs
- * few buffers anyway.
+ * How long the extra heap growth is allowed. This is long enough for a fast transfer to allocate its buffers, and a
+ * slow transfer needs few buffers anyway.
  */
 const DURATION_MS = 10_000
 

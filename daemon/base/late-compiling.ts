@@ -13,8 +13,8 @@ const applyFlag = (): void => setFlagsFromString(`${FLAG.name}=${jobs === 0 ? FL
 applyFlag()
 
 /**
- * Restores V8's default optimization threshold while `work` runs. The raised threshold applies to every thread, and
- * would halve a job's speed.
+ * Restores V8's default optimization threshold while `work` runs. Otherwise the raised threshold, which also applies to
+ * worker threads, would halve the speed of a job.
  */
 export async function compilingPromptly<T>(work: () => Promise<T>): Promise<T> {
   jobs += 1

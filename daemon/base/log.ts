@@ -16,8 +16,8 @@ export interface DaemonLogLine {
 /** Streams the log to listeners, each at its own level, independently of what goes to stderr. */
 export interface LogTap {
   /**
-   * Calls `listener` synchronously for lines at `level` or above, except those it logs itself. Returns an unsubscribe
-   * function.
+   * Calls `listener` synchronously for each line at `level` or above, except lines that the listener itself logs.
+   * Returns an unsubscribe function.
    */
   listen(level: LogLevel, listener: (line: DaemonLogLine) => void): () => void
 }
@@ -51,7 +51,7 @@ type Write = { write(line: string): unknown }
 
 async function destinationOf(format: LogFormat): Promise<Write> {
   const destination = pino.destination({ dest: 2, sync: true })
-  // A full disk must not crash the daemon. The line stays buffered and goes out with the next successful write.
+  // Ignore errors, so that a full disk cannot crash the daemon. The line stays buffered until a write succeeds.
   destination.on('error', () => undefined)
   if (format === 'json') return destination
   // Imported lazily. Only the formatter is used, because pino-pretty's stream closes on the first write error.
@@ -109,7 +109,7 @@ function createTap(own: string, destination: Write) {
       loggers.push(new WeakRef(logger))
       logger.level = lowest()
     },
-    /** Sets the level of the destination. Listeners keep their own. */
+    /** Sets the destination's log level, without changing the listeners' levels. */
     setLevel(level: string): void {
       ownValue = rankOf(level)
       setLevels()

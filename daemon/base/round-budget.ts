@@ -27,8 +27,8 @@ function endRound(): void {
 const mayBegin = (): boolean => !isTunedForLargeFleet() || (waiting.length === 0 && hasTimeLeft())
 
 /**
- * Waits, in FIFO order, if the fleet is large and this event loop iteration has spent its time budget. Await it before
- * a step whose cost grows with the fleet, or that comes in bursts.
+ * In a large fleet, waits for a later event loop iteration if this one has spent its time budget. Waiters resume in
+ * FIFO order. Await this function before work that grows with the fleet or comes in bursts.
  */
 export function yieldIfBusy(): Promise<void> | undefined {
   return mayBegin() ? undefined : new Promise(resolve => waiting.push(resolve))

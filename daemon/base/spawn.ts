@@ -35,7 +35,7 @@ export interface Launch {
 
 export type Stdio = readonly ('ignore' | 'pipe' | number)[]
 
-/** Starts the process in a session of its own. Throws some errors, such as ENOMEM, and emits the others as events. */
+/** Starts the process in its own session. Some errors, such as ENOMEM, are thrown; the rest are `error` events. */
 export type Spawn = (stdio: Stdio) => ChildProcess
 
 export class MissingProgramError extends Error {}
@@ -52,7 +52,7 @@ export async function prepareSpawn(launch: Launch): Promise<Spawn> {
 export const canCloseDescriptors = (account: Launch['account']): Promise<boolean> =>
   chainWorks({ command: [], env: {}, cwd: '/', account })
 
-/** Throws if the program does not exist. The bash wrapper would report that only as exit code 127. */
+/** Throws if the program does not exist. Without this check, the bash wrapper would just exit with code 127. */
 function assertInstalled({ command: [program = ''], env, cwd }: Launch): void {
   const isPath = program.includes('/')
   const directories = isPath ? [''] : (env.PATH ?? DEFAULT_PATH).split(':')
@@ -76,7 +76,7 @@ function spawnChain(launch: Launch, stdio: Stdio): ChildProcess {
     ['--norc', '-c', `${joinGroup}${closeOthers}; exec "$@"`, BASH, ...changeUser(launch), ...restore, ...command],
     {
       cwd: launch.cwd,
-      // Without HOME and SHELL, bash looks up its user, which can hang on a directory service.
+      // Set HOME and SHELL, or bash would look up the user's account, which can hang on a directory service.
       env: { ...Object.fromEntries(variables), HOME: '/', SHELL: BASH, FLEET_CGROUP: launch.cgroup },
       stdio: [...stdio],
       detached: true,
@@ -117,8 +117,8 @@ async function chainWorks(launch: Launch): Promise<boolean> {
 }
 
 /**
- * The fallback for hosts where `spawnChain` does not work. It replaces each descriptor that the child would inherit
- * with /dev/null, but misses a file that another thread opens between the listing and the fork.
+ * The fallback for hosts where `spawnChain` does not work. Lists the descriptors that the child would inherit, and
+ * replaces each with /dev/null. A file that another thread opens between the listing and the fork still leaks.
  */
 export function spawnDirectly(launch: Launch, stdio: Stdio): ChildProcess {
   const { command, env, cwd, account, noNewPrivileges, cgroup } = launch

@@ -11,7 +11,7 @@ const TIMED_OUT = new DOMException('The operation was aborted due to timeout', '
  */
 export function timeLimit(time: number, ...others: readonly AbortSignal[]): AbortSignal {
   const late = new AbortController()
-  // The timer keeps the controller, and so its signal, from being collected.
+  // The timer's reference to the controller prevents the signal from being garbage collected.
   setTimeout(() => late.abort(TIMED_OUT), time).unref()
   return others.length === 0 ? late.signal : AbortSignal.any([late.signal, ...others])
 }

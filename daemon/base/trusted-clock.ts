@@ -9,12 +9,12 @@ import { createListeners } from './listeners.ts'
  */
 const MAX_UNSIGNED_LEAD_MS = 366 * 86_400_000
 /**
- * If the host clock is behind by at most this much, the trusted time pauses until the host clock catches up. The value
- * allows for a hardware clock set to the wrong time zone. With a larger gap, as after a dead battery, the trusted time
- * keeps advancing.
+ * The largest lag of the host clock for which the trusted time pauses to let that clock catch up. The limit is large
+ * enough to cover a hardware clock set to the wrong time zone. If the host clock is further behind, as after a dead
+ * battery, the trusted time keeps advancing.
  */
 const MAX_WAIT_MS = 15 * 3_600_000
-/** How often the trusted time is saved, which limits how far it can fall back after a crash. */
+/** How often the trusted time is saved. A crash can set the trusted time back by at most this much. */
 const SAVE_INTERVAL_MS = 10 * 60_000
 const FILE = 'time'
 const schema = z.tuple([fields.time, fields.time])

@@ -11,8 +11,8 @@ const NEGLIGIBLE_MS = 2
 const BUSY_ROUND_MS = 12
 
 /**
- * Calls `work` in the next event loop iteration, or one later if that iteration is busy. Call it from a setImmediate
- * callback, which runs at the end of an iteration.
+ * Calls `work` in the next event loop iteration, or in the one after if the next is busy. This function must be called
+ * from a setImmediate callback, i.e. at the end of an iteration.
  */
 function inNextRound(work: () => void): void {
   const since = performance.now()

@@ -6,7 +6,7 @@ import { whenNotBusy } from '../base/round-budget.ts'
 export interface ReplicatedSet {
   /** The set's name in log messages. */
   readonly name: string
-  /** Picks the peers to sync with in a round; the default is `due`. `isSampling` asks for random peers as well. */
+  /** Picks the peers to sync with in a round (by default, `due`). If `isSampling`, it should add random peers. */
   choose?(due: readonly NodeId[], isSampling: boolean): Iterable<NodeId>
   /** Reconciles the set with one peer. `isReply` is true if the only trigger was a sync request from that peer. */
   exchange(peer: NodeId, signal: AbortSignal, isReply: boolean): Promise<void>
@@ -15,11 +15,13 @@ export interface ReplicatedSet {
   /** The delays before and after each round. */
   readonly gatherMs?: number
   readonly pauseMs?: number
-  /** Returns the delay before retrying a failed round, or undefined to give up. A retry also includes random peers. */
+  /**
+   * Returns the delay before retrying a failed round, or undefined to give up. Retries add random peers to the round.
+   */
   retryMs?(earlierFailures: number, error: FleetError): number | undefined
 }
 
-/** Runs a replicated set's sync rounds, one at a time. Requests that arrive meanwhile share the next round. */
+/** Runs a replicated set's sync rounds, one at a time. Requests made during a round are batched into the next. */
 export class AntiEntropy {
   private readonly stopping = new AbortController()
   private state: 'new' | 'idle' | 'busy' = 'new'
@@ -37,7 +39,7 @@ export class AntiEntropy {
     return this.state === 'busy'
   }
 
-  /** Starts running sync rounds. Earlier requests are queued until then. */
+  /** Starts running sync rounds. Sync requests made before this call are queued. */
   start(): this {
     this.next(0)
     return this

@@ -43,7 +43,8 @@ export async function bootstrap(
 
 async function joinWithInvite(node: NodeContext, lifecycle: JoinLifecycle, invite: string): Promise<void> {
   const isNew = node.trust.authority() === undefined
-  // On later starts the invite may have expired, but a host that has not met a peer yet still needs its addresses.
+  // Ignore the invite's expiry on later starts: a host that has not reached a peer yet still needs the addresses in the
+  // invite.
   const token = parseToken(invite, isNew ? node.now() : millis(0))
   try {
     await lifecycle.enter(token)
@@ -56,8 +57,8 @@ async function joinWithInvite(node: NodeContext, lifecycle: JoinLifecycle, invit
 }
 
 /**
- * Throws if this node has been in a fleet before. If its membership file is lost, a leftover `init` setting must not
- * create a second fleet.
+ * Throws if this node has been in a fleet before. This stops a leftover `init` setting from creating a second fleet
+ * after the membership file is lost.
  */
 async function assertNeverJoined({ dataDir }: NodeContext): Promise<void> {
   if ((await dataDir.readFile('group')) === undefined) return

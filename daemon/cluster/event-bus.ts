@@ -1,7 +1,7 @@
 import type { MemberSnapshot } from '../../membership/index.ts'
 import type { Millis, NodeId } from '../../protocol/index.ts'
 
-/** Serf's member event types. `reap`: the member has been gone so long that it is no longer listed. */
+/** Serf's member event types. `reap` means that a long-gone member was removed from the member list. */
 export type MembersEvent = 'join' | 'leave' | 'failed' | 'update' | 'reap'
 
 /** A user event as delivered on this node. */
@@ -16,7 +16,7 @@ export interface UserEvent {
   readonly name: string
   readonly payload: Uint8Array
   readonly coalesce: boolean
-  /** The author's wall clock when it was fired. */
+  /** When the event was fired, by the wall clock of the node that fired it. */
   readonly at: Millis
 }
 
@@ -30,8 +30,8 @@ export interface IncomingQuery {
   /** When the asker stops waiting for responses. */
   readonly deadline: Millis
   /**
-   * Sends this node's only response. Throws `conflict` for a second one, `timeout` after the deadline, and `too-large`
-   * above LIMITS.queryResponse.
+   * Sends this node's response to the query. Throws `conflict` if the node has already responded, `timeout` after the
+   * deadline, and `too-large` if the payload exceeds LIMITS.queryResponse.
    */
   respond(payload: Uint8Array): Promise<void>
 }

@@ -17,13 +17,13 @@ type DocumentHandler = (statement: Uint8Array, fromDisk: boolean) => unknown
 
 /** Applies operators' documents. It handles policies and revocations itself, and passes other kinds to subscribers. */
 export interface FleetDocuments {
-  /** Sets the one handler of a kind of document. */
+  /** Sets the handler for a kind of document. Each kind has only one handler. */
   subscribe(kind: Exclude<DocumentKind, 'policy' | 'revocation'>, handler: DocumentHandler): void
   /** Applies a verified and stored document. Rejects only on a disk error, so that the caller retries. */
   apply(document: Uint8Array, fromDisk: boolean): Promise<void>
-  /** Applies a policy from any source, and audits it if it is new. */
+  /** Applies a policy from any source, and records it in the audit log if it is new. */
   acceptPolicy(statement: Uint8Array): Promise<void>
-  /** Applies a revocation from any source, and audits it if it is new. */
+  /** Applies a revocation from any source, and records it in the audit log if it is new. */
   acceptRevocation(statement: Uint8Array): Promise<void>
   onPolicyChange(listener: () => void): void
   onRevocation(listener: (node: NodeId) => void): void

@@ -13,13 +13,19 @@ export function messageParser(what: string, maxBytes: number = LIMITS.rpcMessage
   }
 }
 
-/** Penalizes the sender for a malformed or badly signed message, but not for one that needs a newer policy. */
+/**
+ * Maps an error to a gossip verdict. A malformed or badly signed message is rejected, which penalizes the sender. Other
+ * messages, such as one that needs a newer policy, are only ignored.
+ */
 export function verdictOf(error: unknown): GossipVerdict {
   const { code } = toFleetError(error)
   return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
 }
 
-/** Rate limits messages per author. It tracks up to `rate.authors` recent authors; evicting one resets its limit. */
+/**
+ * Rate limits messages by the node that wrote them. Only `rate.authors` recently seen nodes are tracked, and an evicted
+ * node starts again with a full allowance.
+ */
 export function createAuthorRateLimiter(rate: Readonly<Record<'perSecond' | 'burst' | 'authors', number>>) {
   const buckets = new Map<NodeId, TokenBucket>()
   return (author: NodeId, now: Millis): boolean => {

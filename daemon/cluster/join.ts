@@ -45,7 +45,7 @@ export interface JoinLifecycle {
   events(): Events | undefined
   /** Redeems an invite, starts membership if it is not running, and dials the invite's addresses. */
   enter(token: InviteToken): Promise<void>
-  /** Dials a member's address until it answers. If the daemon is in no fleet yet, dialling starts once it joins one. */
+  /** Keeps dialling an address until a member answers. Dialling is deferred until this daemon has joined a fleet. */
   seek(address: Address): void
   /** Starts membership with the stored certificate. */
   resume(): Promise<void>
@@ -56,7 +56,7 @@ export interface JoinLifecycle {
 export interface LabelBinder {
   /** Throws `unauthorized` if the invite sets a configured tag to a different value. */
   assertAllowedBy(token: InviteToken): void
-  /** Combines the configuration, the tags set at run time and the invite. `check` may veto the result. */
+  /** Computes the labels from the configuration, the tags set at run time and the invite. `check` can reject them. */
   bind(check: (labels: NodeLabels) => Promise<void>): Promise<NodeLabels>
 }
 
@@ -78,7 +78,7 @@ export interface JoinInit {
   /** The memory, in bytes, that is available to the releases on this host. */
   readonly memory: number
   readonly profile: () => Profile
-  /** Set if another host launched this one as its successor. */
+  /** The launch token, present if this host was launched to replace another host. */
   readonly launched: LaunchToken | undefined
   /** Like `now`, but with sub-millisecond precision, for measuring round-trip times. */
   readonly exactNow: () => Millis
@@ -223,7 +223,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
         for (const policy of token.chain.slice(known.chain.length)) await documents.acceptPolicy(policy)
       const isNew = await trust.enter(token, node.labels())
       if (isNew) directory.members()?.changeRecord({ certificate: trust.credentials()!.certificate })
-      // Concurrent joins share one start.
+      // Start membership only once, even if several joins run concurrently.
       if (directory.members() === undefined) {
         starting ??= resume().finally(() => {
           starting = undefined
@@ -267,7 +267,7 @@ function withIndexAndNames(members: Members, index: () => MemberIndex, names: Jo
   }
 }
 
-/** Passes network events to membership and user events. Until the node has joined, they are dropped. */
+/** Forwards network events to the membership and user event services. Events before the node has joined are dropped. */
 function subscribe({ subscriptions, documents, directory }: NodeContext, events: () => Events | undefined): void {
   const { members } = directory
   subscriptions.links(

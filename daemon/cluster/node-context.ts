@@ -20,7 +20,7 @@ export interface NodeContext {
   readonly audit: Audit
   /** This node's current class, group, zone and tags. */
   readonly labels: () => NodeLabels
-  /** The steady clock, for timers. It may be ahead of the host's clock: take dates from `wallClock`. */
+  /** The steady clock, for timers. It may be ahead of the host's clock, so use `wallClock` for timestamps. */
   readonly now: () => Millis
   /** The trusted clock, which decides whether a plan has expired. */
   readonly latest: TrustedClock

@@ -11,7 +11,10 @@ import {
 } from '../../protocol/index.ts'
 import { writeDurably } from '../base/state/index.ts'
 
-/** Reads the operator key for `--init`, or creates its file. The daemon uses the key once and does not keep it. */
+/**
+ * Reads the operator key for `--init`, or generates and saves one if the file is missing. The daemon uses the key only
+ * once and does not retain it.
+ */
 export async function loadOrCreateOperatorKey(file: string): Promise<KeyPair> {
   const existing = await readOperatorKey(file)
   if (existing !== undefined) return existing

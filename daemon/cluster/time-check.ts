@@ -4,7 +4,7 @@ import { timeLimit } from '../base/time-limit.ts'
 import type { TrustedClock } from '../base/trusted-clock.ts'
 import type { Network } from '../network/index.ts'
 
-/** The RPC service that reports this node's trusted time. fleetd 0.1 does not have it. */
+/** The RPC service that reports this node's trusted time. fleetd 0.1 lacks this service. */
 const SERVICE = 'time'
 /** The trusted time is corrected only if it is at least this far ahead of the host's clock. */
 const MIN_LEAD_MS = 5_000

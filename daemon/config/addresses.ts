@@ -11,7 +11,7 @@ import {
   parseEndpoint,
 } from '../../protocol/index.ts'
 
-// The settings that hold addresses. Each is completed to HOST:PORT here, so the rest of the daemon sees no short form.
+// Schemas for address settings. They expand short forms, so that the rest of the daemon sees only HOST:PORT.
 
 export const isLoopback = (text: string): boolean =>
   /^(localhost|127(\.\d{1,3}){3}|\[::1\]):\d+$/.test(text) && parseEndpoint(text) !== undefined

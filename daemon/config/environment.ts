@@ -2,7 +2,10 @@ import { FleetError, parseBoolean } from '../../protocol/index.ts'
 import { ALL_OPTIONS, type Option, variableOf } from './options.ts'
 import type { ConfigSource } from './source.ts'
 
-/** Reads settings from the environment. Unknown FLEETD_ variables are ignored, because orchestrators set their own. */
+/**
+ * Reads settings from the environment. Unknown FLEETD_ variables are ignored, because an orchestrator may set unrelated
+ * variables with that prefix.
+ */
 export function fromEnvironment(env: NodeJS.ProcessEnv): ConfigSource {
   const values: Record<string, unknown> = {}
   for (const option of ALL_OPTIONS) {

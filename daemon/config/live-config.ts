@@ -77,7 +77,7 @@ export function createLiveConfig(
     reload(next) {
       const members = directory.members()
       const tags = changedTags(settings.tag, next.tag, members?.record().tags ?? labels.tags)
-      // Check first: a refused reload must change nothing.
+      // Validate the tags before applying anything, so that a refused reload changes nothing.
       const bound = trust.authority() === undefined ? { ...labels, tags } : boundWith(tags)
       assertNoConflict(tags, bound.tags)
       if (!isDeepStrictEqual(settings.tag, next.tag)) {
@@ -109,7 +109,10 @@ export const configuredLabels = (config: Config): NodeLabels => ({
   tags: config.tag,
 })
 
-/** The labels of a new host that joins with `token`. Throws `unauthorized` if the invite forbids one. */
+/**
+ * Returns the labels that a new host would have after joining with `token`. Throws `unauthorized` if the invite forbids
+ * a configured label.
+ */
 export function labelsUnder(token: InviteToken, configured: NodeLabels): NodeLabels {
   const bound = applyInviteLabels(token.invite.body, configured, DEFAULT_LABELS)
   assertNoConflict(configured.tags, bound.tags)
@@ -117,7 +120,10 @@ export function labelsUnder(token: InviteToken, configured: NodeLabels): NodeLab
   return bound
 }
 
-/** Loads this node's tags. A tag set at run time persists until its configured value changes. Throws `corrupt`. */
+/**
+ * Loads this node's tags. A value set at run time is kept until the same tag changes in the configuration. Throws
+ * `corrupt` if the stored tags are invalid.
+ */
 async function loadTags(store: TagStore, configured: Tags): Promise<Tags> {
   const basic = await readTags(store, TAGS_FILE)
   if (basic === undefined) return configured

@@ -13,9 +13,10 @@ export interface LoadedConfig {
 }
 
 /**
- * Loads the configuration from `argv` (without node and script), the environment and the files that they name. Each
- * source is validated separately, so a mistake is reported even if it is overridden. Throws `bad-input` naming the
- * flag, the variable, or the file and line. Returns undefined after printing --help or --version.
+ * Loads the configuration from `argv` (as in `process.argv.slice(2)`), the environment and any config files named
+ * there. Each source is validated separately, so an invalid value is reported even if another source overrides it.
+ * Throws `bad-input` naming the flag, the variable, or the file and line. Returns undefined after printing --help or
+ * --version.
  */
 export async function loadConfig(
   argv: readonly string[],
@@ -43,7 +44,7 @@ export async function loadConfig(
   return { config, checkOnly: commandLine.checkOnly || checkOnlyOf(env) }
 }
 
-/** Throws `bad-input` with one line for each problem of every file that cannot be parsed. */
+/** Reads the config files. If any cannot be parsed, throws one `bad-input` error with a line for each problem. */
 async function fromFiles(paths: readonly string[]): Promise<ConfigSource[]> {
   const problems: unknown[] = []
   const failed = (error: unknown): ConfigSource[] => {

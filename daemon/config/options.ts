@@ -1,4 +1,4 @@
-/** A command-line flag. `--data-dir` is also the file key `dataDir` and the variable FLEETD_DATA_DIR. */
+/** A command-line flag. Each flag has a matching config key and variable: `--data-dir`, `dataDir`, FLEETD_DATA_DIR. */
 export interface Option {
   readonly key: string
   readonly flags: string

@@ -38,7 +38,10 @@ export function changesBetween(before: Config, after: Config, running: Config): 
   }
 }
 
-/** Applies the difference between two configurations to the current tags. Tags set by `fleetctl tags` are kept. */
+/**
+ * Applies the tag changes between two configurations to `current`. Other tags, such as those set by `fleetctl tags`,
+ * are kept.
+ */
 export function changedTags(
   before: Readonly<Record<string, string>>,
   after: Readonly<Record<string, string>>,

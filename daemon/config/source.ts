@@ -10,8 +10,8 @@ type Path = readonly PropertyKey[]
 export interface ConfigSource {
   readonly values: Readonly<Record<string, unknown>>
   /**
-   * Locates a setting for messages: `fleetd.yaml:3`, `FLEETD_NAME` or `--name`. Pass `key` to locate an unknown key
-   * under `path`.
+   * Returns where a setting was given, for error messages: `fleetd.yaml:3`, `FLEETD_NAME` or `--name`. Pass `key` to
+   * locate an unknown key under `path`.
    */
   where(path: Path, key?: string): string
   /** True if the result of `where` already includes the setting's name. */

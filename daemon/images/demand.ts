@@ -13,7 +13,10 @@ export interface ImageDemand {
   beingRolledOut(): readonly Digest[]
 }
 
-/** The images that must not be garbage-collected, and why. Undefined while that is not known yet. */
+/**
+ * Returns the images that must not be garbage-collected, with the reasons. Returns undefined until the images in use
+ * are known.
+ */
 export function neededImages(
   demand: ImageDemand,
   store: ImageStore,

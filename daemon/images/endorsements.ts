@@ -27,7 +27,7 @@ export function createEndorsements(
       const statement = open(ENDORSEMENT, current.fleet, endorsement)
       if (statement.body.image !== image) return undefined
       if (isPublisher(current, statement)) return 'publisher'
-      // Without the manifest, accept any deployer for now. The full check runs again before the endorsement is stored.
+      // If the manifest has not arrived yet, accept any deployer. The full check runs before the endorsement is stored.
       const manifest = store.image(image)?.manifest
       const { signers } = statement
       const isDeployer =

@@ -9,12 +9,12 @@ const REQUEST_TIMEOUT_MS = 5_000
 /** Limits both the number of hints remembered per neighbour and the number of images remembered as announced. */
 const MAX_IMAGES = 32
 const MAX_PEERS = 64
-/** How long a hint stays valid. By then the neighbour's health report lists the image, if it still has the image. */
+/** How long a hint stays valid. This is long enough for the image to appear in the neighbour's health report. */
 const HINT_MS = 6 * 60_000
 
 /**
- * Announces an image to neighbours in this node's group before the health report lists it. The image can then spread
- * over existing links, without hosts gossiping each step of a rollout.
+ * Announces an image to neighbours in this node's group without waiting for the next health report. The image can then
+ * spread over existing links, and hosts need not gossip each step of a rollout.
  */
 export interface ImageHints {
   /** Announces an image to the neighbours, unless it was already announced. */

@@ -149,7 +149,7 @@ function createContent(init: ImagesInit, fetcher: ImageFetcher, recent: RecentDo
         const image = store.image(digest)
         if (image === undefined) throw imageNotFound(digest)
         const arrivals = recent.of(digest)
-        // Check space first: a full disk would also stop the ledger and the database.
+        // Make room first, because filling the disk would also break writes to the ledger and the database.
         await init.makeRoomBeside(bytesOnDisk(image) + (arrivals?.missingBytes() ?? 0))
         await unpackImage(store, digest, directory, { signal, donor, arrivals })
       }),

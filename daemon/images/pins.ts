@@ -6,7 +6,10 @@ import type { DataDir } from '../base/state/index.ts'
 const FILE = 'pins'
 const pinsSchema = z.array(z.string().transform(parseDigest))
 
-/** Images that an operator has pinned against collection. Written durably, since no peer can restore this list. */
+/**
+ * The images that an operator has pinned to prevent their garbage collection. The list is written durably, since no
+ * peer can restore it.
+ */
 export interface Pins {
   has(image: Digest): boolean
   all(): readonly Digest[]

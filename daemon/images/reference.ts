@@ -9,7 +9,7 @@ import type { StoredImage } from '../../rollout/index.ts'
 export function theImageMeant(reference: string, matches: readonly StoredImage[]): StoredImage {
   const [first, ...others] = matches as [StoredImage, ...StoredImage[]]
   const areSameFiles = others.every(({ manifest }) => hasSameFiles(manifest, first.manifest))
-  // Prefer the plain image to releases made from it, so that deploying an image does not make its name ambiguous.
+  // Prefer a plain image to the releases made from it. Otherwise deploying an image would make its name ambiguous.
   const plain = matches.filter(({ manifest }) => manifest.release === undefined)
   if (others.length === 0) return first
   if (areSameFiles && plain.length === 1) return plain[0]!

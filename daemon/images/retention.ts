@@ -14,7 +14,9 @@ import type { Pins } from './pins.ts'
 /** Interval of the background collection, which removes unreferenced chunks and enforces the space limits. */
 const COLLECT_INTERVAL_MS = 600_000
 
-/** Share of the quota that replicas may not use. Replicas cannot be evicted, and a rollout still needs space. */
+/**
+ * The fraction of the store's quota that is reserved for rollouts. Replicas cannot be evicted, so they must not use it.
+ */
 const ROLLOUT_RESERVE = 1 / 4
 
 /**
@@ -33,7 +35,7 @@ export interface Retention {
   whyKept(): (image: Digest) => readonly RetentionReason[]
   isPinned(image: Digest): boolean
   pin(image: Digest, pinned: boolean): Promise<void>
-  /** Removes an image and returns the bytes freed. Throws `refused`, with the reasons, if it is in use. */
+  /** Removes an image and returns the bytes freed. If the image is in use, throws `refused` with the reasons. */
   remove(image: Digest): Promise<number>
   collect(options: { all: boolean; dryRun: boolean }): Promise<CollectionReport>
   /** Total size of all stored chunks. */

@@ -13,7 +13,7 @@ const PREFIX = 'damaged/'
 
 /** Scrubs the store in the background: finds corrupt chunks and fetches them again from peers. */
 export interface Scrub {
-  /** Reports a chunk that any reader found corrupt and removed. It is repaired if a peer has it. */
+  /** Reports that a chunk was found corrupt and removed. The scrubber then tries to fetch the chunk from a peer. */
   found(chunk: Digest): void
   stats(): {
     /** The number of chunks verified since the daemon started. */
@@ -45,8 +45,9 @@ export interface ScrubInit {
 }
 
 /**
- * Cycles through all chunks, one digest prefix at a time. The store verifies each read and drops a corrupt chunk, so it
- * is no longer served. The scrubber logs the chunk and requests it from peers until one supplies it.
+ * Creates the scrubber, which reads all chunks in a cycle, one digest prefix at a time. The store verifies each read
+ * and deletes corrupt chunks so that they are not served. The scrubber logs those chunks and requests them from peers
+ * until they are repaired.
  */
 export async function createScrub(init: ScrubInit): Promise<Scrub> {
   const { store, db, log, every = PASS_INTERVAL_MS, atATime = PASS_BYTES } = init

@@ -14,7 +14,8 @@ export interface ImageServer {
    */
   offer(image: StoredImage, index: number, holds?: (peer: NodeId) => boolean): void
   /**
-   * Announces every chunk of an image, so that peers that are already downloading it learn of chunks added by a build.
+   * Announces every chunk of an image. This tells peers that are already downloading the image about chunks that a
+   * local build has added.
    */
   offerAll(image: Digest): void
   /** The peers that are downloading an image from this node. */

@@ -21,12 +21,12 @@ import type { Holders } from './holders.ts'
 import type { ImageFetcher } from './types.ts'
 
 const SERVICE = 'spare-copy'
-/** How long a request waits for the copy to finish before it is answered with the current progress. */
+/** How long to wait for a copy to finish before answering a request with the current progress. */
 const ANSWER_AFTER_MS = 500
 const REQUEST_TIMEOUT_MS = 3_000
 /** A copy that makes no progress for this long is given up. */
 const STALL_MS = 10_000
-/** A copy that nobody has asked about for this long is cancelled. Its chunks are kept. */
+/** A copy is cancelled if nobody polls its progress for this long. The chunks fetched so far are kept. */
 const ABANDONED_AFTER_MS = 5_000
 const MAX_CONCURRENT_COPIES = 4
 const MAX_CANDIDATES = 3
@@ -49,8 +49,8 @@ export interface SpareCopies {
     options: { signal: AbortSignal; onProgress(progress: SpareCopyProgress): void },
   ): Promise<SpareCopy>
   /**
-   * Returns the member that asked this node to copy the image. It is a likely source, even if its health report does
-   * not list the image yet.
+   * Returns the member that asked this node to copy the image. That member probably has the image, even if its health
+   * report does not say so yet.
    */
   requesters(image: Digest): readonly NodeId[]
 }
@@ -112,7 +112,10 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
   }
 }
 
-/** The members to try, best first: those that need the image anyway, and among them the closest to the holder. */
+/**
+ * Lists the members to copy the image to. Members that need the image anyway come first, ordered by distance from the
+ * holder.
+ */
 function candidates(init: SpareCopiesInit, holder: NodeId, prefer: readonly NodeId[]): MemberSnapshot[] {
   const { network } = init
   const members = init.members()
@@ -144,7 +147,7 @@ interface Copy {
   readonly complete: Promise<true>
 }
 
-/** Handles copy requests on the receiving node. Like every fetch, it accepts only images that the fleet trusts. */
+/** Handles copy requests on the receiving node. As with any fetch, only images that the fleet trusts are accepted. */
 function createHolder({ images, has, hasRoom }: SpareCopiesInit) {
   const copies = new Map<Digest, Copy>()
 

@@ -37,9 +37,12 @@ export interface ImageIntake {
   /** Adds an unsigned image whose chunks are all in the store. */
   add(manifest: Uint8Array, index: Uint8Array): Promise<StoredImage>
   endorse(image: Digest, endorsement: Uint8Array): Promise<void>
-  /** Throws `unauthorized` unless a publisher has signed the image or it was pushed to a registry of this fleet. */
+  /** Throws `unauthorized` unless the image was signed by a publisher or pushed to one of this fleet's registries. */
   assertTrusted(image: Digest, endorsement: Uint8Array, title: string): void
-  /** Adds an image's metadata ahead of its chunks. Throws `unauthorized` as `assertTrusted` does, and `corrupt`. */
+  /**
+   * Adds an image's metadata before its chunks arrive. Throws `unauthorized` if the image is not trusted (see
+   * `assertTrusted`), or `corrupt` if the metadata is invalid.
+   */
   admit(
     image: Digest,
     parts: { readonly manifest: Uint8Array; readonly index: Uint8Array; readonly endorsement: Uint8Array },
@@ -75,7 +78,7 @@ export interface ImageFetchOptions {
 
 /** Downloads images from peers. Concurrent calls for the same content share one transfer. */
 export interface ImageFetcher {
-  /** Downloads and verifies an image. Once it has reported progress, the image can be unpacked while it arrives. */
+  /** Downloads and verifies an image. Unpacking may start at the first progress report, before the download ends. */
   fetch(image: Digest, options: ImageFetchOptions): Promise<StoredImage>
   /** Fetches an image's manifest and index, but none of its chunks. */
   learn: FetchManifest

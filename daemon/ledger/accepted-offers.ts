@@ -16,8 +16,8 @@ export interface AcceptedOffer {
 type Offers = ReadonlyMap<string, AcceptedOffer>
 
 /**
- * The latest invitation to become a voter that this node has accepted, per group. Stored on disk, because the proposed
- * voter change can still commit after this node restarts.
+ * The latest accepted invitation for this node to become a voter, per group. Invitations are stored on disk because the
+ * proposed voter change can still commit after this node restarts.
  */
 export interface AcceptedOffers {
   /** Returns all accepted offers, after pending writes have finished. */

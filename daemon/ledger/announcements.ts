@@ -20,14 +20,15 @@ import type { SignedValue } from './notices.ts'
 
 /**
  * The RPC that fetches a ledger notice (a signed ledger value). The request holds the group, the notice's id, and
- * whether the caller has the delta base. The response is a delta against that base, or else against empty input.
+ * whether the caller has the delta base. The response is a delta against that base, or against empty input if the base
+ * is not available.
  */
 const SERVICE = 'ledger-notice'
 const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
 const parse = messageParser('request for a ledger notice', 1_024)
 /**
- * The timeout for fetching a notice from a neighbour. It is long because that neighbour may still be fetching the
- * notice itself, and because giving up also fails the nodes that are waiting to fetch it from this node.
+ * The timeout for fetching a notice from a neighbour. The timeout is long because the neighbour may still be fetching
+ * the notice too, and because giving up would also fail the fetches that are waiting on this node.
  */
 const REQUEST_TIMEOUT_MS = 20_000
 // The next two limits apply separately to voters and non-voters, so that non-voters cannot displace a voter's notice.
@@ -112,8 +113,8 @@ export class Announcements {
   }
 
   /**
-   * Reconstructs an announced notice from its delta, or fetches it from neighbour `from`. Returns undefined if the
-   * announcement is not new. The promise resolves with undefined if both methods fail.
+   * Reconstructs an announced notice from its delta, or fetches it from the neighbour `from`. Returns undefined if the
+   * announcement is not new. Otherwise returns a promise of the notice, which yields undefined if both methods fail.
    */
   take(announcement: Announcement, from: NodeId, isFromVoter: boolean): Promise<Uint8Array | undefined> | undefined {
     const { epoch, version, notice } = announcement
@@ -133,8 +134,8 @@ export class Announcements {
   }
 
   /**
-   * Looks up a notice, and waits if this node is still fetching it. Each node on the gossip path can thus get the
-   * notice from the node before it, starting from the signer.
+   * Looks up a notice, and waits if this node is still fetching it. Waiting lets a notice pass from its signer along
+   * the gossip path, with each node fetching from the previous one.
    */
   async find(id: Uint8Array): Promise<Resolved | undefined> {
     return this.#kept.get(keyOf(id))?.resolved

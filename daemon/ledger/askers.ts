@@ -6,8 +6,8 @@ import { mayOmitSignature } from './legacy/unsigned-orders.ts'
 import type { Plans } from './plans.ts'
 
 /**
- * Returns why this voter refuses to propose a member's action, or undefined if it agrees. `read` fetches the ledger
- * value, which is needed only to check an operator's order.
+ * Returns this voter's reason for refusing to propose a member's action, or undefined if the action is allowed. `read`
+ * fetches the ledger value, which is needed only to check an operator's order.
  */
 export type CheckAsker = (
   from: NodeId,

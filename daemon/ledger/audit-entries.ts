@@ -35,7 +35,7 @@ export function planAccepted(note: AuditWriter, plan: Statement<Plan>): void {
   })
 }
 
-/** Audits a refused plan. `plan` is undefined if it failed verification, and then only its digest is recorded. */
+/** Audits a refused plan. If verification failed, `plan` is undefined and only the plan's digest is recorded. */
 export function planRefused(
   note: AuditWriter,
   bytes: Uint8Array,
@@ -56,7 +56,9 @@ export function planRefused(
 /** How many refusals are remembered, so that a plan which keeps arriving is audited once. */
 const MAX_REMEMBERED = 256
 
-/** Like `planRefused`, for plans that come from peers: audits each plan once for each reason. */
+/**
+ * Returns a deduplicating `planRefused` for plans from peers, which audits each combination of plan and reason once.
+ */
 export function createRefusalAuditor(
   note: AuditWriter,
 ): (bytes: Uint8Array, plan: Statement<Plan> | undefined, error: unknown) => void {

@@ -27,7 +27,7 @@ const FORWARD_TIMEOUT_MS = QUEUE_TIMEOUT_MS + PROPOSE_TIMEOUT_MS + 9_000
  * proposes the action itself. The wait must fit in the 4 s that a graceful leave allows.
  */
 const JOIN_BATCH_MS = 2_500
-/** How long a voter stays at the end of the list of voters to ask, after it fails to answer or to reach a majority. */
+/** How long a voter is tried last after it has failed to answer or to reach a majority. */
 const SKIP_VOTER_MS = 60_000
 /** How often to check that the voter being waited for is still alive. */
 const ALIVE_POLL_MS = 1_000
@@ -40,8 +40,8 @@ export interface Forwarded {
 
 /**
  * Forwards a proposal to a voter, since only voters may write. All hosts use the same voter for as long as it answers,
- * because competing proposers preempt each other when voters are slow. That voter is the distinguished proposer
- * (Lamport, "Paxos Made Simple", §2.4).
+ * making it the distinguished proposer (Lamport, "Paxos Made Simple", §2.4). Otherwise, competing proposers would
+ * preempt each other when voters are slow.
  */
 export type Forward = (value: LedgerValue, action: LedgerAction | null, signal: AbortSignal) => Promise<Forwarded>
 

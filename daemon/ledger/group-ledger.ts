@@ -20,9 +20,9 @@ import { OwnVoter, type OwnVoterDeps } from './own-voter.ts'
 import { Quorum, type QuorumDeps } from './quorum.ts'
 
 /**
- * How often a ledger is polled, during a rollout and otherwise. During a rollout, voters poll by quorum read. All other
- * polls ask a neighbour, which makes up for lost gossip without connecting to a voter. A new value postpones the next
- * poll.
+ * The ledger polling intervals during a rollout and when idle. Only voters poll by quorum read, and only during a
+ * rollout. All other polls ask a neighbour, which makes up for lost gossip without connecting to a voter. Learning a
+ * new value postpones the next poll.
  */
 const ACTIVE_POLL_MS = 5_000
 const IDLE_POLL_MS = 60_000
@@ -47,8 +47,8 @@ export interface GroupLedgerDeps extends NewsDeps, NoticePublisherDeps, OwnVoter
 }
 
 /**
- * One group's ledger on this node. Only this class updates the last known value, from its own reads and writes and from
- * voters' notices. Each component field below calls only the components declared after it.
+ * One group's ledger on this node. Only this class updates the last known value, using its own reads and writes and the
+ * voters' notices. The fields below are in dependency order: a component calls only those declared after it.
  */
 export class GroupLedger {
   readonly quorum: Quorum
@@ -130,7 +130,7 @@ export class GroupLedger {
     return outcome
   }
 
-  /** Applies a ledger notice if its signer is trusted. Returns whether to forward it to other peers. */
+  /** Applies a ledger notice if its signer is trusted. Returns whether to forward the notice to other peers. */
   receive(notice: SignedValue, source: 'gossip' | 'poll' | 'link' = 'gossip'): boolean {
     const { view } = this
     const { value, signer } = notice
@@ -143,8 +143,8 @@ export class GroupLedger {
       return view.isBehind(value) && this.#learn(value)
     }
     if (!view.isBehind(value)) return false
-    // Voters delay their notices, so a neighbour may know a value before its notice is sent. Poll again for the notice
-    // instead of doing a quorum read.
+    // Voters delay their notices, so a neighbour may report a value that has no voter-signed notice yet. Poll again for
+    // that notice instead of doing a quorum read.
     if (source === 'poll' && value.epoch === epoch && spacingOf(value) > 0) {
       this.#missed(value)
       return false
@@ -156,7 +156,10 @@ export class GroupLedger {
     return !this.#isFollowed
   }
 
-  /** Handles a delta-encoded notice from neighbour `from`. Returns whether to forward it, by the rules of `receive`. */
+  /**
+   * Handles a delta-encoded notice from the neighbour `from`. Returns whether to forward the notice, using the same
+   * rules as `receive`.
+   */
   hear(announcement: SignedAnnouncement, from: NodeId): boolean {
     const { view } = this
     const { body, signer } = announcement
@@ -267,15 +270,15 @@ export class GroupLedger {
 
   #announce(value: LedgerValue): void {
     const isNew = this.#learn(value)
-    // Publish this node's write even if the value is not new here, since a concurrent read may have seen it first.
+    // Publish this node's own write even if the value is already cached: a concurrent read may have cached it first.
     if (this.quorum.hasProposed(value) && (isNew || this.#publisher.isPending(value))) this.#publisher.publish(value)
     else if (isNew) this.#publisher.backUp(value)
   }
 
   /**
    * Reads from the last known voters while asking neighbours for newer voters, and restarts the read if any are found.
-   * The two run concurrently, because busy neighbours could use up the whole timeout. After a fleet-wide restart only
-   * the voters know the voter set, so later attempts also ask members that are not neighbours.
+   * The read does not wait for the neighbours, because busy ones could use up the whole timeout. After a fleet-wide
+   * restart only the voters know the voter set, so later attempts also ask members that are not neighbours.
    */
   async #readWithDiscovery(signal: AbortSignal): Promise<LedgerValue | null> {
     for (const [attempt, timeoutMs] of DISCOVERY_TIMEOUTS_MS.entries()) {

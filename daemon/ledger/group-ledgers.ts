@@ -22,11 +22,14 @@ import { createVoterStore } from './voter-store.ts'
 /** Reads and writes the ledger of any group, and remembers the last value of each. */
 export interface GroupLedgers {
   propose(group: string, action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
-  /** A quorum read; null if no majority answers within a minute. Asks neighbours for the voters if they are unknown. */
+  /**
+   * Performs a quorum read, and returns null if no majority answers within a minute. If this node does not know the
+   * voters, it asks its neighbours.
+   */
   read(group: string, signal: AbortSignal): Promise<LedgerValue | null>
   /** The last known value, which may be stale. Undefined until one is known. */
   known(group: string): LedgerValue | undefined
-  /** Whether the last known value of the plan's group refers to this plan, now or in its history. */
+  /** Whether the group's last known ledger value refers to this plan, as either a current or a past plan. */
   isCurrent(plan: Statement<Plan>): boolean
   /** Starts to poll this group's ledger. False if it is polled already. */
   follow(group: string): boolean
@@ -68,7 +71,8 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
   const stopping = new AbortController()
   const mayWrite = (voters: readonly NodeId[]): boolean =>
     voters.includes(self) || needsMemberProposers(members, voters)
-  // Do not recheck a stored plan's signers: they were authorized when it was accepted, and may have been removed since.
+  // Do not recheck a stored plan's signers. They were authorized when the plan was accepted, but may since have been
+  // removed from the policy.
   const openStoredPlan = (bytes: Uint8Array): Statement<Plan> => openOrReuse(PLAN, trust.demand().fleet, bytes)
   const store = createVoterStore(init.dataDir, openStoredPlan, log)
   const context = {

@@ -13,11 +13,11 @@ import type { Trust } from '../cluster/trust/index.ts'
 /** The checks that a node makes before it becomes a voter through a ledger recovery. */
 export interface RecoveryReview {
   /**
-   * Whether the recovery was drafted after this daemon started. If so, any voter state that this node lost before
-   * starting cannot have included votes cast after the recovery.
+   * Whether the recovery was drafted after this daemon started. If so, this node cannot have voted in the recovered
+   * ledger during an earlier run and then lost those votes.
    */
   readonly isNew: boolean
-  /** Returns why the recovery conflicts with the ledger value stored on this voter, if it does. */
+  /** Describes any conflict between the recovery and the ledger value stored on this voter. */
   findDefect(stored: LedgerValue | undefined): string | undefined
 }
 
@@ -38,7 +38,10 @@ export function genesisVoters(trust: Trust, group: string): readonly NodeId[] {
   return voters
 }
 
-/** What this node knows of one group's ledger: the last value, the voters and the newest recovery. It does no I/O. */
+/**
+ * Caches what this node knows of a group's ledger: the last value, the voters and the newest recovery. This class does
+ * no I/O.
+ */
 export class GroupView {
   readonly group: string
   readonly #trust: Trust
@@ -102,8 +105,8 @@ export class GroupView {
   }
 
   /**
-   * Whether this node has stored the ledger recovery, if any, from which a value descends. The value cannot be used
-   * until then.
+   * Whether this node can use a ledger value. A value written after a ledger recovery is usable only once this node has
+   * stored that recovery.
    */
   isKnownEra({ epoch }: Position): boolean {
     return eraOf(epoch) <= eraOf(this.#recovery?.first.epoch ?? 0)
@@ -112,8 +115,7 @@ export class GroupView {
   /** Caches a committed ledger value if it is new. Returns whether the cache changed. */
   update(value: LedgerValue): boolean {
     const before = this.#value
-    // Allow moving backwards if the cached value is implausibly far ahead, which means that it came from a false
-    // notice.
+    // Accept an older version if the cached value is implausibly far ahead. Such a value came from a false notice.
     const isCorrection = value.epoch === before?.epoch && before.version - value.version > MAX_VERSION_JUMP
     if (value.group !== this.group || !this.isKnownEra(value) || !(this.isBehind(value) || isCorrection)) return false
     this.#value = value
@@ -124,7 +126,7 @@ export class GroupView {
     this.#value = undefined
   }
 
-  /** Applies an operator's recovery, which must be stored already. False if it is not new. */
+  /** Applies an operator's recovery, which the caller must have stored. Returns false if the recovery is not new. */
   acceptRecovery(recovery: Recovery, review?: RecoveryReview): boolean {
     const first = recovered(recovery)
     if (first.epoch <= (this.#recovery?.first.epoch ?? 0)) return false

@@ -44,8 +44,8 @@ export class HandoverStore {
   }
 
   /**
-   * Returns the chain, once pending writes have finished. Throws `corrupt` if the file is damaged. Ignoring the file
-   * would be unsafe, because it may record that this node gave up the role.
+   * Returns the chain once pending writes have finished. Throws `corrupt` if the file is damaged. Ignoring a damaged
+   * file would be unsafe, because it may record that this node gave up the initial-voter role.
    */
   read(): Promise<Handovers> {
     return this.#enqueue(() => this.#load())
@@ -91,8 +91,8 @@ export class HandoverStore {
   }
 
   /**
-   * Irrevocably hands the initial-voter role to `heir`, except for the existing ledgers that `begun` lists. A ledger
-   * created meanwhile waits in `read` until the handover is stored.
+   * Irrevocably hands the initial-voter role to `heir`, except for the existing ledgers that `begun` lists. Any
+   * concurrent attempt to create a ledger blocks in `read` until the handover is stored.
    */
   handTo(heir: NodeId, begun: () => Promise<readonly string[]>): Promise<void> {
     return this.#enqueue(async () => {

@@ -26,7 +26,7 @@ export interface Ledger extends GroupLedgers {
    * and when a plan that it refers to arrives.
    */
   subscribe(listener: (value: LedgerValue) => void): void
-  /** The ledger that this host's layers follow: its group's, or its local one. */
+  /** The ledger that this host's layers follow: either the group's ledger or the host's local ledger. */
   readonly host: HostLedger
   readonly plans: Plans
   readonly validator: PlanValidator
@@ -87,7 +87,7 @@ export function createLedger(
       // Reconcile on each new link: a disconnected host may have results to report, or may have missed decisions.
       host.reconcile()
       const { group, class: hostClass } = node.labels()
-      // An intermittent host catches up on each new link, since it may never stay online until a scheduled poll.
+      // An intermittent host catches up on each new link, since it may go offline again before the next scheduled poll.
       if (hostClass !== 'intermittent' || !groups.has(group)) return
       groups
         .of(group)

@@ -14,8 +14,8 @@ import {
 import { createSerialQueue } from '../base/serial-queue.ts'
 
 /**
- * Stores this node's local ledgers, per group. Those of former groups are kept, so that generation numbers are not
- * reused if the node returns to one.
+ * Stores this node's local ledgers, per group. A group's ledgers are kept after the node leaves that group, so that
+ * generation numbers are not reused if the node returns.
  */
 export interface LocalLedgerStore {
   /** Returns the local ledgers, reading them from disk on first use. Throws `corrupt`. */

@@ -31,7 +31,10 @@ const RETRY_MS = { first: 5_000, last: 60_000 }
 export interface LocalSync {
   /** Starts a plan in the local ledger, for when no voter can be reached. */
   begin(plan: Statement<Plan>): Promise<ProposerOutcome>
-  /** Starts a reconciliation. Call it when the plans, either ledger or a layer's permit may have changed. */
+  /**
+   * Starts a reconciliation. Call this after any possible change to the plans, a local ledger, the group's ledger or a
+   * layer's permit.
+   */
   reconcile(): void
   /** Loads the local ledgers from disk. */
   start(): Promise<void>
@@ -69,7 +72,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
   const stopping = new AbortController()
   const refused = new Set<Digest>()
   let timer: NodeJS.Timeout | undefined
-  /** False until all stored plans are loaded. Before that, a superseded plan could be started. */
+  /** False until all stored plans are loaded. Reconciling any earlier could start a superseded plan. */
   let started = false
   let reconciling = false
   let again = false
@@ -108,7 +111,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     return answer
   }
 
-  /** Takes one step to reconcile the two ledgers. Returns whether it made progress. */
+  /** Takes one step to reconcile a local ledger with the group's ledger. Returns whether the step made progress. */
   const performStep = async (step: ReconcileStep): Promise<boolean> => {
     switch (step.type) {
       case 'begin': {
@@ -165,7 +168,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     if (!stopping.signal.aborted) timer = setTimeout(() => void run(), wait / 2 + random.int(wait)).unref()
   }
 
-  /** Runs one pass at a time. A change during a pass causes another. */
+  /** Runs one reconciliation pass at a time. A change during a pass triggers another pass. */
   const run = async (): Promise<void> => {
     again = true
     if (reconciling || !started) return

@@ -16,11 +16,11 @@ export interface LedgerMembers {
   isDown(node: NodeId): boolean
   /** Whether the node is this one or a known member. */
   isMember(node: NodeId): boolean
-  /** Whether the group has members or plans, or a policy or a handover names it. */
+  /** Whether the group exists: it has members or plans, or is named in a policy or a handover. */
   isGroup(group: string): boolean
   /** Members with a link to this node. */
   neighbours(): readonly NodeId[]
-  /** All other members that are alive, or those of one group. */
+  /** Lists the live members other than this node, optionally filtered by group. */
   alive(group?: string): readonly NodeId[]
 }
 

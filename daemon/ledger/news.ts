@@ -70,7 +70,8 @@ export class GroupNews {
 
   /** Returns a signed notice of a ledger value newer than `position`, if this node knows such a value. */
   noticeAfter(position: Position): Uint8Array | undefined {
-    // Never sign an unverified value: the caller may mistake this node for a voter, or count it as a confirmation.
+    // Never sign an unverified value. The requesting peer may mistake this node for a voter, or count the signature as
+    // a confirmation of the value.
     const value = this.#view.newest('verified')
     if (value === undefined || !isNewer(value, position)) return undefined
     const kept = this.#kept

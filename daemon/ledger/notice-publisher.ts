@@ -44,7 +44,7 @@ export class NoticePublisher {
     return this.#pending !== undefined && !isNewer(this.#pending.value, value)
   }
 
-  /** Gossips another voter's write if that voter fails to, because it crashed or runs fleetd 0.1. */
+  /** Gossips another voter's write if that voter does not, which happens if it has crashed or runs fleetd 0.1. */
   backUp(value: LedgerValue): void {
     this.#schedule(value, takesBatches(value) ? Math.max(BACKUP_MS, BACKUP_SPACINGS * spacingOf(value)) : 0)
   }

@@ -50,7 +50,8 @@ export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Ar
     return 'ignore'
   }
   const signer = nodeIdOf(notice.signers[0]!)
-  // Do not penalize the sender: an unknown signer may have just joined. Nodes that know the signer relay the notice.
+  // Do not penalize the sender: an unknown signer may have just joined. The notice still spreads through the nodes that
+  // know the signer.
   if (!members.isMember(signer)) return 'ignore'
   if (value.group !== notice.body.group || value.epoch !== notice.body.epoch || value.version !== notice.body.version)
     return 'reject'

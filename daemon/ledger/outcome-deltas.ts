@@ -12,7 +12,7 @@ const MIN_BYTES = 4_096
 /** The maximum number of encoded answers cached per ledger value. */
 const MAX_CACHED = 16
 
-/** A cache of encoded answers. The requests in one batch get identical answers unless they were refused. */
+/** Caches encoded answers, because all requests in a batch get the same answer, except for refused requests. */
 const answers = new WeakMap<LedgerValue, Map<string, Uint8Array>>()
 
 export function encodeAnswer(outcome: ProposerOutcome, base: Base | undefined): Uint8Array {

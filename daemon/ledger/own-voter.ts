@@ -34,7 +34,7 @@ export interface OwnVoterDeps extends Peers {
   readonly log: Logger
 }
 
-/** This node as a voter of one group. It votes in an epoch only after it has caught up (rollout/ledger/catch-up.ts). */
+/** This node's voter for one group. The voter must catch up (rollout/ledger/catch-up.ts) before voting in an epoch. */
 export class OwnVoter {
   readonly #view: GroupView
   readonly #news: GroupNews
@@ -58,8 +58,8 @@ export class OwnVoter {
     await this.#enterRecovery(epoch)
     if (epoch <= (await store.lostUpTo(group)))
       throw abstentionError('lost-state', lossText(true, this.#view.lastVoters().voters.join() === network.self))
-    // Mark the group as in use before checking the handovers. If this node later hands over the initial-voter role, the
-    // handover then excludes this group.
+    // Mark the group as in use before checking the handovers, so that any later handover of this node's initial-voter
+    // role excludes this group.
     if (request.type === 'install') this.#view.epoch()
     const inherited = await this.inherited()
     if (inherited !== undefined && epoch < inherited.epoch) return { type: 'moved', first: inherited }
@@ -93,8 +93,8 @@ export class OwnVoter {
   }
 
   /**
-   * Updates this voter's state for a committed value. Restores lost state from the other voters, and replaces state
-   * from an earlier epoch, so that a former voter redirects requests to the current voters.
+   * Brings this voter's state in line with a committed value. Lost state is restored from the other voters. State from
+   * an earlier epoch is replaced, so that a former voter redirects requests to the current voters.
    */
   async reconcile(committed: LedgerValue): Promise<void> {
     const { network, voter, store } = this.#deps
@@ -144,8 +144,8 @@ export class OwnVoter {
       const result = catchUp({ self, state, hasForgotten, answers, witnessed: witnessed.position, hasWaited })
       if (result.type === 'abstain') throw abstentionError('lost-state', result.reason)
       if (result.type === 'wait') continue
-      // Store the caught-up state, unless a later epoch was installed meanwhile. No other concurrent change is
-      // possible.
+      // Store the caught-up state unless a later epoch was installed meanwhile, which is the only way that the stored
+      // state can change during a catch-up.
       await voter.update(group, now => (now !== null && now.first.epoch > epoch ? now : result.state))
       this.#caughtUpIn = epoch
       if (hasForgotten) log.warn({ group }, `restored the ledger state of group ${group} from the other voters`)
@@ -173,7 +173,8 @@ export class OwnVoter {
   }
 
   /**
-   * Checks a recovery that makes this node a voter. Throws `unavailable` if it conflicts with this node's stored state.
+   * Checks a recovery that makes this node a voter. Throws `unavailable` if the recovery conflicts with this node's
+   * stored state.
    */
   async #enterRecovery(epoch: number): Promise<void> {
     const { network, voter, store } = this.#deps

@@ -5,9 +5,12 @@ import { createRefusalAuditor } from './audit-entries.ts'
 
 /** Checks plans against the policy, the member list and the trusted clock. */
 export interface PlanValidator {
-  /** Returns why the plan may not start. `value` is its group's ledger, if known; set `isFresh` after a quorum read. */
+  /**
+   * Returns the reason, if any, why the plan must not start. `value` is the group's ledger value, if known. Set
+   * `isFresh` if that value has just come from a quorum read.
+   */
   check(plan: Statement<Plan>, value: LedgerValue | undefined, isFresh?: boolean): PlanRejection | undefined
-  /** `check` without a ledger value, for a plan that is about to start. A refusal is logged and audited. */
+  /** Runs `check` without a ledger value on a plan that is about to start. A refusal is logged and audited. */
   checkStart(plan: Statement<Plan>): PlanRejection | undefined
   logRefusal(plan: Statement<Plan>, rejection: PlanRejection): void
   /** Audits the refusal of a plan that came from a peer, once for each plan and reason. */

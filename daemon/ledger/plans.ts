@@ -1,6 +1,6 @@
 import type { Digest, Plan, Statement } from '../../protocol/index.ts'
 
-/** The verified plans that this node has seen, by digest. Only the newest of each group are kept. */
+/** The verified plans that this node has seen, by digest. Only each group's newest plans are kept. */
 export interface Plans {
   get(id: Digest): Statement<Plan> | undefined
   /** Adds a plan, unless it is already known. */

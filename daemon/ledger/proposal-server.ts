@@ -13,11 +13,14 @@ import {
 import { timeLimit } from '../base/time-limit.ts'
 import type { CheckAsker } from './askers.ts'
 
-/** How long a forwarded proposal may wait in the voter's queue before it is answered as busy. */
+/** How long a forwarded proposal may wait in the queue before the voter replies that it is busy. */
 export const QUEUE_TIMEOUT_MS = 8_000
 export const PROPOSE_TIMEOUT_MS = 8_000
 const MAX_QUEUED = 256
-/** The maximum number of queued proposals per host: one for each layer, so that no host can fill the queue. */
+/**
+ * The maximum number of queued proposals per host. This allows one per layer, but stops a single host from filling the
+ * queue.
+ */
 const MAX_QUEUED_PER_NODE = LIMITS.layers
 
 const BUSY: ProposerOutcome = {

@@ -27,8 +27,8 @@ import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
 /** The maximum number of times that a proposal is retried because the voters have changed. */
 const MAX_MOVES = 3
 /**
- * How long a read waits for the voter that proposes for the group, before it asks all voters directly. This is long
- * enough to cover that voter's batching delay.
+ * How long a read waits for the group's distinguished proposer before asking all voters directly. The wait is long
+ * enough to cover that proposer's batching delay.
  */
 const HEDGE_MS = 2_000
 /**
@@ -92,9 +92,9 @@ export class Quorum {
   }
 
   /**
-   * Proposes an action, or reads if `action` is null. A read goes directly to all voters, and is forwarded to one of
-   * them only if that fails, as when they disagree. A proposal is forwarded first. If no voter handles it, this node
-   * proposes directly, which reveals any change of voters even if the proposal fails.
+   * Proposes an action, or reads if `action` is null. A read first queries all voters directly. If that fails, for
+   * example because they disagree, the read is forwarded to one voter. A proposal is first forwarded to a voter. If
+   * none handles it, this node proposes directly, which reveals any change of voters even if the proposal fails.
    */
   async run(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
     const { forward, mayWrite } = this.#deps
@@ -159,12 +159,15 @@ export class Quorum {
     return voters.filter(this.#deps.members.isAlive).length >= majorityOf(voters.length)
   }
 
-  /** Throws unless the node answers and is able to vote, whether or not it is a voter now. */
+  /** Throws unless the node answers and is able to vote. The node need not be a current voter. */
   async probe(node: NodeId, signal: AbortSignal): Promise<void> {
     await this.#ask(node, { type: 'read', group: this.#view.group, epoch: 1, peek: true }, signal)
   }
 
-  /** Sends an epoch's committed first value to its live voters, in case they lack it. Failures are only logged. */
+  /**
+   * Sends an epoch's committed first value to that epoch's live voters, in case they missed the value. Failures are
+   * only logged.
+   */
   async install(first: LedgerValue, signal: AbortSignal): Promise<void> {
     const { members, log } = this.#deps
     const { group } = first

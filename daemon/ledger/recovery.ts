@@ -22,10 +22,13 @@ export interface Recoveries {
   /** Drafts the recovery for operators to sign. Throws `refused` while a majority of the voters answers. */
   draft(group: string, signal: AbortSignal): Promise<RecoveryDraft>
   /**
-   * Throws `refused` if a majority of the voters still answers. Signing the active recovery again is always allowed.
+   * Throws `refused` if a majority of the voters still answers, unless `recovery` is the active recovery being signed
+   * again.
    */
   assertNeeded(recovery: Recovery, signal: AbortSignal): Promise<void>
-  /** Applies a verified recovery, which must be stored already, and audits it if it is new. */
+  /**
+   * Applies a verified recovery that the caller has already stored. A new recovery is also written to the audit log.
+   */
   accept(recovery: Statement<Recovery>): void
   /** Lists the active recoveries that no current operator has signed. Newly joined hosts reject such recoveries. */
   orphaned(): Statement<Recovery>[]
@@ -51,7 +54,7 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
   const isInForce = (body: Recovery): boolean => isDeepStrictEqual(inForce.get(body.group)?.copies[0]?.body, body)
 
   /**
-   * Returns any conflict between the active recovery and what this node knew of the ledger before it. Conflicts are no
+   * Returns any conflict between the active recovery and this node's earlier view of the ledger. Conflicts are no
    * longer reported once the recovered ledger has committed a newer value.
    */
   function dispute(group: string, stored: LedgerValue | undefined) {

@@ -23,22 +23,28 @@ import type { LedgerMembers } from './members.ts'
  */
 const SYNC_SERVICE = 'handovers'
 const syncSchema = z.tuple([fields.counter, handoversSchema])
-/** The RPC that offers a peer the role of initial voter for new groups. The response says whether it accepts. */
+/** The RPC that offers a peer the role of initial voter for new groups. The response says whether the peer accepts. */
 const OFFER_SERVICE = 'handover-offer'
 /** The RPC that asks a peer which handover it has at a position in the chain. The response is a `Testimony`. */
 const WITNESS_SERVICE = 'handover-witness'
-/** The id of the handover at a position. Null if there is none, and false if the member is too new to know. */
+/**
+ * A member's answer about one position in the chain: the handover's id, null if there is no handover, or false if the
+ * member has not been connected long enough to be sure.
+ */
 const testimonySchema = z.union([fields.digest, z.null(), z.literal(false)])
 type Testimony = z.infer<typeof testimonySchema>
 const MAX_WITNESSES = 16
-/** The timeout for asking peers to confirm a handover. It must be shorter than that of the enclosing sync request. */
+/**
+ * The timeout for asking peers to confirm a handover. This happens while serving a sync request, so it must be shorter
+ * than that request's timeout.
+ */
 const WITNESS_TIMEOUT_MS = 2_000
 /** How long a member must have had neighbours before it is assumed to have received every handover. */
 const UP_TO_DATE_MS = 60_000
 const REQUEST_TIMEOUT_MS = 3_000
 /**
- * The time limit for each step of a handover: finding the next initial voter, and sending it the handover. If that node
- * starts to leave after accepting the role, it also waits this long for the handover to arrive.
+ * The time limit for each step of a handover: finding the next initial voter, and sending the handover to that node. A
+ * node that accepts the role and then starts to leave also waits this long for the handover to arrive.
  */
 const STEP_TIMEOUT_MS = 10_000
 const RETRY_MS = 200
@@ -174,7 +180,7 @@ export class Succession {
       [network.self, ...asked].map(async id => {
         const answer =
           id === network.self ? this.#testify(position) : this.#ask(id, WITNESS_SERVICE, position, WITNESS_TIMEOUT_MS)
-        // Treat a member that does not answer as denying the handover, since it might have contradicted the sender.
+        // Count a missing answer as a denial of the handover, since that member might have contradicted the sender.
         const testimony = await answer.then(testimonySchema.parse).catch(() => null)
         if (testimony !== false) witnesses.set(id, testimony)
       }),

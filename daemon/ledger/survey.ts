@@ -11,7 +11,7 @@ export interface VoterSurvey {
   readonly silent: ReadonlyMap<NodeId, string>
   /** The voters in `silent` that are alive but refuse to vote. They can vote again after a recovery. */
   readonly abstaining: ReadonlySet<NodeId>
-  /** This node or one of the voters is known to have lost its ledger state. */
+  /** Whether this node or one of the voters is known to have lost its ledger state. */
   readonly hasLostState: boolean
   /** The value on this node's disk. */
   readonly stored?: LedgerValue | undefined

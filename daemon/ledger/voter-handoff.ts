@@ -71,7 +71,8 @@ async function proposeWithoutSelf(init: HandOffInit, value: LedgerValue, signal:
 async function heirsOf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<readonly NodeId[]> {
   for (let attempt = 1; ; attempt++) {
     const declined = new Map<NodeId, Declined>()
-    // On the last attempt, exclude unresponsive members: a smaller voter set is better than one with a departed host.
+    // On the last attempt, exclude unresponsive members. Shrinking the voter set is better than keeping this node in it
+    // after the node has left.
     const choose = (electorate: Electorate) =>
       votersAfterLeave(attempt === MAX_OFFERS ? withGone(electorate, [...declined.keys()]) : electorate, init.self)
     const voters = await init.offers.agree({ ...init.electorate(value), epoch: value.epoch }, choose, declined, signal)

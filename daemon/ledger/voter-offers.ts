@@ -19,7 +19,7 @@ import type { LedgerMembers } from './members.ts'
 import type { Registers } from './registers.ts'
 import { abstentionOf } from './voter-rpc.ts'
 
-/** The RPC that invites a node to vote in a group's next epoch. The response says whether it accepts. */
+/** The RPC that invites a node to vote in a group's next epoch. The response says whether the node accepts. */
 const SERVICE = 'voter-offer'
 const requestSchema = z.tuple([fields.label, fields.counter])
 export const REQUEST_TIMEOUT_MS = 2_000
@@ -50,7 +50,7 @@ export interface VoterOffers {
     declined: Map<NodeId, Declined>,
     signal: AbortSignal,
   ): Promise<readonly NodeId[] | undefined>
-  /** While it is leaving, this node declines all offers. */
+  /** Sets whether this node is leaving the fleet. A leaving node declines all offers. */
   setLeaving(isLeaving: boolean): void
   isLeaving(): boolean
 }

@@ -37,8 +37,8 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
   const nameOf = (node: NodeId): string => directory.find(node)?.name ?? node
 
   /**
-   * Whether this host is an intermittent device that reaches none of its always-on neighbours. It probes them, because
-   * a connection can still look open after the network has gone down.
+   * Whether this host is an intermittent device that cannot reach any always-on neighbour. The neighbours are probed,
+   * because a connection can still look open after the network has gone down.
    */
   async function isDeviceAlone(group: string, signal: AbortSignal): Promise<boolean> {
     if (labels().class !== 'intermittent') return false

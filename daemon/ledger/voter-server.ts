@@ -94,7 +94,8 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
   }
 
   /**
-   * Verifies a peer's claimed epoch with a quorum read, which also initializes this node's state if it is a new voter.
+   * Verifies a peer's claimed epoch with a quorum read. If this node is a new voter, the read also initializes its
+   * voter state.
    */
   async function verify(from: NodeId, request: VoterRequest): Promise<VoterReply> {
     const { group } = request

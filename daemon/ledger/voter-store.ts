@@ -7,8 +7,8 @@ import type { DataDir } from '../base/state/index.ts'
 import { nextTurn } from '../base/turns.ts'
 
 /**
- * The file that records, per group, the newest epoch in which this node had voter state. Comparing it with a group's
- * voter file shows whether that file has gone missing or is out of date.
+ * The file that records, per group, the newest epoch in which this node had voter state. The recorded epoch reveals
+ * whether a group's voter file has gone missing or is out of date.
  */
 const FILE = 'voted'
 const epochsSchema = z.array(z.tuple([fields.label, fields.counter]))

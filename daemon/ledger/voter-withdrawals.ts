@@ -14,11 +14,11 @@ import { CHANGE_TIMEOUT_MS, decodeOffer, REQUEST_TIMEOUT_MS } from './voter-offe
 const SERVICE = 'voter-withdraw'
 
 /**
- * Lets a leaving member withdraw its consent to become a voter. A current voter starts a new epoch with the same
- * voters, which invalidates any pending voter change.
+ * Lets a leaving member withdraw its consent to become a voter. On request, a current voter starts a new epoch with the
+ * same voters, which invalidates any pending voter change.
  */
 export interface VoterWithdrawals {
-  /** Whether any voter may support withdrawals. False if all are known to run too old a version. */
+  /** Whether any voter might support withdrawals. False only if every voter is known to run an older fleetd. */
   isSupported(value: LedgerValue): boolean
   /** Sends the withdrawal to one live voter, choosing a different voter for each attempt. Never throws. */
   request(value: LedgerValue, attempt: number, signal: AbortSignal): Promise<void>

@@ -17,8 +17,8 @@ import { createVoterWithdrawals } from './voter-withdrawals.ts'
 
 const RECONCILE_SECONDS = 2
 /**
- * Voters take turns of this length to propose a voter change. The next voter thus takes over from one that cannot
- * propose, because it runs fleetd 0.1 or has a bad disk.
+ * Voters take turns of this length to propose a voter change. If one cannot propose (it runs fleetd 0.1 or has a bad
+ * disk), the next voter takes over.
  */
 const TURN_MS = 4_000
 /** The delay before retrying a failed voter change. */
@@ -32,8 +32,8 @@ export interface VoterUpkeep {
   start(): void
   stop(): void
   /**
-   * Hands this node's votes to other members before it leaves. `successor` is the host that has replaced it. Throws
-   * `no-quorum`, or `refused` if no other member can vote; the node may then stay in the fleet.
+   * Transfers this node's voter roles to other members before the node leaves. `successor` is this node's replacement
+   * host. Throws `no-quorum`, or `refused` if no other member can vote. After an error, the node may stay in the fleet.
    */
   handOff(successor: NodeId | undefined, signal: AbortSignal): Promise<void>
   /**
@@ -153,7 +153,10 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   }
 }
 
-/** Drops offers to vote that can no longer take effect, so that a later leave does not need those groups' quorums. */
+/**
+ * Drops accepted voter offers that can no longer take effect, so that this node can later leave the fleet without a
+ * quorum in those groups.
+ */
 function forgetSettledOffers({ self, groups, log }: Upkeep, accepted: AcceptedOffers): void {
   const isSettled = (group: string, epoch: number): boolean => {
     const value = groups.known(group)
@@ -200,8 +203,8 @@ function checkOwnVote({ self, registers, unableSince, stopped, now }: Upkeep, va
 }
 
 /**
- * Marks this node for replacement as a voter once it has been unable to vote for a while. The other voters would not
- * replace it, because they still see it as alive.
+ * Marks this node for replacement as a voter once it has been unable to vote for a while. The other voters still see
+ * this node as alive, so they would not replace it on their own.
  */
 function withoutSelfIfUnable({ self, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
   const { group, replaceAfterMs } = electorate
@@ -231,7 +234,8 @@ async function change(
   const { group, epoch } = value
   const { groups, registers, offers, nameOf, log } = upkeep
   const signal = timeLimit(HAND_OFF_TIMEOUT_MS)
-  // Cancel the search for voters on shutdown, or it would run through all members as each request fails at once.
+  // Cancel the search for voters on shutdown. Otherwise each request would fail at once, and the search would go on to
+  // try every member.
   const searching = timeLimit(HAND_OFF_TIMEOUT_MS, upkeep.stopped)
   await yieldIfBusy()
   const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), searching)

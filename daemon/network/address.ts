@@ -55,7 +55,7 @@ export function isLocalHost(host: string): boolean {
   return isIP(host) !== 0 && LOCAL.check(host, isIPv4(host) ? 'ipv4' : 'ipv6')
 }
 
-/** True for an address that leads back to the host that uses it. */
+/** Whether `host` is an IPv4 or IPv6 loopback address. */
 export const isLoopback = (host: string): boolean => host === '::1' || (isIPv4(host) && host.startsWith('127.'))
 
 /** True for the listen addresses that stand for every address of their family. */

@@ -22,7 +22,7 @@ type HostAddress = Pick<InterfaceAddress, 'iface' | 'address' | 'family' | 'inte
 export interface HostNetwork {
   readonly addresses: readonly HostAddress[]
   readonly routes: readonly DefaultRoute[]
-  /** IPv6 privacy addresses, and those that are about to expire. */
+  /** The IPv6 addresses that are temporary (privacy addresses) or about to expire. */
   readonly shortLived: ReadonlySet<string>
   deviceType(iface: string): 'bridge' | 'vpn' | undefined
 }
@@ -57,7 +57,7 @@ export function advertisedAddresses(
   }
 }
 
-/** Expands a wildcard listen address to this host's addresses of its family, best first. */
+/** Expands a wildcard listen address into this host's addresses of the same IP family, best first. */
 export const expandWildcard = (
   endpoint: Endpoint,
   interfaces: readonly string[] = [],
@@ -65,8 +65,8 @@ export const expandWildcard = (
 ): readonly Endpoint[] => expand([endpoint], rankAddresses(host, { interfaces, lanOnly: false }))
 
 /**
- * The addresses at which other hosts can reach this one: those that the settings name, and those of the interfaces that
- * have a carrier and lead out of the host.
+ * Lists the addresses at which other hosts can reach this host: the configured addresses, plus the addresses of
+ * external interfaces whose link is up.
  */
 export function usableAddresses(
   settings: Readonly<Record<'advertise' | 'listen' | 'interface', readonly string[]>>,
@@ -177,8 +177,8 @@ function readHostNetwork(): HostNetwork {
 }
 
 /**
- * Throws if the host lacks one of these interfaces. The code is `unavailable`, so that a service manager starts fleetd
- * again: a VPN's interface may appear later in the boot.
+ * Throws if the host lacks one of these interfaces. A VPN interface may appear later during boot, so the error code is
+ * `unavailable`, which lets the service manager restart fleetd.
  */
 export function assertInterfacesExist(interfaces: readonly string[]): void {
   if (interfaces.length === 0) return

@@ -25,7 +25,7 @@ export function acceptFrom(
   )
 }
 
-/** Passes an incoming channel to the handler of its service. Rejects with `not-found` if there is none. */
+/** Passes an incoming channel to its service's handler. Rejects with `not-found` if the service has no handler. */
 export async function takeChannel(
   peer: NodeId,
   over: Frames,
@@ -37,7 +37,10 @@ export async function takeChannel(
   handler(channelOver(peer, over))
 }
 
-/** Opens a channel over an admitted connection. Rejects `unavailable`, or `timeout` when `signal` is aborted first. */
+/**
+ * Opens a channel over an admitted connection. Rejects with `unavailable` on failure, or with `timeout` if `signal`
+ * aborts first.
+ */
 export async function openOver(session: Session, service: string, signal: AbortSignal): Promise<Channel> {
   let stream: Stream | undefined
   try {

@@ -134,7 +134,7 @@ export function createConnections(init: ConnectionsInit): Connections {
 
   /**
    * Retires a connection that stayed silent during a timed-out request, so that the next request dials again. TCP would
-   * take 15 minutes to notice. Connections with a link are left to the failure detector.
+   * take 15 minutes to detect a dead connection. Connections that carry a link are left to the failure detector.
    */
   function retireIfSilent(session: Session, since: number, { aborted }: AbortSignal): void {
     if (!aborted || linked.get(session.peer) === session) return

@@ -11,7 +11,7 @@ import { parseRelayed, type RelayedAddress } from './relay/index.ts'
 import type { Session, Sessions } from './sessions.ts'
 import { tcpProbe } from './tcp-probe.ts'
 
-/** Timeout of a TCP probe. A host that does not answer it is still dialled. */
+/** The timeout for a TCP probe. A host is still dialled if the probe times out. */
 const TCP_PROBE_TIMEOUT_MS = 1_500
 /** Delay before trying the next address (Happy Eyeballs, RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250
@@ -72,8 +72,8 @@ export async function dial(
     ])
   } catch (error) {
     if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled', { cause: error })
-    // A refused connection does not prove that a relayed node is down: on this network, its private address may belong
-    // to a different host.
+    // A refused connection does not prove that a relayed node is down. On the local network, that node's private
+    // address may belong to a different host.
     if (relays.length > 0 && error instanceof DialError && error.failure === 'refused')
       throw new DialError('unreachable', error.message, { cause: error })
     throw error

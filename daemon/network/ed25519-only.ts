@@ -4,9 +4,10 @@ import { KeyType, PublicKey } from '../../node_modules/@libp2p/crypto/dist/src/k
 const decode = PublicKey.decode
 
 /**
- * Refuses every key type but Ed25519 before its key material is parsed. @libp2p/crypto trusts the length that a DER value
- * claims, so seven bytes from a stranger can cost gigabytes (js-libp2p pull request 3587). Noise handshakes, peer ids from
- * mDNS and relay records all pass through this one function, and the library has no hook before it.
+ * Rejects every key type except Ed25519 before the key material is parsed. @libp2p/crypto trusts a DER value's declared
+ * length, so seven bytes from an unauthenticated peer can make it allocate gigabytes (js-libp2p pull request 3587). The
+ * check is here because Noise handshakes, peer ids from mDNS and relay records all use this decoder, and the library
+ * has no earlier hook.
  */
 const decodeEd25519: typeof decode = (bytes, options) => {
   const key = decode(bytes, options)

@@ -16,7 +16,7 @@ interface Duplex {
   source: AsyncIterable<Piece>
   sink(source: AsyncIterable<Piece>): Promise<void>
 }
-/** A private method of the Noise library. Every two-node test fails if it disappears. */
+/** A private method of the Noise library. If a library upgrade removes the method, every two-node test will fail. */
 interface NoiseInternals {
   createSecureConnection(
     handshake: { unwrap(): Duplex & Pick<MultiaddrConnection, 'timeline'> },
@@ -24,7 +24,10 @@ interface NoiseInternals {
   ): Promise<Duplex>
 }
 
-/** A noise message (noise specification, section 3): its length in two bytes, then ciphertext and tag. */
+/**
+ * The maximum size of a Noise message: ciphertext and tag, after a two-byte length prefix (Noise specification, section
+ * 3).
+ */
 const MAX_MESSAGE = 65_535
 const TAG = 16
 /** The number of unread bytes at which the socket is paused. */
@@ -48,7 +51,7 @@ export const rawSocketProtector = () => ({
   },
 })
 
-/** Noise that reads and writes the socket directly once its handshake is done. */
+/** Creates a Noise encrypter that reads and writes the socket directly after the handshake. */
 export function directNoise(): (components: Parameters<ReturnType<typeof noise>>[0]) => ConnectionEncrypter {
   const create = noise({ crypto: noiseCrypto })
   return components => {
@@ -71,7 +74,8 @@ export function directNoise(): (components: Parameters<ReturnType<typeof noise>>
 interface Wire extends Duplex {
   /**
    * Returns the next bytes, or undefined after the peer has closed. Throws if the socket failed. Bytes that arrive
-   * during the wait are first passed to `consume`, and are skipped if it returns true. `consume` must not retain them.
+   * during the wait are first offered to `consume`, which returns true if it has handled them and `read` should keep
+   * waiting. `consume` must not retain the bytes.
    */
   read(consume?: (bytes: Uint8Array) => boolean): Promise<Uint8Array | undefined>
   /** Resolves when more may be written. */
@@ -81,7 +85,10 @@ interface Wire extends Duplex {
   /** Writes immediately, without batching with later writes. The socket must be drained. */
   writeNow(bytes: Uint8Array): void
   end(): void
-  /** Takes the socket over from the handshake: flushes its writes and keeps any bytes that it read ahead. */
+  /**
+   * Takes over the socket after the handshake. Flushes pending writes, and keeps any bytes that the handshake read
+   * ahead.
+   */
   takeOver(connection: Duplex): Promise<Wire>
 }
 

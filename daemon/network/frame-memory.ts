@@ -16,8 +16,8 @@ const IDLE_MS = 3_000
 export const unpooledMemory: FrameMemory = { take: bytes => Buffer.allocUnsafeSlow(bytes), giveBack: () => undefined }
 
 /**
- * A buffer pool for large frames. Allocating per chunk costs a fifth of a transfer's CPU time, in page clearing and
- * garbage collection.
+ * Creates a buffer pool for large frames. Allocating a buffer for each chunk would spend a fifth of a transfer's CPU
+ * time on page clearing and garbage collection.
  */
 export function createFrameMemory(): FrameMemory & {
   /** Idle bytes in the pool. */

@@ -12,8 +12,8 @@ import type { FrameMemory } from './network.ts'
 export const FRAMES_PER_TURN = 64
 
 /**
- * The maximum number of fragments per frame: about one per 64 bytes. Each buffered fragment costs about 150 bytes, so a
- * 2 MiB frame sent byte by byte would take 300 MiB.
+ * The maximum number of fragments per frame: about one per 64 bytes. Without a limit, a 2 MiB frame sent byte by byte
+ * would use 300 MiB of memory, at about 150 bytes per buffered fragment.
  */
 const maxPieces = (maxFrame: number): number => 1_024 + maxFrame / 64
 
@@ -33,8 +33,8 @@ export interface Frames {
   /** Bytes that were given to `send` and that the transport has not taken yet. */
   readonly queuedBytes: number
   /**
-   * Resolves once the transport has taken the frame, which gives back-pressure. Rejects if the stream ends first. Pass
-   * `headroom` if the frame is from `memory` and that many bytes before it may be overwritten.
+   * Resolves once the transport has taken the frame, which provides back-pressure. Rejects if the stream ends first.
+   * For a frame allocated from `memory`, `headroom` is the number of bytes before the frame that may be overwritten.
    */
   send(frame: Uint8Array, headroom?: number): Promise<void>
   /** Sends what is queued, then ends our side. Resolves when that is done or the stream is gone; never rejects. */
@@ -141,8 +141,9 @@ interface Outbox {
 }
 
 /**
- * A queue whose `push` resolves when libp2p asks for the next item, meaning that it has sent the previous one. It is an
- * explicit iterator because libp2p ends a sink with `return`, which must interrupt a pending `next`.
+ * Creates a queue of outgoing data. `push` resolves once libp2p has sent the item and asks for the next one. The queue
+ * is a hand-written iterator, not a generator, because libp2p ends a sink with `return`, which must interrupt a pending
+ * `next`.
  */
 function createOutbox(): Outbox {
   type Item = { bytes: Uint8ArrayList; sent: () => void; failed: (reason: Error) => void }

@@ -9,7 +9,7 @@ const MAX_WAITING_BYTES = 4 * 1024 * 1024
 /** The minimum size charged for a message, which also limits the number of queued messages. */
 const MIN_BYTES = 1_024
 
-/** Queues a message for verification. Drops it and returns undefined if that neighbour's backlog is full. */
+/** Queues a message for verification. If the sender's backlog is full, drops the message and returns undefined. */
 export type GossipBacklog = <T>(from: NodeId, bytes: number, verify: () => T) => T | Promise<T> | undefined
 
 export function createGossipBacklog(): GossipBacklog {

@@ -5,7 +5,7 @@ import { sendIHave } from './latecomers.ts'
 
 /** Private members of gossipsub. */
 interface GossipSubInternals extends ForwardingInternals {
-  /** By topic, the peers that subscribe to it. */
+  /** Maps each topic to its subscribed peers. */
   readonly topics: ReadonlyMap<string, ReadonlySet<string>>
   sendSubscriptions(peer: string, topics: string[], subscribe: boolean): void
   removePeer(peer: PeerId): void
@@ -13,15 +13,19 @@ interface GossipSubInternals extends ForwardingInternals {
   msgIdToStrFn(id: Uint8Array): string
 }
 
-/** How many mesh neighbours stay unchoked and send full messages. With two, losing one causes no delay. */
+/**
+ * How many mesh neighbours stay unchoked and send full messages. Two are kept so that losing one does not delay
+ * messages.
+ */
 const EAGER_PEERS = 2
 
 /** A topic used only as a signal. A node chokes a neighbour by sending that neighbour a subscription to this topic. */
 export const CHOKE_TOPIC = 'choke'
 
 /**
- * Reduces the duplicate messages that this node receives on a topic. A neighbour that sends duplicates is choked: it
- * then sends only message ids, one to two heartbeats later. It is unchoked if it is the first to deliver a message.
+ * Reduces the duplicate messages that this node receives on a topic. A neighbour that sends duplicates is choked, which
+ * means that it sends only message ids, delayed by one to two heartbeats. The neighbour is unchoked when it delivers a
+ * message before any other does.
  */
 export function chokeRedundantPeers(pubsub: GossipSub, topic: string): void {
   pubsub.topicValidators.set(CHOKE_TOPIC, () => TopicValidatorResult.Reject)

@@ -42,7 +42,8 @@ export function skipCrossingCopies(pubsub: GossipSub, topic: string): void {
   internals.forwardMessage = (id, message, source, except) => {
     if (message.topic !== topic) return forward(id, message, source, except)
     const holdMs = HOLD_MS.least + Math.random() * (HOLD_MS.most - HOLD_MS.least)
-    // Use setImmediate, so that duplicates waiting in the sockets are read first. After a stall, timers run before I/O.
+    // After an event loop stall, timers run before I/O. Use setImmediate so that duplicates waiting in the sockets are
+    // read before the messages are forwarded.
     if (held.size === 0) setTimeout(() => setImmediate(forwardHeld), holdMs).unref()
     held.set(id, { message, source, senders: new Set(except) })
   }

@@ -2,7 +2,7 @@ import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
 
 /** Private members of gossipsub. */
 interface GossipSubInternals {
-  /** Runs one heartbeat, and schedules the next call of itself. */
+  /** Runs one heartbeat and schedules the next. */
   runHeartbeat: () => void
   readonly status: { readonly hearbeatStartMs?: number }
   readonly seenCache: { prune(): void }
@@ -16,8 +16,8 @@ const ACTIVITY = ['handleReceivedRpc', 'sendRpc', 'publish', 'addPeer', 'removeP
 const RESTING_INTERVAL_MS = 60_000
 
 /**
- * Suspends gossipsub's two one-second timers while they have no work: the message cache is empty, the mesh is settled
- * and no penalty is decaying. Any activity resumes them on their old schedule. Call it before `start`.
+ * Suspends gossipsub's two one-second timers while the message cache is empty, the mesh is settled and no penalty is
+ * decaying. Any activity resumes the timers on their old schedule. Call this before starting gossipsub.
  */
 export function restWhileQuiet(pubsub: GossipSub): void {
   const internals = pubsub as unknown as GossipSubInternals

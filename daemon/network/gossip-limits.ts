@@ -15,15 +15,15 @@ export const DECODE_LIMITS = {
 } as const
 
 /*
- * gossipsub 14.1.2 passes the last five limits to its decoder under a key that the decoder does not read (js-libp2p
- * pull request 3520), and would apply them per list, not per frame. So the code below wraps the control message
- * decoders to enforce them.
+ * The code below enforces the last five limits by wrapping the control message decoders. gossipsub 14.1.2 does not
+ * enforce them, because it passes them to its decoder under the wrong key (js-libp2p pull request 3520). Even with the
+ * right key, they would apply per list, not per frame.
  */
 
 type Limit = keyof typeof DECODE_LIMITS
 type Decode = (reader: unknown, length?: number, options?: object) => Record<string, unknown[]>
 
-/** The remaining limits for the frame being decoded. Decoding is synchronous, so one record serves all peers. */
+/** How much of each limit is left for the current frame. Decoding is synchronous, so all peers can share this state. */
 let remaining: Record<Limit, number> = { ...DECODE_LIMITS }
 
 function charge(limit: Limit, count: number): void {

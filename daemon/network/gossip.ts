@@ -18,7 +18,9 @@ import { silentLogger } from './silent-logger.ts'
 
 export const TOPICS: readonly Topic[] = ['members', 'events', 'rollouts', 'deltas']
 
-/** One fleet's gossip. Its peers are those passed to `join`, each over the connection that carries its link. */
+/**
+ * Gossips with the peers passed to `join`, within one fleet. Each peer's gossip uses the same connection as its link.
+ */
 export interface Gossip {
   join(session: Session): void
   leave(session: Session): void
@@ -168,8 +170,8 @@ function resultOf(verdict: GossipVerdict): TopicValidatorResult {
 }
 
 /**
- * A registrar that shows gossipsub only admitted peers with a link. The real one relies on libp2p's identify protocol,
- * which we do not run because it reveals our addresses to unauthenticated peers.
+ * Wraps the registrar so that gossipsub sees only admitted peers that have a link. libp2p's own registrar relies on the
+ * identify protocol, which is disabled because it reveals this node's addresses to unauthenticated peers.
  */
 function gatedRegistrar(real: Registrar, sessions: Sessions) {
   const topologies = new Map<string, { protocol: string; topology: Topology }>()
@@ -201,7 +203,7 @@ function gatedRegistrar(real: Registrar, sessions: Sessions) {
           yield* source
         } finally {
           // gossipsub permanently forgets a peer whose stream ends, so the connection must be closed too. Wait briefly,
-          // in case it is already closing.
+          // in case the connection is already closing.
           setTimeout(() => {
             if (over.get(session.peer) === session) session.abort(new Error("the peer's gossip stream ended"))
           }, CLOSE_GRACE_MS).unref()
@@ -210,7 +212,7 @@ function gatedRegistrar(real: Registrar, sessions: Sessions) {
       await handler({ connection: session.connection, stream })
     }
 
-  /** Waits for the session's link to come up. The peer may see it come up, and start gossiping, just before we do. */
+  /** Waits for the session's link to come up. The peer's end may come up first, so gossip can arrive slightly early. */
   const untilJoined = (session: Session) =>
     new Promise<void>((resolve, reject) => {
       if (over.get(session.peer) === session) return resolve()
@@ -224,7 +226,10 @@ function gatedRegistrar(real: Registrar, sessions: Sessions) {
       })
     })
 
-  /** gossipsub registers one topology for all its protocols, and must be told of each peer only once. */
+  /**
+   * Returns the topologies without duplicates. gossipsub registers the same topology for each of its protocols, but
+   * must be notified of each peer only once.
+   */
   const distinct = () => new Set([...topologies.values()].map(({ topology }) => topology))
 
   return {

@@ -126,7 +126,7 @@ async function explain(over: Frames, { refusal, clock }: FleetError['detail'], s
   await Promise.allSettled([over.send(encode(['refused', refusal, clock ?? null])), hungUp])
 }
 
-/** Reads the listener's reply, which on success holds the listener's certificate. Otherwise throws RefusedError. */
+/** Reads the listener's reply, which holds its certificate. Throws RefusedError if this node was not admitted. */
 async function readVerdict(over: Frames, signal: AbortSignal): Promise<Uint8Array> {
   const frame = await nextFrame(over, signal).catch(() => undefined)
   if (frame === undefined) throw new RefusedError({ reason: 'unexplained' })

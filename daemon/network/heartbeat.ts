@@ -22,8 +22,8 @@ export interface BeatShortcut {
 }
 
 /**
- * The key that stores the heartbeat fast path on a connection's `timeline`, the only object that libp2p preserves as it
- * wraps the connection.
+ * The property key under which the heartbeat fast path is stored on a connection's `timeline`. That is the only object
+ * that libp2p preserves when wrapping a connection.
  */
 const SHORTCUT = Symbol('shortcut')
 interface WithTimeline {

@@ -7,7 +7,8 @@ import { isLoopback, isWildcard } from './address.ts'
 /** The interval for polling the network interfaces. Polling is needed because Node.js does not report changes. */
 const POLL_SECONDS = 3
 /**
- * The routes are read only once in this many polls. Reading them each time would be a tenth of an idle daemon's work.
+ * The number of polls between reads of the routing table. Reading it on every poll would account for a tenth of an idle
+ * daemon's work.
  */
 const POLLS_PER_SLOW_CHECK = 3
 const DISCARD_PORT = 9
@@ -45,8 +46,8 @@ export function interfaceAddresses(
 }
 
 /**
- * Calls `changed` within about three seconds of a change to an address, and within nine of a change to the result of
- * `slowCheck`. Returns a function that stops watching.
+ * Calls `changed` within about three seconds when an address changes, and within nine seconds when the result of
+ * `slowCheck` changes. Returns a function that stops watching.
  */
 export function watchInterfaces(
   changed: (now: readonly InterfaceAddress[]) => void,

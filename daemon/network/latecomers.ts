@@ -1,13 +1,13 @@
 import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
 
 /**
- * Private members of gossipsub. The tests of a message "published before the neighbour listened" in the network
- * conformance suite fail if they change.
+ * Private members of gossipsub. If an upgrade changes them, the "published before the neighbour listened" tests in the
+ * network conformance suite will fail.
  */
 interface GossipSubInternals {
   /** Valid messages from the last three one-second heartbeats, newest first. */
   readonly mcache: { getGossipIDs(topics: ReadonlySet<string>): Map<string, Uint8Array[]> }
-  /** Peers with an outbound stream. Their inbound stream may open earlier. */
+  /** The peers to which this node has an outbound stream. A peer's inbound stream may open before the outbound one. */
   readonly streamsOutbound: ReadonlyMap<string, unknown>
   sendRpc(peer: string, rpc: object): boolean
 }
@@ -18,9 +18,9 @@ const MAX_ANNOUNCED = 512
 const REPEATS = 2
 
 /**
- * Announces a topic's recent messages to each peer that joins its mesh. gossipsub forwards only to mesh peers, adds a
- * new neighbour only at the next heartbeat, and sends no IHAVE to mesh peers. The neighbour would otherwise miss the
- * messages that arrive before that heartbeat.
+ * Announces a topic's recent messages to each peer that joins the topic's mesh. Without this, a new neighbour would
+ * miss the messages that arrive before the next heartbeat adds it to the mesh: gossipsub forwards messages only to mesh
+ * peers, and sends IHAVE only to peers outside the mesh.
  */
 export function announceToNewMeshPeers(pubsub: GossipSub): void {
   pubsub.addEventListener('gossipsub:graft', ({ detail: { peerId, topic } }) => {
@@ -29,7 +29,10 @@ export function announceToNewMeshPeers(pubsub: GossipSub): void {
   })
 }
 
-/** Announces a topic's recent messages to each new subscriber. This is for queries, which have no anti-entropy. */
+/**
+ * Announces a topic's recent messages to each new subscriber. Queries need this, because anti-entropy does not recover
+ * a missed query.
+ */
 export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void {
   const internals = pubsub as unknown as GossipSubInternals
   /** The number of IHAVE announcements still to be sent to each new subscriber. */

@@ -30,11 +30,11 @@ import { TrafficMeter } from './traffic.ts'
 
 export interface Libp2pNetworkOptions extends AdvertiseSettings {
   readonly key: KeyPair
-  /** `HOST:PORT`, `[IPV6]:PORT` or a multiaddr; port 0 picks one. */
+  /** The addresses to listen on: `HOST:PORT`, `[IPV6]:PORT` or a multiaddr. Port 0 picks a free port. */
   readonly listen: readonly string[]
   /** Addresses that peers should dial, in the same forms. Empty means the listen addresses. */
   readonly advertise: readonly string[]
-  /** Announce ourselves to our fleet on the LAN and look for it there. */
+  /** Whether to announce this node and discover other members on the LAN. */
   readonly mdns: boolean
   /** Never dial, accept or advertise anything but private, loopback and link-local addresses. */
   readonly lanOnly: boolean

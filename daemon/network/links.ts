@@ -14,16 +14,16 @@ const MAX_QUEUED_BYTES = 4 * LIMITS.linkFrame
 /** The timeout for opening a link. That takes one round trip, so a timeout indicates a dead connection. */
 const OPEN_TIMEOUT_MS = 3_000
 /**
- * The maximum number of dead link ids listed in a request to open a link. This exceeds the number of links that can
- * fail in the time that TCP takes to drop a dead connection.
+ * The maximum number of dead link ids listed in a request to open a link. The limit is high enough to cover all links
+ * that can fail before TCP drops a dead connection.
  */
 const MAX_KNOWN = 64
 /**
- * How long to wait for the peer to answer a goodbye. Closing at once would lose the frame, because libp2p destroys the
- * socket while Noise still has data to encrypt.
+ * How long to wait for the peer to answer a goodbye frame. Closing at once would lose that frame, because libp2p
+ * destroys the socket while Noise still has data to encrypt.
  */
 const GOODBYE_TIMEOUT_MS = 500
-/** Marks a clean close. A link that ends without it means that the peer died or the network failed. */
+/** The frame that marks a clean close. If a link ends without this frame, the peer died or the network failed. */
 const GOODBYE = new Uint8Array()
 
 export interface LinkEvents {
@@ -35,7 +35,9 @@ export interface LinkEvents {
 export interface Links {
   has(peer: NodeId): boolean
   peers(): readonly NodeId[]
-  /** Ensures a link to the session's peer, which either side may end up opening. Rejects with `unavailable`. */
+  /**
+   * Ensures that a link to the session's peer exists, whichever side opens it. Rejects with `unavailable` on failure.
+   */
   open(session: Session): Promise<void>
   send(peer: NodeId, frame: Uint8Array): boolean
   /** Sends a goodbye and closes the connection. Calls `down` synchronously, and resolves once closed. */

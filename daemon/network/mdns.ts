@@ -96,8 +96,8 @@ export interface Announcement {
 }
 
 /**
- * Announces this node and discovers peers on every attached LAN, including those attached later. Resolves with a stop
- * function. Missing multicast or a busy port 5353 is logged and is not an error.
+ * Announces this node and discovers peers on every attached LAN, including LANs attached later. Resolves with a stop
+ * function. If multicast is unavailable or port 5353 is in use, the problem is logged instead of thrown.
  */
 export async function announce(init: Announcement): Promise<() => Promise<void>> {
   const { node, fleet, lanOnly, addresses, log } = init
@@ -107,7 +107,7 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
     init.discovered(peer, found)
   })
   let closeSockets = async (): Promise<void> => {}
-  // Intercept the library's socket when it is assigned, because the first query follows immediately.
+  // Intercept the socket as soon as the library assigns it, because the library sends its first query right after.
   let socket: MulticastDNS | undefined
   Object.defineProperty(discovery, 'mdns', {
     get: () => socket,
@@ -140,7 +140,7 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
     }
   }
   await startDiscovery()
-  // Restart after each interface change, because multicast group membership ends with its interface.
+  // Restart after each interface change, because a multicast group membership is lost when its interface goes away.
   let changes = Promise.resolve()
   const unwatch = watchInterfaces(() => {
     changes = changes.then(stopDiscovery).then(startDiscovery)

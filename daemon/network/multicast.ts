@@ -14,7 +14,10 @@ const GROUP = { IPv4: '224.0.0.251', IPv6: 'ff02::fb' } as const
  */
 const MAX_WAITING_PACKETS = 64
 
-/** Creates a UDP socket whose packets share the CPU budget for unauthenticated peers, since anyone can send them. */
+/**
+ * Creates a UDP socket whose incoming packets count against the CPU budget for unauthenticated peers, since anyone can
+ * send to it.
+ */
 export function pacedSocket(type: SocketType, maxWaiting = MAX_WAITING_PACKETS): Socket {
   const socket = createSocket({ type, reuseAddr: true })
   const emit = socket.emit.bind(socket) as (event: string | symbol, ...values: unknown[]) => boolean

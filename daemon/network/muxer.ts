@@ -14,7 +14,8 @@ export interface MuxerGuard {
 
 /**
  * The number of streams that a peer may open before admission: one for the handshake, and a few that may arrive just
- * before the handshake ends. Each buffers up to one yamux window, so this bounds the memory that such a peer can use.
+ * before the handshake ends. Each stream buffers up to one yamux window, so this limits an unadmitted peer's memory
+ * use.
  */
 const UNADMITTED_STREAMS = 6
 
@@ -131,7 +132,10 @@ function guarded(
   }
 }
 
-/** The smallest window update that is sent. At half of yamux's initial window, it never leaves a sender blocked. */
+/**
+ * The smallest window update that is sent. This is half of yamux's initial window, so holding back smaller updates
+ * never blocks a sender.
+ */
 const SMALLEST_GRANT = 128 * 1024
 
 /**

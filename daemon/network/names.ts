@@ -58,7 +58,10 @@ export async function resolveOnLan(name: string, files: NameFiles): Promise<read
   )
 }
 
-/** Returns the name servers that --lan-only allows. If there are none, rejects with the reason for each server. */
+/**
+ * Returns the name servers that --lan-only allows. If there are none, rejects with an error that explains why each
+ * server was excluded.
+ */
 async function lanServers(name: string, settings: readonly string[][]): Promise<readonly string[]> {
   const servers = settings.flatMap(([key, host = '']) => (key === 'nameserver' && isIP(host) !== 0 ? [host] : []))
   const refusals = await Promise.all(servers.map(reasonToRefuse))

@@ -20,7 +20,7 @@ export interface Admission {
   credentials(): { fleet: string; certificate: Uint8Array } | undefined
   /**
    * Decides whether `certificate` currently admits `node` to the fleet. `dialled` is true for an outbound connection.
-   * Never throws. The reason is logged locally and never sent.
+   * Never throws. The reason for a refusal is logged locally and never sent to the peer.
    */
   judge(
     node: NodeId,
@@ -34,8 +34,8 @@ export interface FrameMemory {
   /** Returns an uninitialized buffer. */
   take(bytes: number): Buffer
   /**
-   * Returns a buffer to the pool, at most once, when no view of it is in use. Optional: unreturned buffers are
-   * garbage-collected.
+   * Returns a buffer to the pool. Call this at most once per buffer, and only when no view of the buffer is in use.
+   * Buffers that are not returned are simply garbage-collected.
    */
   giveBack(bytes: Uint8Array): void
 }
@@ -44,9 +44,9 @@ export interface FrameMemory {
 export interface Channel {
   readonly peer: NodeId
   /**
-   * Resolves when the transport has taken the frame, which gives back-pressure. Rejects with `unavailable` once closed.
-   * Pass `headroom` for a frame from `memory`: the length prefix is written into that many bytes before it, and the
-   * buffer is released after sending.
+   * Resolves when the transport has taken the frame, which provides back-pressure. Rejects with `unavailable` once the
+   * channel is closed. For a frame allocated from `memory`, pass `headroom`, the number of spare bytes before the
+   * frame. The length prefix is then written there, and the buffer is released after sending.
    */
   send(frame: Uint8Array, headroom?: number): Promise<void>
   /** The allocator for sent and received frames. Give a received frame back when done with it. */
@@ -54,7 +54,10 @@ export interface Channel {
   readonly frames: AsyncIterable<Uint8Array>
   /** Bytes received, including an incomplete frame. On a slow link this is the only sign of progress. */
   readonly receivedBytes: number
-  /** Closes the channel after sending queued frames. `discard` resets it instead, which even a stalled peer notices. */
+  /**
+   * Closes the channel after sending the queued frames. With `discard`, resets the channel instead, so that even a
+   * stalled peer notices the close.
+   */
   close(how?: { readonly discard: boolean }): void
 }
 
@@ -67,11 +70,11 @@ export interface NetworkEvents {
   frame(peer: NodeId, frame: Uint8Array): void
   /** Validates a gossiped message. `from` is the neighbour that forwarded it, not its author. */
   gossip(topic: Topic, message: Uint8Array, from: NodeId): GossipVerdict
-  /** Data arrived from this peer on any stream, which shows that it is alive. */
+  /** Data arrived from this peer on any stream, which shows that the peer is alive. */
   heard(peer: NodeId): void
   /** mDNS saw a node that announces our fleet on this LAN. */
   discovered(peer: NodeId, addresses: readonly Address[]): void
-  /** This host's addresses changed, or its network came back. Not called when it loses all addresses. */
+  /** Called when this host's addresses change or its network comes back, but not when the host loses all addresses. */
   moved?(addresses: readonly Address[]): void
 }
 
@@ -86,8 +89,9 @@ export interface LinkTransport {
    */
   connect(node: NodeId | undefined, addresses: readonly Address[], signal: AbortSignal): Promise<NodeId>
   /**
-   * Sends a TCP probe, which the peer's kernel answers even if its daemon is busy. Returns `refused` only if every
-   * usable address refused, and `none` after `timeout` milliseconds. Never probes this daemon, and never rejects.
+   * Sends a TCP probe, which the peer's kernel answers even if the peer's daemon is busy. Returns `refused` only if
+   * every usable address refused, and `none` if there is no answer within `timeout` milliseconds. Skips this daemon's
+   * own addresses, and never rejects.
    */
   tcpProbe(addresses: readonly Address[], timeout: number): Promise<'open' | 'refused' | 'none'>
   /** Closes all connections to a peer, with their streams. */
@@ -96,12 +100,21 @@ export interface LinkTransport {
   release(node: NodeId): void
   /** Peers with an open link. */
   links(): readonly NodeId[]
-  /** How this node is connected to a peer, with or without a link. Undefined if it is not. */
+  /**
+   * Returns how this node is connected to a peer, or undefined if there is no connection. The connection need not carry
+   * a link.
+   */
   routeTo(node: NodeId): 'direct' | 'relayed' | undefined
 
-  /** Sends a frame of 1 to LIMITS.linkFrame bytes. Drops it and returns false if the link is missing or backed up. */
+  /**
+   * Sends a frame of 1 to LIMITS.linkFrame bytes. If the link is missing or congested, drops the frame and returns
+   * false.
+   */
   send(node: NodeId, frame: Uint8Array): boolean
-  /** Sends a heartbeat, which raises `heard` on the peer at half the cost of a frame. Does nothing without a link. */
+  /**
+   * Sends a heartbeat, which triggers the peer's `heard` event and costs half as much as a frame. Does nothing if there
+   * is no link to the peer.
+   */
   heartbeat(node: NodeId): void
 }
 
@@ -144,16 +157,16 @@ export interface NetworkTraffic {
 }
 
 /**
- * The daemon's view of the network. Only admitted peers appear here; nothing is exchanged with any other.
- * libp2p.ts implements it, and the tests have an in-memory version. Both pass the same conformance suite.
+ * The daemon's interface to the network. It exposes only admitted peers, and exchanges no data with other peers. The
+ * implementation in libp2p.ts and the tests' in-memory implementation pass the same conformance suite.
  */
 export interface Network extends LinkTransport, RpcTransport {
   readonly self: NodeId
   /** The advertised addresses, or else the listen addresses with wildcards expanded, best first. */
   addresses(): readonly Address[]
   /**
-   * Resolves a DNS name, omitting this daemon's own addresses and addresses that it may not dial. Rejects with
-   * `unavailable` if the lookup fails.
+   * Resolves a DNS name, omitting this daemon's own addresses and any that the daemon is not allowed to dial. Rejects
+   * with `unavailable` if the lookup fails.
    */
   resolve(name: Address): Promise<readonly Address[]>
   /** Starts listening and delivering events. Rejects with `unavailable` if a port is in use. */

@@ -72,12 +72,15 @@ export async function createNode(options: NodeOptions, onTls: (socket: Socket) =
     },
   })
   if (components === undefined) throw new FleetError('internal', 'libp2p did not initialize its transport')
-  // Disable peer store updates. libp2p records each new stream's protocol there under a lock, and nothing reads it.
+  // Disable peer store updates. libp2p takes a lock to record each new stream's protocol, but nothing reads those
+  // records.
   Object.assign(libp2p.peerStore, { merge: async () => {} })
   return { libp2p, components }
 }
 
-/** Timeout for the TCP connect alone. Later steps depend on the peer's load and get LIMITS.admission. */
+/**
+ * The timeout for the TCP connect alone. Later steps depend on the peer's load, so their timeout is LIMITS.admission.
+ */
 const CONNECT_TIMEOUT_MS = 5_000
 
 /** Adds a connect timeout to a transport without limiting the handshakes that follow. */
@@ -110,8 +113,8 @@ function withConnectTimeout(transport: Transport): Transport {
 }
 
 /**
- * Listens on each address and returns the bound endpoints. Rejects with `unavailable` if one fails, except for a
- * missing IPv6 address when another address works.
+ * Listens on each address and returns the bound endpoints. Rejects with `unavailable` if any address fails. An IPv6
+ * address that the host lacks is skipped instead, provided that another address works.
  */
 export async function listen(
   node: Libp2pNode,

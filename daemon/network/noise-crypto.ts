@@ -16,7 +16,8 @@ const base64url = (bytes: Uint8Array): string => Buffer.from(bytes).toString('ba
  */
 export const noiseCrypto: ICryptoInterface = {
   ...defaultCrypto,
-  // Import keys as JWK: OpenSSL 3 takes several times as long to parse the library's DER as to compute the secret.
+  // Import keys as JWK instead of DER, which the library uses. OpenSSL 3 takes several times longer to parse a DER key
+  // than to compute the shared secret.
   generateX25519KeyPair() {
     const pair = defaultCrypto.generateX25519KeyPair()
     const key = { ...X25519, d: base64url(pair.privateKey), x: base64url(pair.publicKey) }

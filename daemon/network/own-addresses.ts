@@ -22,7 +22,7 @@ export function createOwnAddresses(settings: AdvertiseSettings, log: Logger): Ow
   let direct: readonly Address[] = []
   /** The value of `Advertised.reach` when the `direct` addresses were chosen. */
   let reach = 0
-  /** The host has lost the interfaces that lead to its peers. */
+  /** Whether the host has lost the interfaces through which it reaches its peers. */
   let cutOff = false
 
   return {

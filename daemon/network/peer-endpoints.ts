@@ -17,8 +17,8 @@ export interface PeerEndpoints {
   /** Endpoints that are probably container bridges on the peer's host. A failure there says nothing about the peer. */
   readonly bridges: readonly Endpoint[]
   /**
-   * Endpoints that lead to this host, although the peer's other addresses suggest that it is remote. Only a handshake
-   * can tell whether the peer is what listens there.
+   * Endpoints that point to this host, although the peer's other addresses suggest that the peer is remote. Only a
+   * handshake can tell whether the listener really is the peer.
    */
   readonly local: readonly Endpoint[]
   /** Whether an address was skipped because it is this daemon's own listen address. */
@@ -37,8 +37,8 @@ export const inDialOrder = ({ certain, local, bridges }: PeerEndpoints): readonl
 ]
 
 /**
- * Resolves and sorts a peer's addresses. `bound` are this daemon's listeners. Names are resolved here so that `lanOnly`
- * applies to their results too. Never rejects.
+ * Resolves and sorts a peer's addresses. `bound` lists this daemon's listeners. DNS names are resolved here so that
+ * `lanOnly` also filters the resulting addresses. Never rejects.
  */
 export async function findEndpoints(
   addresses: readonly Address[],
@@ -91,7 +91,10 @@ function cachedOwnAddresses(): ReadonlySet<string> {
   return ownAddresses.hosts
 }
 
-/** Sorts a peer's likely bridge addresses last: well-known bridge defaults, and addresses that this host also has. */
+/**
+ * Moves a peer's probable container bridge addresses to the end. These are well-known default bridge addresses, and
+ * addresses that this host also has.
+ */
 export function bridgesLast(
   addresses: readonly Address[],
   own: ReadonlySet<string> = cachedOwnAddresses(),

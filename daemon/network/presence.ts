@@ -10,7 +10,7 @@ import type { Session, Sessions } from './sessions.ts'
 export interface Presence {
   /** Undefined until this node belongs to a fleet. */
   gossip(): Gossip | undefined
-  /** Restarts the services if the fleet has changed, or stops them if there is none. Never rejects. */
+  /** Restarts the services if the fleet id has changed, or stops them if this node is not in a fleet. Never rejects. */
   update(): Promise<void>
 }
 

@@ -6,8 +6,8 @@ export interface ReadPacer {
   /** Await this before each frame. */
   wait(): Promise<void> | undefined
   /**
-   * Lets all delayed frames through, then calls `close`. libp2p closes a connection as soon as its socket ends, which
-   * would lose the peer's last frames, such as the notice that it is leaving.
+   * Delivers all delayed frames, then calls `close`. libp2p closes a connection as soon as the socket ends, which would
+   * otherwise lose the peer's last frames, such as its leave message.
    */
   flushBefore<T>(close: () => Promise<T>): Promise<T>
 }

@@ -1,7 +1,9 @@
 import { closeSync, openSync, readSync } from 'node:fs'
 import { endianness } from 'node:os'
 
-/** The maximum number of bytes read from a kernel table. A router's table can hold a million routes. */
+/**
+ * The maximum number of bytes read from a kernel table. The limit matters on routers, which can have a million routes.
+ */
 const MAX_TABLE_BYTES = 256 * 1024
 const CHUNK_BYTES = 4_096
 /** Route flags, from linux/route.h. */

@@ -24,9 +24,9 @@ export function decodeRequest(frame: Uint8Array): RpcRequest {
 }
 
 /**
- * Returns the body of a response, or throws the peer's error with a known code and a bounded message. Throws `corrupt`
- * or `too-large` on a malformed response. `onReusable` is called first if the response's third field marks the stream
- * as reusable. fleetd 0.1 and 0.2 neither send nor read that field.
+ * Returns the body of a response, or throws the peer's error after validating its code and truncating its message.
+ * Throws `corrupt` or `too-large` on a malformed response. `onReusable` is called first if the response's third field
+ * marks the stream as reusable. fleetd 0.1 and 0.2 neither send nor read that field.
  */
 export function decodeResponse(frame: Uint8Array, onReusable?: () => void): Uint8Array {
   const value = decode(frame, RPC_FRAME)

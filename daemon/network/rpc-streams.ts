@@ -7,7 +7,7 @@ import type { Session } from './sessions.ts'
 
 export const RPC_PROTOCOL = '/fleetd/rpc/1'
 
-/** How long a client keeps a stream that it does not use. */
+/** How long a client keeps an idle stream open. */
 export const KEEP_ALIVE_MS = 15_000
 /** The maximum number of idle streams kept per connection. */
 const MAX_IDLE = 4
@@ -40,7 +40,10 @@ export async function takeStream(session: Session, signal: AbortSignal): Promise
   return kept
 }
 
-/** Returns a stream to the idle pool after a response, or closes it if it is not reusable or the pool is full. */
+/**
+ * Returns a stream to the idle pool after a response. A stream that is not reusable, or does not fit in the pool, is
+ * closed.
+ */
 export function returnStream(session: Session, { over }: RpcStream, isReusable: boolean): void {
   const idle = idleStreams.get(session) ?? new Map<RpcStream, NodeJS.Timeout>()
   idleStreams.set(session, idle)

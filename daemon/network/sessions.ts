@@ -18,7 +18,7 @@ import { shortcutOf } from './heartbeat.ts'
 import { guardOf, type MuxerGuard } from './muxer.ts'
 import { liftInputLimit } from './unadmitted.ts'
 
-/** A connection whose peer has been admitted. All other protocols run over one. */
+/** A connection whose peer has been admitted. Every protocol except admission runs over a session. */
 export interface Session extends PeerCredentials {
   readonly peer: NodeId
   readonly connection: Connection
@@ -66,7 +66,7 @@ interface Entry {
   readonly settled: Promise<Session>
   readonly ended: AbortController
   session: Session | undefined
-  /** Admission has started. Each connection gets one attempt. */
+  /** Whether admission has started. Each connection gets only one attempt. */
   begun: boolean
   resolve(session: Session): void
   reject(reason: Error): void
@@ -82,7 +82,8 @@ interface Options {
 }
 
 /**
- * The connection limit per peer. It allows for a restarted peer's old connections that are not yet known to be dead.
+ * The connection limit per peer. It leaves room for a restarted peer's old connections, until they are detected as
+ * dead.
  */
 const MAX_CONNECTIONS_PER_PEER = 8
 
@@ -242,7 +243,7 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
     }
     waiting.add(entry)
     // Drop the oldest waiting connection, so that an attacker cannot lock members out by holding connections open. A
-    // real member is admitted within two round trips, so it is rarely the oldest.
+    // real member is admitted within two round trips, so its connection is rarely the oldest.
     if (waiting.size > LIMITS.arriving)
       refuse(waiting.values().next().value!, new Error('too many connections are waiting for admission'))
   }
@@ -253,8 +254,8 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
   }
 
   /**
-   * Starts admission on a connection that this node dialled. Without credentials it does nothing: `reconsider` retries
-   * later, unless the admission timer closes the connection first.
+   * Starts admission on a connection that this node dialled. Does nothing if this node has no credentials yet. In that
+   * case `reconsider` retries later, unless the admission timer closes the connection first.
    */
   async function introduce(entry: Entry): Promise<void> {
     const us = introduction()

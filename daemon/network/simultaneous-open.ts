@@ -11,10 +11,11 @@ export interface LinkOpenRequest {
 }
 
 /**
- * Decides whether to accept a peer's link, so that both sides agree on one without a third message.
+ * Decides whether to accept a peer's request to open a link. These rules let both sides agree on a single link without
+ * a third message:
  *
- * - If both sides are opening a link, the one from the smaller node id wins.
- * - If a link exists, the new one replaces it only if the peer restarted or lists it as dead. Otherwise the request
+ * - If both sides are opening a link, the request from the smaller node id wins.
+ * - An existing link is replaced only if the peer has restarted or lists that link as dead. Otherwise the request
  *   predates the existing link.
  */
 export function answerOpen(

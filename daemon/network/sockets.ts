@@ -12,8 +12,8 @@ const SWEEP_AT = 64
 /** Tracks this process's TCP sockets. */
 export interface Sockets {
   /**
-   * Destroys connections whose local address the host has lost, so that they are dialled again. TCP would take 15
-   * minutes to notice.
+   * Destroys connections bound to an address that this host no longer has, so that their peers are dialled again. TCP
+   * would take 15 minutes to detect that the connections are dead.
    */
   endStranded(): Promise<void>
   close(): void

@@ -9,8 +9,8 @@ import type { Endpoint } from './address.ts'
 const TRIES = 4
 
 /**
- * Probes endpoints with TCP connections that send no data. Resolves `open` if any accepts, `refused` if all refuse, and
- * `none` after `timeout` milliseconds. The `optional` endpoints count only if they accept.
+ * Probes endpoints with TCP connections that send no data. Resolves with `open` if any accepts, `refused` if all
+ * refuse, or `none` after `timeout` milliseconds. Failures of the `optional` endpoints are ignored.
  */
 export function tcpProbe(
   endpoints: readonly Endpoint[],
@@ -26,7 +26,8 @@ export function tcpProbe(
       for (const close of pending) close()
       resolve(answer)
     }
-    // Start attempts one at a time. On a busy host, four at once for every peer would add to the load.
+    // Spread the TRIES attempts over the timeout. Starting them all at once for every peer would add load to a busy
+    // host.
     const begin = (tries: number): void => {
       for (const endpoint of [...endpoints, ...optional]) {
         const socket = connect({ host: endpoint.host, port: endpoint.port })

@@ -32,8 +32,8 @@ export class TrafficMeter {
   }
 
   /**
-   * Starts a service's request counter at zero, because Prometheus would otherwise miss its first increase. Peers serve
-   * the same services as this node, so the names are known before any request is sent.
+   * Initializes the counter of requests sent to a service to zero, so that Prometheus sees the first increase. The
+   * service names are known in advance because peers serve the same services as this node.
    */
   addService(service: string): void {
     if (!this.#requests.has(service)) this.#requests.set(service, 0)

@@ -4,7 +4,7 @@ import type { Uint8ArrayList } from 'uint8arraylist'
 
 /*
  * Limits the CPU and memory that a peer can use before admission. multistream-select and yamux buffer and answer all
- * input without yielding to the event loop, so this file limits and paces the input before it reaches them.
+ * input without yielding to the event loop, so this module caps and paces the input that they receive.
  */
 
 /** The maximum number of bytes that a peer may send until the Noise handshake ends. The handshake needs about 300. */
@@ -117,7 +117,7 @@ export function limitedProtector(protector: ConnectionProtector): ConnectionProt
   }
 }
 
-/** Limits the plaintext of every connection from the end of its handshake until `liftInputLimit`. */
+/** Limits each connection's decrypted input, from the end of the handshake until `liftInputLimit` is called. */
 export function limitedEncrypter(encrypter: ConnectionEncrypter): ConnectionEncrypter {
   for (const method of ['secureInbound', 'secureOutbound'] as const) {
     const secure = encrypter[method].bind(encrypter)

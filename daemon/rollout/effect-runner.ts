@@ -1,4 +1,4 @@
-/** Runs a state machine's asynchronous effects, and feeds their results back to it. */
+/** Runs a state machine's asynchronous effects, and feeds their results back into the machine. */
 export interface EffectRunner<Input> {
   readonly signal: AbortSignal
   spawn(effect: () => Promise<Input | undefined>): void

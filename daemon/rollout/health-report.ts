@@ -29,7 +29,7 @@ export interface HealthSources {
 
 /** Builds this node's health report and gossips it. */
 export interface HealthReporter {
-  /** Schedules a report. All changes in one turn of the event loop share it. */
+  /** Schedules a report. All changes in one turn of the event loop go into a single report. */
   changed(): void
   /** Nothing is reported until this has been called. */
   setSources(sources: HealthSources): void
@@ -44,7 +44,9 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
   let sources: HealthSources | undefined
   let reported: SelfVitals | undefined
   let isScheduled = false
-  /** The replacement steps whose report is being delayed, and the deadline for sending it. */
+  /**
+   * While a report is being delayed, holds the layers' current update steps and the deadline for sending the report.
+   */
   let withheld:
     | { readonly steps: readonly string[]; readonly until: number; readonly timer: NodeJS.Timeout }
     | undefined
@@ -101,8 +103,8 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
 }
 
 /**
- * Returns a key for each updating layer that changes whenever the layer makes progress. A host that waits for a permit
- * progresses as other hosts are updated. A fetch has three steps: the manifest, the chunks, and unpacking.
+ * Returns one key per updating layer. A key changes whenever its layer makes progress. While a layer waits for a
+ * permit, updates of other hosts count as progress. A fetch has three steps: the manifest, the chunks, and unpacking.
  */
 const stepsOf = ({ layers, images, replicator }: HealthSources): string[] =>
   layers
@@ -136,7 +138,10 @@ function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfV
   }
 }
 
-/** Reports a layer as running while it releases its permit, so that members know its result when the rollout ends. */
+/**
+ * Returns a layer's status for the health report. A layer that is releasing its permit is already reported as running,
+ * so that members know the result by the time the rollout ends.
+ */
 function reportedStatus(layer: LayerView): LayerStatus {
   const status = layer.status()
   return status.state === 'verifying' && layer.isReleasing() ? { ...status, state: 'running' } : status

@@ -15,11 +15,15 @@ const REASONS = new Map([
 export type LockMode = 'shared' | 'exclusive' | 'system'
 
 /**
- * Coordinates the layers of one host. Layers with per-app permits share the lock. A whole-host permit needs the lock
- * exclusively: if two layers used the same permit, one could release it while the other was still out of service.
+ * Coordinates the layers of one host. Layers with per-app permits share the lock. A layer with a whole-host permit
+ * needs the lock exclusively: if two layers used that permit, one could release the permit while the other was still
+ * out of service.
  */
 export interface HostLock {
-  /** Takes the lock until `end`. If another holder is in the way, returns a description of that holder instead. */
+  /**
+   * Takes the lock and holds it until `end` is called. If a conflicting holder exists, returns a description of that
+   * holder instead.
+   */
   take(layer: string, mode?: LockMode): string | undefined
   /** Takes the lock unconditionally, for a holder that already has a permit, as after a restart. */
   resume(layer: string, mode?: LockMode): void
@@ -57,7 +61,10 @@ export const lockModeFor = (value: LedgerValue | undefined, node: NodeId): LockM
     ? 'shared'
     : 'exclusive'
 
-/** Finds the permit in a ledger value that a layer may use, given the lock mode under which it made its request. */
+/**
+ * Finds the permit that a layer may use, given a ledger value and the lock mode that the layer held when requesting a
+ * permit.
+ */
 export const permitOfLayer = (
   { permits }: LedgerValue,
   node: NodeId,

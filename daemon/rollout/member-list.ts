@@ -13,7 +13,7 @@ export const NO_MEMBER_LIST = {
 
 /**
  * Waits a few seconds for the member list, and returns whether a permit may be requested. A permit request lists the
- * unavailable members, and a daemon that has just started would wrongly list none.
+ * unavailable members, so without the wait a newly started daemon would wrongly list none.
  */
 export async function awaitMemberList(
   { directory, network, labels }: Pick<NodeContext, 'directory' | 'network' | 'labels'>,

@@ -31,7 +31,10 @@ import { createVoterDuties } from './voter-duties.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
 
-/** Subscribes to the ledger, and passes its values to the layers, the drain, the voter's duties and the audit log. */
+/**
+ * Subscribes to the ledger, and passes each value to the layers, the drain manager, this node's voter duties and the
+ * audit log.
+ */
 export interface LedgerObserver {
   observe(value: LedgerValue): void
   tagsChanged(): void

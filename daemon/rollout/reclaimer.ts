@@ -41,7 +41,8 @@ export function createReclaimer(
     )
     if (outcome.type === 'no-quorum' || (outcome.type === 'refused' && outcome.refusal.refused !== 'unchanged')) return
     const member = directory.find(node)
-    // Marking the member as left frees up the budget, so do it only after the ledger has recorded the loss.
+    // A member that has left no longer counts against the budget, so mark this one as left only after the ledger has
+    // recorded its loss.
     if (member?.status === 'failed') directory.members()?.dismiss(node, false)
     const freed = tokens.length === 0 ? '' : `, and freed permit ${tokens.join(', ')}`
     const text = `reclaimed ${member?.name ?? node}${freed}: the host was unreachable for longer than the reclaimAfter period of group ${group}, so rollouts continue without it`

@@ -34,7 +34,7 @@ export interface Incoming {
 
 /**
  * Whether two health reports differ only in the intermediate steps of layer updates. Returns false if:
- * - a layer starts failing, which counts against its app's budget, unless it holds a permit and so already counts;
+ * - a layer without a permit starts failing, and so begins to count against its app's budget;
  * - a layer that was reported as failing changes state;
  * - a host drains to hand over to its successor or to reboot;
  * - a layer appears that is not in `incoming.expected`.

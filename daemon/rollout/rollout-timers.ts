@@ -13,7 +13,7 @@ import type { MemberDirectory } from '../cluster/members/directory.ts'
 import { failingLayers } from '../cluster/members/member-index.ts'
 import type { GroupLedgers } from '../ledger/index.ts'
 
-/** The longest delay of one timer. setTimeout overflows after 24 days. */
+/** The maximum delay of a single timer. Delays are capped because setTimeout overflows above 24 days. */
 const MAX_DELAY_MS = 60 * 60_000
 /**
  * How often to retry a proposal to end a soak or record a stall. Such a proposal can fail if there is no quorum or the
@@ -33,8 +33,8 @@ export interface RolloutTimers {
   stop(): void
 }
 
-// `ends` and `since` below are monotonic times. Ledger times come from other hosts' wall clocks, so with clock skew a
-// soak could end immediately or last a year.
+// `ends` and `since` below are monotonic times. The ledger's timestamps are not used because they come from other
+// hosts' wall clocks: with clock skew, a soak could end immediately or last a year.
 interface Soak {
   /** The ledger's `soakUntil`. */
   readonly until: Millis
@@ -112,7 +112,10 @@ export function createRolloutTimers(init: {
       return !permits.some(permit => permit.node === node)
     })
 
-  /** Ends the soak when it is due, and retries until the ledger changes, since there may be no quorum. */
+  /**
+   * Proposes to end the soak once its time is up. The proposal may fail for lack of a quorum, so it is retried until
+   * the ledger changes.
+   */
   const endSoak = (value: AppState, plan: Plan, current: Soak): void => {
     const wait = Math.max(0, current.ends - performance.now()) + random.int(JITTER_PER_NODE_MS * plan.roster.length + 1)
     timer = setTimeout(

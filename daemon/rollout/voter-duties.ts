@@ -42,8 +42,8 @@ export function createVoterDuties(
   let isStopped = false
 
   /**
-   * Whether this node runs a group's rollout timers. Normally only voters do. A voter on fleetd 0.1 runs no timers for
-   * groups other than its own, so if any voter has that version, the group's members run them too.
+   * Whether this node runs a group's rollout timers. Normally only voters do. But a voter on fleetd 0.1 runs timers
+   * only for the group that it belongs to, so if any voter has that version, the group's members run the timers too.
    */
   function runsTimers({ group, voters }: LedgerValue): boolean {
     const isOld = (voter: NodeId): boolean => members.find(voter)?.features.includes('signed-orders') === false

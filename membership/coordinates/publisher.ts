@@ -10,8 +10,8 @@ const MAX_DELAY_MS = 3_600_000
 const JUMP_DELAY_MS = 60_000
 /**
  * The minimum interval between publications grows by this much for each fleet member, since every member processes each
- * publication. When hosts are busy all their coordinates jump, and without this limit the resulting health reports
- * alone can keep a fleet of 60 overloaded.
+ * publication. When hosts are busy, all their coordinates jump. Without this limit, the health reports that publish
+ * those jumps are enough to keep a 60-host fleet overloaded.
  */
 const DELAY_PER_MEMBER_MS = 10_000
 /**
@@ -22,8 +22,9 @@ const DRIFT_SECONDS = 0.001
 const JUMP_SECONDS = 0.02
 
 /**
- * Decides when to gossip this node's coordinate. Neighbours get it in every probe ack. Other members need it only
- * roughly, and one statement from every node is a lot of traffic in a large fleet.
+ * Decides when to gossip this node's coordinate. It is gossiped rarely, because an update from every node is a lot of
+ * traffic in a large fleet. Neighbours get the exact coordinate in every probe ack, and other members need only an
+ * approximation.
  */
 export interface CoordinatePublisher {
   moved(now: Millis, coordinate: Coordinate): void

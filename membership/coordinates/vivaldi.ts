@@ -32,7 +32,10 @@ const EPSILON_SECONDS = 1e-6
  * the larger of this value and the measured time.
  */
 const MIN_CLAMP_SECONDS = 0.05
-/** The maximum number of peers whose recent samples are kept: enough for those probed now and some earlier ones. */
+/**
+ * The maximum number of peers whose recent samples are kept. This is enough for the peers that are currently probed,
+ * plus some that were probed earlier.
+ */
 const MAX_PEERS = 64
 
 /** The coordinate of every node after a start. */
@@ -57,9 +60,9 @@ export interface Coordinates {
   /** How often the coordinate went out of range and was reset. */
   readonly resets: number
   /**
-   * Adds a sample: the round-trip time to `peer` and the coordinate that it claims. Returns false if the time is not
-   * finite, negative or over 10 s, or the coordinate is out of range. One sample moves this node by at most a quarter
-   * of the round-trip time (or of 50 ms, if that is more), so a lying peer can shift the coordinate but not wreck it.
+   * Adds a sample: the round-trip time to `peer` and the coordinate that the peer reports. Returns false if the time is
+   * negative, non-finite or over 10 s, or if the coordinate is out of range. One sample moves this node's coordinate by
+   * at most max(`rttMs`, 50 ms) / 4, which limits the damage that a lying peer can do.
    */
   observe(peer: NodeId, theirs: Coordinate, rttMs: number): boolean
 }
@@ -114,7 +117,10 @@ export function createCoordinates(random: Random): Coordinates {
 /** Clamps an overestimate (negative `off`). An underestimate is already bounded by the round-trip time. */
 const bounded = (off: number, rtt: number): number => Math.max(off, -Math.max(rtt, MIN_CLAMP_SECONDS))
 
-/** Vivaldi's update: a spring whose rest length is the round-trip time, weighted by the two error estimates. */
+/**
+ * Applies Vivaldi's update rule, which moves `own` as if a spring joined it to `theirs`. The spring's rest length is
+ * the round-trip time, and the move is weighted by the two error estimates.
+ */
 function spring(own: Coordinate, theirs: Coordinate, rtt: number, random: Random): Coordinate {
   const off = rtt - estimate(own, theirs)
   const weight = own.error / Math.max(EPSILON_SECONDS, own.error + theirs.error)
@@ -133,7 +139,7 @@ function spring(own: Coordinate, theirs: Coordinate, rtt: number, random: Random
 function push(own: Coordinate, other: Coordinate, force: number, random: Random): Coordinate {
   const away = own.vector.map((value, index) => value - other.vector[index]!)
   const flat = length(away)
-  // Coincident nodes need a random direction, so that they separate.
+  // If both nodes are at the same position, pick a random direction to move them apart.
   if (flat <= EPSILON_SECONDS) return { ...own, vector: shifted(own.vector, anyDirection(random), force) }
   const heights = own.height + other.height
   const whole = flat + heights

@@ -19,9 +19,9 @@ export interface Silence {
 }
 
 /**
- * Decides whether a silence is longer than packet loss explains: an accrual failure detector (Hayashibara et al., SRDS
- * 2004) whose threshold grows with the fleet. Every member verifies every suspicion and refutation, so the target is
- * fleet-wide: about one false suspicion per probe interval at any fleet size.
+ * An accrual failure detector (Hayashibara et al., SRDS 2004): decides whether a member has been silent for longer than
+ * packet loss can explain. Every member must verify every suspicion and refutation, so the threshold grows with the
+ * fleet's size. The target is about one false suspicion per probe interval in the whole fleet.
  */
 export interface Accrual {
   /** Records that a subject with an overdue heartbeat turned out to be alive. */

@@ -3,16 +3,20 @@ import type { DetectorInit } from './types.ts'
 
 /** The number of probe intervals between probes of each link. The probes also update this node's coordinate. */
 const PROBE_INTERVALS = 60
-/** How many intervals a link may stay silent after a probe before it is declared dead. Fewer after a network change. */
+/**
+ * The number of probe intervals to wait for a reply to a probe before declaring the link dead. The wait is shorter
+ * after a network change.
+ */
 const DEAD_INTERVALS = { usually: 15, afterChange: 4 }
 
 /**
- * Probes an intermittent node's own links, since such a node takes no part in normal failure detection. After an
- * outage, TCP may not retransmit on a dead link for two minutes, and the node would not dial another peer meanwhile.
+ * Probes an intermittent node's own links, since such a node takes no part in normal failure detection. Without these
+ * probes, the node could stay on a dead link after an outage instead of dialling another peer, because TCP may wait two
+ * minutes before it retransmits.
  */
 export interface Attachments {
   beginRound(now: Millis, probe: (peer: NodeId) => void): void
-  /** This host's network has changed or come back: checks every link in the next round. */
+  /** Schedules a check of every link for the next round. Call when this host's network changes or recovers. */
   recheck(): void
 }
 

@@ -4,15 +4,16 @@ const MAX_SCORE = 8
 const LOOP_DELAY_PER_POINT_MS = 250
 
 /**
- * Lifeguard's local health multiplier (arXiv 1707.00788, §IV-A): 0 is healthy, and an unhealthy observer waits longer
- * before it suspects others. As in the paper: -1 for an acked probe, +1 for a probe with a missed nack, +1 for having
- * to refute. Two differences: event loop delay adds points, since it is the usual reason for a slow single-threaded
- * process; and a failed probe adds none if there was no relay to ask, since a dead peer looks the same.
+ * Lifeguard's local health multiplier (arXiv 1707.00788, §IV-A). A score of 0 is healthy, and an observer with a higher
+ * score waits longer before it suspects others. As in the paper, the score changes by -1 for an acked probe, +1 for a
+ * missed nack and +1 for having to refute. There are two differences from the paper:
+ * - event loop delay raises the score, since it is the usual reason for a slow single-threaded process;
+ * - a failed probe does not raise the score if there was no relay to ask, since the peer may simply be dead.
  */
 export interface Awareness {
   readonly score: number
   probeAnswered(): void
-  /** The subject and at least one relay did not answer, so the fault may be local. */
+  /** Records that the subject and at least one relay failed to answer, which suggests a local fault. */
   missedNack(): void
   /** This node had to refute a suspicion. */
   refuted(): void

@@ -27,7 +27,7 @@ interface Probe {
   tcp: Exclude<TcpProbeResult, 'open'> | undefined
   /** Relays that have not reported yet. Reports from any other node are ignored. */
   readonly asked: Set<NodeId>
-  /** The probe only measures the round-trip time: a timeout raises no suspicion. */
+  /** True if the probe only measures the round-trip time, so that a timeout raises no suspicion. */
   readonly measureOnly: boolean
   /**
    * True once an indirect probe has reached the subject, which is then not suspected or probed again before `failAt`.
@@ -42,7 +42,7 @@ export interface Detector {
   /** Records the result of an indirect probe. Ignored if the sender was not asked or has already reported. */
   relayed(serial: number, from: NodeId, alive: boolean): void
   tcpProbed(now: Millis, subject: NodeId, answer: TcpProbeResult): void
-  /** The subject's addresses changed: discards its TCP probe history. */
+  /** Discards a subject's TCP probe history. Call when the subject's addresses change. */
   moved(subject: NodeId): void
   /** This host's addresses changed, or its network came back. */
   networkChanged(): void
@@ -54,9 +54,9 @@ export interface Detector {
 export const MAX_SERIAL = 0x7fff_ffff
 
 /**
- * SWIM's failure detector (Das et al., DSN 2002) over the overlay: each silent subject is probed once per interval,
- * then indirectly. Unlike in SWIM, a TCP probe runs alongside to tell a stalled process from a dead host. The detector
- * only raises suspicions; suspect-to-failed.ts decides when they expire.
+ * SWIM's failure detector (Das et al., DSN 2002), run over the overlay. Each silent subject is probed directly once per
+ * interval, and indirectly if it does not answer. Unlike in SWIM, a TCP probe runs in parallel to distinguish a stalled
+ * process from a dead host. The detector only raises suspicions; suspect-to-failed.ts decides when they expire.
  */
 export function createDetector(init: DetectorInit, start: Millis): Detector {
   const { profile, awareness, random, topology, traffic, actions } = init
@@ -164,8 +164,8 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
 
   const beginRound = (now: Millis): void => {
     nextRound = roundAfter(now)
-    // Send heartbeats, so that observers need to probe only silent subjects. A heartbeat is one frame; a probe takes
-    // two.
+    // Send heartbeats, so that observers need to probe only silent subjects. This saves traffic, because a heartbeat is
+    // one frame whereas a probe and its ack are two.
     for (const observer of topology.observers())
       if (
         traffic.linked(observer) &&

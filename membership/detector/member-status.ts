@@ -24,7 +24,9 @@ const MAX_REAPED = 2_000
  * The extra time for which an overdue intermittent member stays listed, since the device may be in storage or at sea.
  */
 const OVERDUE_LISTED_MS = 90 * DAY_MS
-/** How long an intermittent member may be away before it is overdue, unless its record sets a deadline. */
+/**
+ * The default time that an intermittent member may be away before it is overdue. A member's record can override this.
+ */
 const CONTACT_DEADLINE_MS = DAY_MS
 const SWEEP_INTERVAL_MS = 15_000
 
@@ -130,7 +132,10 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     // Report the failure, unless the member failed long ago and is known only because a peer still lists it.
     if (member.missing && !known && status !== 'overdue' && now - since < profile.reapAfter) init.failed(member.id)
   }
-  /** Unlists a member that was dismissed with `prune`. It stays in the table like a reaped one. */
+  /**
+   * Removes a member from the member list if it was dismissed with `prune`. Like a reaped member, it keeps its table
+   * entry.
+   */
   const prune = (member: Member): void => {
     if (member.status !== 'left' || member.reaped || dismissal(member)?.body.prune !== true) return
     notify('reap', member)
@@ -208,8 +213,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
       const known = members.get(node)
       if (known === undefined) return introduce(now, node)
       const { body } = known.entry.record
-      // Do not count a dismissed member's health report as contact, because it may be an old one that arrived late. If
-      // the member is really alive, it will send a new record.
+      // Do not count a dismissed member's health report as contact, because the report may be an old one that arrived
+      // late. A member that is really alive will send a new record.
       if (change.record || (change.vitals && known.status !== 'left')) known.heardAt = now
       if (change.vitals && known.entry.vitals?.body.coordinate !== undefined) known.coordinate = undefined
       if (body.class === 'intermittent') {

@@ -51,7 +51,7 @@ export function createRoundTrips({ profile, awareness, random, traffic }: Detect
       round += 1
       if (schedules.size > 4 * (subjects.length + 1)) schedules.clear()
       due = subjects.filter(isDue)
-      // Measure in the middle of the round, because every member is busy with heartbeats at its start.
+      // Measure in the middle of the round, because at the start of a round every member is busy with heartbeats.
       dueAt = due.length === 0 ? Number.POSITIVE_INFINITY : now + profile.probeInterval * (0.25 + random.float() / 2)
     },
     wake(now, probe) {

@@ -3,12 +3,15 @@ import type { SuspicionCause, TcpProbeResult } from '../state/suspicion-cause.ts
 import { createAccrual } from './accrual.ts'
 import type { DetectorInit } from './types.ts'
 
-/** A subject heard within this many probe intervals is not probed. Above 1 because a heartbeat may be slightly late. */
+/**
+ * A subject is not probed if it was heard from within this many probe intervals. The value is above 1 because a
+ * heartbeat may be slightly late.
+ */
 export const FRESH_INTERVALS = 1.25
 /**
  * After this many suspicions in a row, the wait before probing a subject again doubles each time, up to
- * 2^MAX_BACKOFF_EXPONENT intervals. A subject that keeps refuting but is never heard directly is unreachable only from
- * this node, and its other observers still monitor it.
+ * 2^MAX_BACKOFF_EXPONENT intervals. Backing off is safe: if a subject keeps refuting but never answers directly, only
+ * this node cannot reach it, and its other observers still monitor it.
  */
 const BACKOFF_AFTER_SUSPICIONS = 3
 const MAX_BACKOFF_EXPONENT = 6
@@ -35,7 +38,10 @@ export interface Silences {
 }
 
 export function createSilences({ profile, topology, traffic }: DetectorInit): Silences {
-  /** Subjects suspected and not heard directly since: how many times in a row, and when to probe them again. */
+  /**
+   * Backoff state for each subject that has not been heard from directly since it was suspected: the number of
+   * consecutive suspicions, and when to probe it again.
+   */
   const backoffs = new Map<NodeId, { readonly times: number; readonly until: number }>()
   /** Subjects that have been silent since a probe was sent. */
   const silences = new Map<NodeId, { readonly since: Millis; probes: number; tcpProbes: number }>()

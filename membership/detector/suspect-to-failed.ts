@@ -20,9 +20,9 @@ export const MAX_CONFIRMATIONS = 2
  */
 const RECHECK_MS = 1_000
 /**
- * How many observers must report a host as unreachable for it to be marked failed before the usual timeout. Capped at
- * the number of its observers that are not suspects themselves. Three of five, because two may be wrong at once on a
- * lossy network. Chosen by judgement; no other value has been simulated.
+ * The number of `unreachable` reports needed to mark a host as failed before the usual timeout. Fewer are needed if the
+ * host has fewer observers that are not suspects themselves. The value is three because two of a host's five observers
+ * may be wrong at once on a lossy network. It was chosen by judgement; no other value has been simulated.
  */
 const UNREACHABLE_QUORUM = 3
 /**
@@ -34,8 +34,8 @@ const VACANCY_MS = 10_000
 /** The timer resolution: deadlines this close together expire in one pass, and receipt times are rounded up to it. */
 const GRANULARITY_MS = 20
 /**
- * The minimum time between recomputations of all deadlines, which depend on the other suspects and on local health. It
- * bounds the work when many members, such as a tenth of the fleet, die at once.
+ * The minimum interval between recomputations of all deadlines. Each deadline depends on the other suspects and on
+ * local health. The interval bounds the work when many members, such as a tenth of the fleet, die at once.
  */
 const RECOMPUTE_MS = 100
 /** With many suspects, recomputation slows down to at most this many deadlines per second. */
@@ -52,23 +52,23 @@ export interface SuspicionTimers {
    * member's first record. Their age is then taken from their signed timestamps.
    */
   update(now: Millis, member: Member, introduced: boolean): void
-  /** Stops the timer of a member that failed, left or was removed. Its suspicions stay in the table. */
+  /** Stops the timer of a member that failed, left or was removed. The suspicions against it stay in the table. */
   cancel(member: Member): void
   /** Removes and returns the suspects whose timers have expired: they are now failed. */
   expire(now: Millis): readonly NodeId[]
   /** True if the member's timer has expired. */
   hasFailed(now: Millis, member: Member): boolean
-  /** When the member fails unless it refutes; Infinity if it is not suspected. */
+  /** Returns when the member will be marked failed unless it refutes, or Infinity if it is not a suspect. */
   failsAt(now: Millis, member: Member): number
   /**
-   * True if so many observers have reported `cause`, or a stronger one, that another report would change nothing. This
-   * saves traffic: a killed process resets ten connections, and each report costs every member a message. A single
-   * report is never enough, because it is withdrawn if its author is revoked.
+   * Whether so many observers have reported `cause`, or a stronger cause, that another report would change nothing.
+   * Skipping such reports saves traffic: a killed process resets its connections to ten peers, and each peer's report
+   * costs every member a message. A single report is never enough, because it is withdrawn if its sender is revoked.
    */
   isConfirmed(now: Millis, member: Member, cause: SuspicionCause): boolean
   /** True if an assigned observer suspects the member. */
   suspected(member: Member): boolean
-  /** This process was paused for `by` ms and may have missed refutations: postpones all deadlines. */
+  /** Postpones all deadlines after this process was paused for `by` ms, since it may have missed refutations. */
   postpone(now: Millis, by: number): void
   nextAt(): number
 }
@@ -137,7 +137,10 @@ export function createSuspicionTimers(
   }
   const withSuspicion = (held: SuspicionSet, observer: NodeId, suspicion: HeldSuspicion): SuspicionSet =>
     nodeIndex.derived(suspicion, held, () => suspicionSetOf(new Map(held.by).set(observer, suspicion)))
-  /** Marks a suspect's suspicions as `assigned` if ring changes have since made their authors its observers. */
+  /**
+   * Marks a suspicion as `assigned` if a ring change has since made the node that raised it one of the suspect's
+   * observers.
+   */
   const assign = (index: number): void => {
     for (const [observer, suspicion] of deadlines.sets[index]!.by)
       if (!suspicion.assigned && overlay.mayObserve(observer, nodeAt(index))) {
@@ -151,8 +154,8 @@ export function createSuspicionTimers(
     let held = kept
     for (const each of added) {
       const { observer, statement, earlier } = each
-      // A failed observer may be across a partition, where it cannot reach anything on this side. Downgrade its report
-      // to silence, so that the subject has time to refute.
+      // A failed observer may be on the other side of a partition, from where every host on this side looks down.
+      // Downgrade its report to `silence`, so that the subject has time to refute.
       const observerLost = overlay.isLost(observer)
       const cause = observerLost ? 'silence' : statement.body.evidence
       if (earlier !== undefined && strength(earlier.cause) >= strength(cause)) continue
@@ -160,7 +163,8 @@ export function createSuspicionTimers(
         GRANULARITY_MS * Math.ceil((introduced ? Math.min(now, statement.clock + leadMs()) : now) / GRANULARITY_MS),
       )
       const assigned = overlay.mayObserve(observer, id)
-      // Cache key: everything that can differ between simulated members that receive the same statement.
+      // Simulated members share cached suspicions, so the cache key encodes everything that can differ between members
+      // that receive the same statement.
       const taken = 4 * (causeAt - statement.clock) + (observerLost ? 2 : 0) + (assigned ? 1 : 0)
       const make = (): HeldSuspicion => ({ statement, at: earlier?.at ?? causeAt, causeAt, cause, assigned })
       held = withSuspicion(held, observer, nodeIndex.derived(each, taken, make))
@@ -192,8 +196,8 @@ export function createSuspicionTimers(
         }
         if (checkAt[index]! < next) next = checkAt[index]!
       }
-      // Remove expired suspects only after the scan, so that those failing together do not count as each other's
-      // observers.
+      // Remove expired suspects only after the scan. Otherwise, a suspect removed early would count as a healthy
+      // observer of the others that fail in the same scan.
       for (const row of failed) deadlines.close(row)
       expireAt = rows.length === 0 ? Number.POSITIVE_INFINITY : Math.max(next, now + GRANULARITY_MS)
       return failed.map(row => nodeIndex.nodes[row]!.node)
@@ -269,9 +273,9 @@ export function suspicionTimeout(profile: Profile, members: number, confirmation
 }
 
 /**
- * Timeout for a suspicion from an observer that is not assigned to the subject in this node's view. It is long enough
- * for any reachable subject to refute. Without it, a member that died while its observers changed would stay alive for
- * nodes that joined later.
+ * The timeout for a suspicion raised by a member that, in this node's view, is not one of the subject's observers. The
+ * timeout is long enough for any reachable subject to refute. If such suspicions were ignored, a member that died while
+ * its observers were changing would still look alive to nodes that joined later.
  */
 export const unassignedTimeout = (profile: Profile, members: number): number =>
   2 * profile.suspicionMaxMult * suspicionMin(profile, members)

@@ -2,7 +2,7 @@ import type { Millis, NodeId, Statement, Suspicion } from '../../protocol/index.
 import type { SuspicionCause } from '../state/suspicion-cause.ts'
 import { counts, type MemberEntry } from '../state/table.ts'
 
-/** One observer's suspicion of a member's current incarnation, with what this node noted on receiving it. */
+/** One observer's suspicion of a member's current incarnation, plus the metadata that this node recorded on receipt. */
 export interface HeldSuspicion {
   readonly statement: Statement<Suspicion>
   /** When the suspicion was received, or when it was signed if it arrived with the member's first record. */
@@ -16,8 +16,8 @@ export interface HeldSuspicion {
 }
 
 /**
- * All suspicions of one member, with the values that its deadline depends on. Immutable, so that the nodes of a
- * simulated fleet can share it: per-node copies would dominate the simulator's memory.
+ * All suspicions against one member, plus the values needed to compute the member's deadline. The set is immutable so
+ * that simulated nodes can share it. Per-node copies would dominate the simulator's memory.
  */
 export interface SuspicionSet {
   readonly by: ReadonlyMap<NodeId, HeldSuspicion>
@@ -25,7 +25,7 @@ export interface SuspicionSet {
   readonly since: number
   /** At least one suspicion is from an unassigned observer. */
   readonly hasUnassigned: boolean
-  /** The number of assigned observers. The fields below count only those. */
+  /** The number of suspicions from assigned observers. The fields below cover only those suspicions. */
   readonly observers: number
   /** When an assigned observer first reported the subject. */
   readonly silentSince: number

@@ -3,8 +3,8 @@ import type { TcpProbeResult } from '../state/suspicion-cause.ts'
 import type { DetectorInit } from './types.ts'
 
 /**
- * How many probe intervals to wait before retrying a TCP probe that a healthy subject's host ignored. The retry matters
- * because a failed TCP probe counts only against a host that used to answer.
+ * The number of probe intervals to wait before retrying when a subject is healthy but its host did not answer a TCP
+ * probe. The retry matters because a failed TCP probe is evidence of failure only if the host has answered before.
  */
 const TCP_RETRY_INTERVALS = 60
 /** A link that is silent this long while the host answers TCP probes is half-open, and is replaced. */
@@ -15,8 +15,8 @@ interface TcpHistory {
   probedAt: Millis
   inFlight: boolean
   /**
-   * The host's normal response: the last result that was `open`, or that arrived while its daemon was known to be
-   * alive.
+   * The host's baseline TCP probe result: the last one that was `open`, or that arrived while the host's daemon was
+   * known to be alive.
    */
   usual: TcpProbeResult | undefined
   /** When the last TCP probe succeeded; undefined if it failed. */
@@ -27,11 +27,14 @@ interface TcpHistory {
 export interface TcpProbes {
   /** Starts a probe, unless one is in flight. */
   start(now: Millis, subject: NodeId): void
-  /** Probes a healthy subject's host to learn whether it answers, unless it is known to or was probed recently. */
+  /**
+   * Sends a TCP probe to a healthy subject's host to learn whether the host normally answers. Does nothing if the host
+   * is already known to answer or was probed recently.
+   */
   learnBaseline(now: Millis, subject: NodeId): void
   /**
-   * Records a TCP probe result, and returns it if it is evidence of failure. It can be evidence only if `unanswered` is
-   * set, meaning that the subject's daemon has also missed a probe.
+   * Records a TCP probe result. Returns the result if it is evidence of failure, which requires that the subject's
+   * daemon has also missed a probe (`unanswered`).
    */
   finished(
     now: Millis,
@@ -74,8 +77,8 @@ export function createTcpProbes(
       const { answeredAt } = tcp
       tcp.answeredAt = answer === 'open' ? now : undefined
       const directAt = traffic.directAt(subject) ?? now
-      // Declare the link dead only after two successful TCP probes: the host's kernel may answer the first before an
-      // idle daemon has had anything to send.
+      // A silent link to a reachable host is dead. Require two successful TCP probes first, because the host's kernel
+      // may answer one before an idle daemon has had anything to send.
       const isDead = answer === 'open' && answeredAt !== undefined && answeredAt > directAt && traffic.linked(subject)
       if (isDead && now - directAt > DEAD_LINK_INTERVALS * profile.probeInterval) actions.deadLink(subject)
       if (answer === 'open' || !unanswered) {

@@ -11,7 +11,10 @@ export interface DetectorTopology {
   subjects(): readonly NodeId[]
   /** The members that observe this node. */
   observers(): readonly NodeId[]
-  /** The members that this node is linked to if it is intermittent. It probes those links but raises no suspicions. */
+  /**
+   * If this node is intermittent, returns the members that it is linked to. The detector probes those links but raises
+   * no suspicions.
+   */
   attachments(): readonly NodeId[]
   /** Linked neighbours that can probe the subject for this node. */
   relays(subject: NodeId): readonly NodeId[]
@@ -24,7 +27,10 @@ export interface DetectorTraffic {
   sentAt(node: NodeId): Millis | undefined
   /** When the peer was last heard from, directly or through gossip. */
   heardAt(node: NodeId): Millis | undefined
-  /** When the peer was last heard on its own link. Gossip also arrives from members that this node cannot reach. */
+  /**
+   * When this node last heard from the peer over a direct link. Relayed gossip does not count, because it also arrives
+   * from members that this node cannot reach.
+   */
   directAt(node: NodeId): Millis | undefined
   /** The number of round-trip times measured so far. */
   measurements(): number
@@ -32,7 +38,10 @@ export interface DetectorTraffic {
   predictedRtt(theirs: Coordinate): number
 }
 
-/** The detector's outputs. They are called synchronously: a suspicion can change the topology within one wake. */
+/**
+ * The detector's output callbacks. They are called synchronously, so raising a suspicion can change the topology in the
+ * middle of a `wake` call.
+ */
 export interface DetectorActions {
   sendHeartbeat(node: NodeId): void
   sendProbe(node: NodeId, serial: number): void

@@ -56,9 +56,9 @@ export function createAntiEntropy(
   const have = (node: NodeId, floor: number): Have => [node, floor, buffer.from(node, floor)]
 
   /**
-   * Returns each author's floor (its highest delivered or skipped seq) to report to a peer. A new node treats events up
-   * to the first floors that it receives as history, and does not announce them. So the first answer to a peer omits
-   * events delivered since its link came up, which may have been fired after the peer joined.
+   * Returns each author's floor (its highest delivered or skipped seq) to report to a peer. The first answer to a peer
+   * excludes events delivered since the link came up, as they may have been fired after the peer joined. If they were
+   * included, a newly joined peer would treat them as history and never announce them.
    */
   const floorsFor = (now: Millis, peer: NodeId): [NodeId, number][] => {
     const met = metAt.get(peer)

@@ -60,7 +60,9 @@ export interface EventBuffer {
 
 export function createBuffer(bounds: BufferBounds): EventBuffer {
   let kept: BufferedEvent[] = []
-  /** Entries before this index are evicted. The array is trimmed in batches. */
+  /**
+   * Entries before this index have been evicted. They stay in the array until it is trimmed, which happens in batches.
+   */
   let head = 0
   let bytes = 0
   const authors = new Map<NodeId, BufferedEvent[]>()

@@ -2,7 +2,8 @@ import * as z from 'zod'
 import { check, decode, encode, FleetError, issueText, LIMITS, type NodeId } from '../../protocol/index.ts'
 
 /**
- * A node's state for one author: seqs up to `upTo` were delivered or skipped, and those from `from` on are buffered.
+ * Which events a node has from one author. Sequence numbers up to `upTo` were delivered or skipped, and `from` is the
+ * lowest one still buffered.
  */
 export type Have = readonly [node: NodeId, upTo: number, from: number]
 /** An inclusive range of one author's events. */
@@ -10,7 +11,10 @@ export type Range = readonly [node: NodeId, from: number, to: number]
 
 /** The event anti-entropy messages on a link between neighbours. */
 export type EventFrame =
-  /** One digest per bucket of authors. Answered with a `vector`, which is empty if they match. */
+  /**
+   * One digest per bucket of authors. The receiver replies with a `vector`, which is empty if all digests match its
+   * own.
+   */
   | { readonly type: 'digest'; readonly digests: readonly number[] }
   /**
    * The sender's state for the buckets whose digests differ; `last` marks the final frame. The receiver replies with
@@ -25,11 +29,17 @@ export type EventFrame =
   /** The authors for which the sender has more events than the receiver. */
   | { readonly type: 'ahead'; readonly entries: readonly Have[] }
   | { readonly type: 'want'; readonly ranges: readonly Range[] }
-  /** Events in the sender's delivery order. `last` ends the answer to a `want`; `more` means that not all of it fit. */
+  /**
+   * Events in the sender's delivery order. `last` marks the final frame of the reply to a `want`. `more` means that
+   * some requested events did not fit in the reply.
+   */
   | { readonly type: 'items'; readonly items: readonly Uint8Array[]; readonly last: boolean; readonly more: boolean }
 
 export const BUCKETS = 16
-/** The soft limit on authors in a `vector` frame. Buckets are not split, so the last one may exceed it. */
+/**
+ * The soft limit on the number of authors in a `vector` frame. Buckets are never split, so the last bucket may take a
+ * frame over the limit.
+ */
 export const FULL_ENTRIES = 1_000
 /** The maximum number of authors in a frame. That many take about 250 KiB. */
 export const MAX_ENTRIES = 4_000
@@ -37,8 +47,8 @@ export const MAX_RANGES = 256
 export const MAX_ITEMS = 512
 
 /**
- * The first byte of every event frame. MessagePack never uses it (spec, "Formats"), so membership frames on the same
- * link cannot start with it.
+ * The first byte of every event frame, which distinguishes it from membership frames on the same link. Those are
+ * MessagePack, which never uses this value as a type byte (spec, "Formats").
  */
 const CHANNEL = 0xc1
 

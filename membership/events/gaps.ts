@@ -16,8 +16,8 @@ export interface EventGaps {
   /** Notes that a requested event of this author arrived, so more are probably in flight. */
   coming(now: Millis, node: NodeId): void
   /**
-   * Delivers events that have waited too long, unless their predecessors are in flight. `isAsked` tells whether a
-   * request for an author's events up to `upTo` is outstanding.
+   * Stops waiting for missing predecessors and delivers the events that have timed out, unless their predecessors are
+   * in flight. `isAsked` tells whether a request for an author's events up to `upTo` is outstanding.
    */
   giveUp(now: Millis, isAsked: (node: NodeId, upTo: number) => boolean): void
   /** When the next wait times out; Infinity if no event is waiting. */
@@ -57,7 +57,9 @@ export function createGaps(pending: WaitingEvents, order: Order): EventGaps & { 
     }
     return [...found].sort((a, b) => compareEvents(a.event.body, b.event.body))
   }
-  /** True if a predecessor of any of these events is in flight. On a slow link that can take minutes. */
+  /**
+   * Whether a predecessor of any of these events is still in flight. On a slow link, one can take minutes to arrive.
+   */
   const isOnTheWay = (
     now: Millis,
     all: readonly Waiting[],

@@ -63,7 +63,7 @@ export function createHistoryLearner(
   const takeVector = (now: Millis, peer: NodeId, entries: readonly Have[], last: boolean): void => {
     history ??= beginHistory(now, peer)
     if (history.peer !== peer || history.complete) return
-    // Include this node's own events: after losing its data directory it must not reuse sequence numbers.
+    // Include this node's own events, so that it does not reuse sequence numbers after losing its data directory.
     const others = entries.filter(([node]) => !revoked.has(node))
     learn(history, others, last)
     sync.send(

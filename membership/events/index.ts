@@ -1,6 +1,6 @@
 // User events: delivered once per node in causal order, buffered for replay, and synced to neighbours that lack them.
-// A pure state machine that takes verified events. Its adapter, daemon/cluster/events, stores them before announcing.
-// It may import only protocol/.
+// This module is a pure state machine that takes verified events, and may import only protocol/. Its adapter,
+// daemon/cluster/events, writes each event to disk before announcing it.
 export { BUFFER, type BufferBounds, type BufferedEvent, type Delivered, toBuffered } from './buffer.ts'
 export { decodeEventFrame, encodeEventFrame, isEventFrame } from './frames.ts'
 export { compareEvents } from './gaps.ts'

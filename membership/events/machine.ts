@@ -18,8 +18,8 @@ export interface EventsMachine {
   classify(now: Millis, event: FleetEvent, peer: NodeId): EventVerdict
   readonly buffer: Omit<EventBuffer, 'add'>
   /**
-   * False while a new node is learning the event history, which may include its own events. Do not fire an event until
-   * this is true.
+   * Returns false while a new node is learning the event history. Do not fire an event during that time, because the
+   * history may contain sequence numbers that this node has already used.
    */
   isSettled(): boolean
   /** The seq of the next event fired on this node. */

@@ -69,7 +69,7 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
   const expelled = new Set<NodeId>()
   let held = false
 
-  /** Raises an author's floor and drops its waiting events at or below it. */
+  /** Raises an author's floor to `seq`, and drops that author's waiting events up to and including `seq`. */
   const raise = (node: NodeId, seq: number): void => {
     if (!vector.raise(node, seq)) return
     for (const waiting of byAuthor.get(node)?.values() ?? []) if (waiting.event.body.seq <= seq) remove(waiting)
@@ -116,7 +116,7 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
     const { node, seq } = event.body
     const floor = vector.floor(node)
     if (seq <= floor) return
-    // Report the skipped events as lost. The author's signature on this seq proves that they exist.
+    // Report the skipped events as lost. They must exist, because their author has signed a later seq.
     if (seq > floor + 1) hooks.lost(node, floor + 1, seq - 1)
     for (const [cause, at] of unmet(event)) {
       // Skip a dependency's seq only if its author is known to have signed that seq or a later one. Otherwise a forged

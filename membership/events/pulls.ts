@@ -4,8 +4,8 @@ import { type EventFrame, MAX_RANGES, type Range } from './frames.ts'
 /** How long a neighbour has to answer before the same events may be requested from others. */
 const WANT_TIMEOUT_MS = 2_000
 /**
- * How long a timed-out request is kept. During this time its answer is still accepted and the neighbour gets no new
- * request, so that a slow link does not carry the same events repeatedly.
+ * How long a timed-out request is remembered. During this time a late answer is still accepted, and no new request is
+ * sent to that neighbour, so that a slow link does not carry the same events repeatedly.
  */
 const ABANDON_AFTER_MS = 10 * 60_000
 /** A full queue can drop a frame, so an unanswered request is repeated once after this long. */
@@ -33,8 +33,8 @@ interface Pull {
 /** Requests each author's events from one neighbour at a time, with one bounded `want` in flight per neighbour. */
 export interface Pulls {
   /**
-   * Queues the ranges that are not requested yet. Returns the `want` to send, unless the peer is busy or nothing is
-   * left.
+   * Queues the ranges that have not been requested yet. Returns the `want` to send, or undefined if the peer already
+   * has a request in flight or there is nothing to request.
    */
   ask(now: Millis, peer: NodeId, ranges: readonly Range[]): Want | undefined
   /** Records a received event. False if it was not requested from this peer. */

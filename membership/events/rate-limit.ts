@@ -1,8 +1,9 @@
 import type { Millis } from '../../protocol/index.ts'
 import { createTokenBucket } from '../token-bucket.ts'
 
-// Per-author rate limits. The author's node delays events that exceed the limits. Other nodes do not gossip such
-// events, and fetch them by anti-entropy at their own pace instead. So an event storm slows down its author first.
+// Rate limits for each node that fires events. A node delays its own events when they exceed the limits. If peers still
+// receive excess events, they do not gossip them, but fetch them later through anti-entropy. An event storm therefore
+// slows down its source first.
 
 const EVENTS_PER_SECOND = 1_000
 const BURST_EVENTS = 2_000
@@ -16,8 +17,8 @@ export interface EventRateLimiter {
 }
 
 /**
- * Creates a limiter whose limits are multiplied by `share`. An author uses a lower rate than its peers accept, to allow
- * for clock differences.
+ * Creates a limiter whose limits are multiplied by `share`. A node uses a `share` below 1 for the events that it fires,
+ * so that it stays within its peers' limits even if their clocks differ.
  */
 export function createEventRateLimiter(share = 1): EventRateLimiter {
   const events = createTokenBucket(share * EVENTS_PER_SECOND, share * BURST_EVENTS)

@@ -14,8 +14,8 @@ const REQUEST_INTERVAL_MS = 1_000
 /** The size limit of an answer to a `want`, unless one event is larger. Verifying this much takes about 20 ms. */
 const ANSWER_BYTES = 128 * 1024
 /**
- * Beyond this many authors, events from non-members are dropped. Per-author state is kept forever, and anyone can
- * generate new author keys.
+ * Once this many authors are known, events from non-members are dropped. The limit is needed because per-author state
+ * is kept forever, and anyone can generate new author keys.
  */
 const MAX_AUTHORS = 10_000
 
@@ -49,8 +49,8 @@ export function createReceiver(
     const { node } = event.body
     if (revoked.has(node) || order.known(event.body)) return
     if (isStranger(node) && vector.authors >= MAX_AUTHORS) return
-    // This node fired the event, but forgot it when its data directory was damaged or restored from a backup. Record it
-    // without announcing it again.
+    // This node fired the event, but has no record of it because the data directory was damaged or restored from a
+    // backup. Store the event without announcing it again.
     if (node === self) return order.recall(event)
     if (history.takeEvent(event, peer)) return
     order.take(now, event, peer)

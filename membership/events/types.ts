@@ -45,7 +45,7 @@ export type EventsInput =
  * before announcing anything.
  */
 export type EventsEffect =
-  /** Requests the next `wake`, replacing any earlier request. Not repeated while the time is unchanged. */
+  /** Requests the next `wake`, replacing any earlier request. Emitted only when the requested time changes. */
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Uint8Array }
   /**

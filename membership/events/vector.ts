@@ -1,7 +1,10 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { BUCKETS } from './frames.ts'
 
-/** A version vector. Each author's floor is the seq up to which its events were delivered or skipped; it only rises. */
+/**
+ * A version vector. For each author it stores a floor: the seq up to which the author's events were delivered or
+ * skipped. Floors never decrease.
+ */
 export interface Vector {
   floor(node: NodeId): number
   /** Raises an author's floor to `to`. Returns false if it was already at least that high. */
@@ -39,8 +42,8 @@ export function createVector(initial: Iterable<readonly [NodeId, number]>): Vect
 export const bucketOf = (node: NodeId): number => hashOf(node) % BUCKETS
 
 /**
- * Hashes a node id with 32-bit FNV-1a (RFC 9923). An author that forces a collision hides only its own events, and only
- * until it fires another.
+ * Hashes a node id with 32-bit FNV-1a (RFC 9923). A weak hash is enough: a node that forces a collision hides only its
+ * own events, and only until it fires its next event.
  */
 function hashOf(node: NodeId): number {
   let hash = 0x811c9dc5

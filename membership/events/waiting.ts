@@ -1,7 +1,8 @@
 import type { FleetEvent, Millis, NodeId, Statement } from '../../protocol/index.ts'
 import type { Vector } from './vector.ts'
 
-// Limits on waiting events. Events beyond them are dropped, and anti-entropy fetches them again.
+// Limits on events that are waiting for their predecessors. Excess events are dropped, and anti-entropy fetches them
+// again.
 const MAX_WAITING = 4_096
 const MAX_WAITING_BYTES = 16 * 1024 * 1024
 const MAX_WAITING_PER_AUTHOR = 1_024

@@ -11,7 +11,7 @@ const FIRST_SAVE_DELAY_MS = 50
 
 export type Peers = readonly (readonly [NodeId, readonly Address[]])[]
 
-/** The addresses of the current members, except those that left. The book reads them instead of storing copies. */
+/** Provides the addresses of all members that have not left, so that the address book does not need its own copies. */
 export interface CurrentMembers {
   peers(): Peers
   /** The approximate number of peers. */

@@ -4,8 +4,8 @@ import { type Placement, placementOf, RINGS } from '../state/placement.ts'
 import { createRings, type Direction, type Rings, type Role } from './rings.ts'
 
 /**
- * Views of the rings differ briefly after every change, so a node up to this many positions before a subject is
- * accepted as its observer.
+ * A node is accepted as a subject's observer if it is at most this many ring positions before the subject. The
+ * tolerance is needed because nodes' views of the rings differ briefly after every change.
  */
 const OBSERVER_TOLERANCE = 2 * RINGS
 /** Up to this many live members, including this node, form a full mesh. */
@@ -30,7 +30,10 @@ export interface Overlay {
   predecessors(): readonly NodeId[]
   /** The members to keep links to: successors and predecessors, or all members in a small fleet. */
   neighbours(): readonly NodeId[]
-  /** For a node outside the rings: three members chosen by rendezvous hashing (Thaler and Ravishankar, 1998). */
+  /**
+   * Returns the three members that this node links to if it is not on the rings. They are chosen by rendezvous hashing
+   * (Thaler and Ravishankar, 1998).
+   */
   attachments(): readonly NodeId[]
   /**
    * Returns the lost members that this node keeps redialling: those that would be its neighbours if they came back. At
@@ -43,7 +46,10 @@ export interface Overlay {
    * that predecessor and the subject.
    */
   observersOf(subject: NodeId, isGone?: (lost: IndexedNode) => boolean): readonly IndexedNode[]
-  /** True if the observer's view of the rings could assign it to `subject`. Either may have left the rings since. */
+  /**
+   * Whether `observer` is close enough to `subject` on the rings to be a plausible observer. This also works if either
+   * node has since left the rings.
+   */
   mayObserve(observer: NodeId, subject: NodeId): boolean
   /** The role of every node. */
   readonly rings: Rings

@@ -22,7 +22,10 @@ const DIAL_TIMEOUT_MS = 30_000
 /** The maximum number of pending join addresses, and the maximum number of dials to an address found by mDNS. */
 const MAX_JOIN_TARGETS = 64
 const MAX_DISCOVERED_ATTEMPTS = 5
-/** While members are lost, how often to redial a join address that worked before. It may lead to those members. */
+/**
+ * How often to redial a previously working join address while any members are lost, in case they can be reached through
+ * that address.
+ */
 const REJOIN_INTERVAL_MS = 10 * 60_000
 /** If a redial is refused within this time after the link broke, the peer's process has just died. */
 const RECENT_BREAK_MS = 15_000
@@ -251,7 +254,8 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
       links.delete(peer)
       brokeAt.set(peer, now)
       if (targets.has(peer)) {
-        // Redial quickly: a refusal shows at once that the process is gone. A flapping link backs off instead.
+        // Redial quickly, because a refused connection proves that the peer's process is gone. If the link is flapping,
+        // back off instead.
         const flaps = now - link.since < STABLE_LINK_MS
         const wait = flaps ? backoff(0) / 2 : (self < peer ? 0 : YIELD_MS / 2) + random.int(YIELD_MS / 2)
         attempts.set(peer, { failures: flaps ? 1 : 0, nextAt: millis(now + wait), dialling: undefined })

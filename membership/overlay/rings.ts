@@ -9,8 +9,8 @@ export type Role = 'none' | 'live' | 'lost'
 export type Direction = 1 | -1
 
 /**
- * Stores each node's role on the hash rings; the node index stores their order. Nearly all nodes are live, so finding
- * the next live node takes only a few steps.
+ * Stores each node's role on the hash rings. The order of the nodes is stored in the node index, which includes nodes
+ * that are not live. Those are rare, so scanning for the next live node takes only a few steps.
  */
 export interface Rings {
   roleOf(node: NodeId): Role
@@ -82,7 +82,8 @@ export function createRings(nodeIndex: NodeIndex, initial = new Uint8Array(0)): 
       return undefined
     },
     isNear(from, to, limit) {
-      // Fast path: if fewer than `limit` nodes of any role lie between them, there is no need to count the live nodes.
+      // Fast path: if fewer than `limit` nodes of any role lie between `from` and `to`, there is no need to count the
+      // live nodes.
       for (let ring = 0; ring < RINGS; ring++) if (nodesBetween(from, to, ring) < limit) return true
       return nodeIndex.rings.some((order, ring) => {
         const end = nodeIndex.find(ring, to)

@@ -13,7 +13,7 @@ import { createTokenBucket, type TokenBucket } from '../token-bucket.ts'
 const REPLAY_WINDOW = 512
 /** Limit on remembered authors, equal to the member limit. */
 const MAX_AUTHORS = 20_000
-/** Limit on open queries. The one with the earliest deadline is evicted. */
+/** The maximum number of open queries. At the limit, the query with the earliest deadline is evicted. */
 const MAX_OPEN = 4_096
 /** Per-author rate limit. A query costs one unit, plus one per 8 KiB. */
 const ALLOWANCE = { perSecond: 20, burst: 200 }
@@ -68,13 +68,13 @@ interface Open extends QueryOrigin {
   relayedBytes: number
 }
 
-/** Limit on how far one query advances the Lamport clock, so that a hostile member cannot exhaust it. */
+/** Limits how far one query can advance the Lamport clock, so that a hostile member cannot make the clock overflow. */
 const MAX_LEAP = 2 ** 20
 
 /**
  * Creates the query inbox. Queries older than `start`, the daemon's start time, are dropped because the previous
- * process may have answered them. So even a replayed query is answered at most once. `leadMs` returns how far `start`
- * and `now` are ahead of the wall clock, which query timestamps use.
+ * process may have answered them. This ensures that even a replayed query is answered at most once. Query timestamps
+ * are wall-clock times, and `leadMs` returns how far the clock used for `start` and `now` is ahead of the wall clock.
  */
 export function createInbox(start: Millis, leadMs: () => number = () => 0): Inbox {
   const authors = new Map<NodeId, Author>()

@@ -9,7 +9,10 @@ export interface Totals {
 /** Tracks the queries that this node has sent, and their answers. */
 export interface Outbox {
   begin(now: Millis, query: Statement<Query>): void
-  /** True if the answer counts: it is on time, from a targeted node, and that node's first of its type. */
+  /**
+   * Records an answer, and returns true if it is accepted. It must arrive on time, come from a targeted node, and be
+   * the first answer of that type from that node.
+   */
   take(now: Millis, answer: Statement<Answer>): boolean
   /** True if all of these nodes have acknowledged the query. */
   acknowledged(query: Digest, nodes: readonly NodeId[]): boolean

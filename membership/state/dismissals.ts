@@ -12,7 +12,10 @@ type Version = Pick<Dismissal, 'epoch' | 'presence' | 'seq'>
 const compareVersions = (a: Version, b: Version): number =>
   a.epoch - b.epoch || Number(a.presence === 'left') - Number(b.presence === 'left') || a.seq - b.seq
 
-/** Orders dismissals of one incarnation: `prune` wins, and the id breaks ties so that all members pick the same. */
+/**
+ * Orders dismissals of the same incarnation. One with `prune` ranks higher, and the id breaks ties so that all members
+ * pick the same dismissal.
+ */
 const compare = (a: Statement<Dismissal>, b: Statement<Dismissal>): number =>
   Number(a.body.prune) - Number(b.body.prune) || compareIds(a.id, b.id)
 
@@ -29,9 +32,9 @@ export const dismissalOf = (
 ): Statement<Dismissal> | undefined => dismissals.find(({ body }) => compareVersions(body, record.body) === 0)
 
 /**
- * Adds a dismissal, keeping one per incarnation. Returns the same array if nothing changes. Over the limit, the lowest
- * incarnations are kept regardless of signer, because they may match the subject's next record. So forged dismissals
- * can evict only dismissals of incarnations that do not exist yet.
+ * Adds a dismissal, keeping one per incarnation. Returns the same array if nothing changes. If there are more than
+ * MAX_DISMISSALS, those for the lowest incarnations are kept, whoever signed them, because they may match the subject's
+ * next record. A flood of forged dismissals can therefore evict only those for incarnations that do not exist yet.
  */
 export function withDismissal(
   held: readonly Statement<Dismissal>[],

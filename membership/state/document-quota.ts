@@ -8,8 +8,8 @@ export const MAX_DOCUMENTS = 20_000
 const MAX_DOCUMENT_BYTES = 64 * 1024 * 1024
 
 /**
- * Counts the documents in a table. Plans and replica orders have a quota of their own, so that however many there
- * are, they never keep out a policy or a revocation.
+ * Counts the documents in a table against their quotas. Plans and replica orders have a separate quota, so that they
+ * can never crowd out a policy or a revocation.
  */
 export interface DocumentQuota {
   hasRoomFor(document: Uint8Array): boolean

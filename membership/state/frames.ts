@@ -18,12 +18,15 @@ import {
 import { ALL_BUCKETS, BUCKETS, PARTS_BYTES } from './digest-tree.ts'
 
 /**
- * The kinds of statement that membership gossips. A `document` (plan, revocation, policy) is replicated without being
- * read.
+ * The kinds of statement that membership gossips. A `document` (plan, revocation, policy) is replicated as opaque
+ * bytes.
  */
 export type GossipKind = 'record' | 'vitals' | 'suspicion' | 'dismissal' | 'document'
 
-/** A statement's version, in sort order. `id` is the first 32 bits of the statement's id and breaks ties. */
+/**
+ * A statement's version, with the most significant field first. `id`, the first 32 bits of the statement's id, breaks
+ * ties.
+ */
 export type Rank = readonly [epoch: number, left: 0 | 1, seq: number, id: number]
 
 /** The versions of the statements held about one member. Neighbours compare keys to find what each lacks. */
@@ -38,15 +41,18 @@ export interface Key {
 /** The membership messages on a link between neighbours. */
 export type Frame =
   | { readonly type: 'probe'; readonly serial: number }
-  /** `coordinate` is the sender's (46 bytes), so that the prober can update its own from the round-trip time. */
+  /**
+   * An ack carries the sender's coordinate (46 bytes). The prober uses it, with the round-trip time, to update its own
+   * coordinate.
+   */
   | { readonly type: 'ack'; readonly serial: number; readonly coordinate: Coordinate }
   /** Requests an indirect probe of `subject` (SWIM's ping-req). */
   | { readonly type: 'relay'; readonly serial: number; readonly subject: NodeId }
   /** The result of an indirect probe. `alive: false` is a nack. */
   | { readonly type: 'relayed'; readonly serial: number; readonly alive: boolean }
   /**
-   * The top-level bucket digests, two 32-bit numbers each. Answered with `keys` or `parts`, or not at all if they
-   * match.
+   * The top-level bucket digests, two 32-bit numbers each. The receiver replies with `keys` or `parts` if its own
+   * digests differ, and otherwise sends nothing.
    */
   | { readonly type: 'digest'; readonly digests: readonly number[] }
   /**
@@ -86,8 +92,8 @@ const digest = z
   .string()
   .regex(/^[0-9a-f]{64}$/)
   .transform(text => text as Digest)
-// Validated by hand instead of with a schema per element: a `keys` frame can hold 100,000 numbers, and digests are most
-// of what an idle node decodes.
+// For speed, these arrays are validated by hand instead of with a schema per element. A `keys` frame can hold 100,000
+// numbers, and digests are most of what an idle node decodes.
 const within = (value: unknown, min: number, max: number): boolean =>
   Number.isInteger(value) && (value as number) >= min && (value as number) <= max
 const sums = z.custom<number[]>(
@@ -115,8 +121,8 @@ const KINDS: readonly GossipKind[] = ['record', 'vitals', 'suspicion', 'dismissa
 const isItem = (value: unknown): value is Item =>
   Array.isArray(value) && value.length === 2 && isName(value[0]) && value[1] instanceof Uint8Array
 /**
- * Whether this version knows an item's kind. A newer fleetd may relay other kinds, which are skipped so that the link
- * and the frame's other items are not lost.
+ * Whether this version of fleetd recognizes an item's kind. A newer fleetd may relay unknown kinds. They are skipped,
+ * because rejecting the frame would close the link and lose the frame's other items.
  */
 const isKnown = ([kind]: Item): boolean => KINDS.includes(kind)
 const isParts = (value: unknown): boolean =>

@@ -28,7 +28,7 @@ export interface Member {
   readonly row: number
   readonly entry: MemberEntry
   status: Status
-  /** When the member entered its status. */
+  /** When the member's status last changed. */
   since: Millis
   /** When the member was last heard on a link or signed something new. */
   heardAt: Millis
@@ -36,7 +36,10 @@ export interface Member {
   rtt: number | undefined
   /** The member's latest coordinate, from a probe ack or from its health report. */
   coordinate: Coordinate | undefined
-  /** This node itself found the member failed or overdue. A dismissal only takes effect on such a member. */
+  /**
+   * True if this node has itself detected that the member is failed or overdue. A dismissal takes effect only on such a
+   * member.
+   */
   missing: boolean
   /**
    * The member was pruned or has been gone for a long time, and is no longer listed. It is kept so that late gossip
@@ -295,7 +298,7 @@ export interface MemberSnapshot {
   readonly promises: readonly PromiseVitals[]
   /** For a replacement host: the node that it replaces and the host name that it was launched under. Otherwise null. */
   readonly replaces: { readonly node: NodeId; readonly host: string } | null
-  /** The member reports that a second daemon runs with its key. */
+  /** True if the member reports that a second daemon is running with the same node key. */
   readonly duplicated?: boolean
   /** The member has refused a document that only a newer fleetd understands. */
   readonly needsUpgrade?: NeedsUpgrade | undefined
@@ -304,7 +307,10 @@ export interface MemberSnapshot {
   /** The member's network coordinate (see `rttBetween`); null until it has published one. */
   readonly coordinate: Coordinate | null
   readonly since: Millis
-  /** For an intermittent member: when it was last heard on a link or signed something new. */
+  /**
+   * For an intermittent member, when this node last received either traffic from it on a link or a new statement that
+   * it signed.
+   */
   readonly heardAt?: Millis
   /** The member's signed certificate, as an encoded CERTIFICATE statement. */
   readonly certificate: Uint8Array

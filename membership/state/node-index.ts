@@ -8,8 +8,9 @@ export interface IndexedNode extends Placement, Leaf {
 }
 
 /**
- * Assigns each known node a small row number, so that per-node state fits in arrays, at a tenth of the memory of maps
- * keyed by id. It also caches what is derived from an id. The machines of a simulated fleet share one index.
+ * Assigns each known node a small row number, so that per-node state can be stored in arrays. These use a tenth of the
+ * memory of maps keyed by id. The index also caches values computed from a node's id. All state machines in a simulated
+ * fleet share one index.
  */
 export interface NodeIndex {
   lookup(node: NodeId): IndexedNode | undefined
@@ -31,7 +32,8 @@ export interface NodeIndex {
 }
 
 /**
- * The size at which the `derived` cache is cleared. Most values are needed only while one statement is being gossiped.
+ * The size at which the `derived` cache is cleared. Clearing loses little, because most values are needed only while
+ * one statement is being gossiped.
  */
 const MAX_DERIVED = 400_000
 
@@ -49,7 +51,8 @@ export function createNodeIndex({ shared = false } = {}): NodeIndex {
   const made = new Map<object, Map<object | number, object>>()
   let madeCount = 0
   /**
-   * Caches each node's index on each ring. It is read often, and changes only when an earlier node is added or removed.
+   * Caches each node's array index on each ring. These are read often, and change only when a node is added or removed
+   * earlier on the ring.
    */
   let found = new Int32Array(0)
   /** One-entry cache: handling a statement looks up its subject a dozen times in a row. */

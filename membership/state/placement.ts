@@ -1,8 +1,8 @@
 import { type NodeId, sha256 } from '../../protocol/index.ts'
 
 /**
- * The number of hash rings in the overlay. Each gives a node one successor and one predecessor; five make a random
- * 10-regular graph, which is an expander.
+ * The number of hash rings in the overlay. Each ring gives a node one successor and one predecessor, so five rings form
+ * a random 10-regular graph. Such a graph is well connected (an expander).
  */
 export const RINGS = 5
 
@@ -13,8 +13,9 @@ export interface Placement {
 }
 
 /**
- * Computes a node's ring positions from one SHA-256 of its id, 6 bytes per ring, which is as good as separate hashes.
- * Part of the protocol: neighbours find each other only if they compute the same positions.
+ * Computes a node's ring positions. Each ring takes 6 bytes of a single SHA-256 of the node's id, which is as good as
+ * hashing once per ring. This is part of the protocol: neighbours find each other only if they compute the same
+ * positions.
  */
 export function placementOf(node: NodeId): Placement {
   const hash = sha256(Buffer.from(`fleetd ring ${node}`))

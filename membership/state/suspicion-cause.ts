@@ -10,7 +10,7 @@ const STRENGTH: readonly SuspicionCause[] = ['silence', 'unreachable', 'refused'
 export const strength = (cause: SuspicionCause): number => STRENGTH.indexOf(cause)
 
 /**
- * The result of a TCP probe, which the host's kernel answers whatever its processes do. `open`: a process listens,
- * though it may be stalled. `refused`: nothing listens. `none`: the probe timed out.
+ * The result of a TCP probe. The host's kernel answers the probe even if the daemon is stalled. `open` means that a
+ * process is listening, `refused` that nothing is listening, and `none` that the probe timed out.
  */
 export type TcpProbeResult = 'open' | 'refused' | 'none'

@@ -17,7 +17,7 @@ const MAX_SUSPICIONS = 64
 /** The maximum number of nodes for which statements are held until the node's record arrives. */
 const MAX_ORPHANS = 1_024
 
-/** XOR of the first two 32-bit words of some statement ids: their contribution to their bucket's digest. */
+/** What a set of statements contributes to a bucket's digest: the XOR of the first two 32-bit words of their ids. */
 interface Sum {
   readonly high: number
   readonly low: number
@@ -29,15 +29,15 @@ export interface MemberEntry extends Sum {
   readonly record: Statement<NodeRecord>
   readonly vitals: Statement<Vitals> | undefined
   /**
-   * Suspicions keyed by observer. None is about an older incarnation than `record`, and only those about exactly that
-   * incarnation take effect.
+   * Suspicions keyed by observer. Only those against the incarnation in `record` take effect. Suspicions against later
+   * incarnations are stored, and those against earlier ones are dropped.
    */
   readonly suspicions: ReadonlyMap<NodeId, Statement<Suspicion>>
   /** True if at least one suspicion applies to the member's current incarnation. */
   readonly suspected: boolean
   /**
-   * The member's force-leaves: at most one per incarnation, none older than the record. Only the dismissal of the
-   * record's incarnation takes effect.
+   * The dismissals (force-leaves) of this member, at most one per incarnation. Only the one for the incarnation in
+   * `record` takes effect, and those for earlier incarnations are dropped.
    */
   readonly dismissals: readonly Statement<Dismissal>[]
   /** The versions of these statements, for anti-entropy. */
@@ -216,7 +216,7 @@ export function createTable(nodeIndex: NodeIndex): MembershipTable {
 
 /** The digests of the top-level buckets, over both members and documents. */
 interface BucketSums {
-  /** Adds a sum to its bucket's digest or removes it: XOR is its own inverse. */
+  /** Adds a sum to a bucket's digest, or removes it. Both are the same operation, because XOR is its own inverse. */
   toggle(bucket: number, sum: Sum): void
   digests(): readonly number[]
   copy(digests: readonly number[]): void

@@ -54,7 +54,7 @@ export interface MembershipInit {
   readonly epoch: number
   readonly record: SelfRecord
   readonly now: Millis
-  /** How far `now` is ahead of the wall clock, which statement timestamps use. Defaults to 0. */
+  /** Returns how far `now` is ahead of the wall clock, for converting statement timestamps. Defaults to 0. */
   readonly leadMs?: () => number
   /** Signs as this node. */
   readonly sign: <T>(kind: StatementKind<T>, body: T) => Statement<T>
@@ -89,7 +89,7 @@ export type MembershipInput =
    * A neighbour gossiped an update about `node` that this node cannot decode, because it missed an earlier statement.
    */
   | { readonly type: 'missed'; readonly peer: NodeId; readonly node: NodeId }
-  /** Addresses of some member, from the operator or from mDNS. They are dialled until one answers. */
+  /** Join addresses, from the operator or from mDNS. They are dialled until one answers. */
   | { readonly type: 'join'; readonly addresses: readonly Address[]; readonly peer: NodeId | undefined }
   | { readonly type: 'record'; readonly change: Partial<SelfRecord> }
   | { readonly type: 'vitals'; readonly vitals: SelfVitals }
@@ -106,7 +106,7 @@ export type MembershipInput =
   | { readonly type: 'leave' }
 
 export type MembershipEffect =
-  /** Requests the next `wake`, replacing any earlier request. Not repeated while the time is unchanged. */
+  /** Requests the next `wake`, replacing any earlier request. Emitted only when the requested time changes. */
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Frame }
   /** Sends a heartbeat, so that the peer gets a `heard` input and need not probe. Most idle traffic is heartbeats. */
@@ -126,7 +126,8 @@ export type MembershipEffect =
     }
   | { readonly type: 'disconnect'; readonly peer: NodeId }
   /**
-   * Membership no longer needs this healthy link: close it unless something else uses it. Repeated while it stays up.
+   * Membership no longer needs this healthy link, so the caller should close it if it has no other users. The effect is
+   * repeated for as long as the link stays up.
    */
   | { readonly type: 'release'; readonly peer: NodeId }
   /** Replaces the peer addresses on disk, from which the next run rejoins. */
@@ -135,8 +136,8 @@ export type MembershipEffect =
   /** A new document arrived from another node. */
   | { readonly type: 'document'; readonly bytes: Uint8Array }
   /**
-   * Another running daemon uses this node's key, so the data directory was copied. `addresses` are the other daemon's,
-   * if known.
+   * Another running daemon uses this node's key, which means that the data directory was copied. `addresses` holds the
+   * other daemon's addresses, if known.
    */
   | { readonly type: 'duplicateIdentity'; readonly addresses: readonly Address[] | undefined }
 
@@ -159,7 +160,10 @@ export interface Membership {
   vitals(node: NodeId): Statement<Vitals> | undefined
   /** Peers that currently have a link to this node. */
   links(): readonly NodeId[]
-  /** False until the first sync with a peer is complete. The table is not stored, so it lacks members until then. */
+  /**
+   * Whether the first sync with a peer has completed. Until then the member table is incomplete, because it is not
+   * saved across restarts.
+   */
   hasSynced(now: Millis): boolean
   /** Peers that the overlay assigns to this node as neighbours. */
   neighbours(): readonly NodeId[]

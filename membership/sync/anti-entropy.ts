@@ -5,17 +5,22 @@ import { type Frame, type Item, type Key, MAX_KEYS, MAX_WANTED, type Rank } from
 import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table.ts'
 
 /**
- * The size limit of an `items` frame, unless one document or one member's statements are larger. It is well below
- * LIMITS.linkFrame, because verifying this much already blocks the event loop for about 20 ms.
+ * The size limit of an `items` frame. A frame exceeds it only if a single document, or a single member's statements,
+ * would not fit. The limit is well below LIMITS.linkFrame, because verifying this much already blocks the event loop
+ * for about 20 ms.
  */
 const FRAME_BYTES = 64 * 1024
-/** The size limit of the reply to one `want`, chosen to fit a link's send queue. The peer requests the rest again. */
+/**
+ * The size limit of the reply to one `want`, chosen to fit a link's send queue. If a reply is cut short, the peer
+ * requests the missing items again.
+ */
 const ANSWER_BYTES = 2 * 1024 * 1024
 /** The number of keys per `keys` or `offer` frame. A `keys` frame may exceed it, because buckets are not split. */
 const KEYS_PER_FRAME = 256
 /**
- * A bucket with up to this many entries has its keys listed directly. A larger bucket is first compared by sub-bucket
- * digests, which take as many bytes as seven keys and need an extra frame.
+ * The largest bucket, in entries, whose keys are listed directly. Larger buckets are first compared by sub-bucket
+ * digests. That does not pay off for small ones, because the digests take as many bytes as seven keys and need an extra
+ * frame.
  */
 const MAX_LISTED = 32
 /**
@@ -26,8 +31,9 @@ const MAX_QUEUED = MAX_MEMBERS + 2 * MAX_DOCUMENTS
 /** How long a neighbour has to answer a `want` before another is asked. */
 const WANT_TIMEOUT_MS = 5_000
 
-// Anti-entropy (Demers et al., PODC 1987) in four steps: digests by bucket (and by part for large buckets); keys of the
-// buckets that differ; wants and offers; items. The cost is proportional to the difference. Everything is pulled, so a
+// Anti-entropy (Demers et al., PODC 1987). Two peers (1) compare digests by bucket, and by sub-bucket for large
+// buckets, (2) list the keys in the buckets that differ, (3) exchange `want` and `offer` frames, and (4) send the
+// wanted items. The cost is proportional to the difference between their tables. Items are sent only on request, so a
 // statement that many neighbours offer is fetched and verified once.
 
 type Keys = Extract<Frame, { type: 'keys' }>
@@ -172,9 +178,12 @@ export const claimItems = (entry: MemberEntry): Item[] => [
 
 /** Requests each missing member or document from one neighbour at a time, with one bounded `want` per neighbour. */
 export interface Puller {
-  /** Queues the ids that are not requested yet. Returns the `want` to send, unless one to this peer is in flight. */
+  /**
+   * Queues the ids that have not been requested yet. Returns the `want` to send, unless a request to this peer is
+   * already in flight.
+   */
   ask(now: Millis, peer: NodeId, names: Names): Frame | undefined
-  /** Records that the peer has fully answered its `want` request. Returns the next request to send, if any. */
+  /** Records that the peer has fully answered this node's `want`. Returns the next request to send, if any. */
   answered(now: Millis, peer: NodeId): Frame | undefined
   /** Forgets a disconnected peer, so that items pending from it can be requested from other peers. */
   drop(peer: NodeId): void

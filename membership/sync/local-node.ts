@@ -18,8 +18,8 @@ import type { SelfRecord, SelfVitals } from '../state/types.ts'
 import { watchServices } from './service-changes.ts'
 
 /**
- * Minimum interval between this node's records, so that repeated suspicions cannot make it flood the fleet. Well below
- * the shortest suspicion timeout, so that a refutation arrives in time.
+ * The minimum interval between publications of this node's record, so that refuting repeated suspicions cannot flood
+ * the fleet. It is well below the shortest suspicion timeout, so a refutation still arrives in time.
  */
 const RECORD_INTERVAL_MS = 200
 /**
@@ -37,13 +37,13 @@ export interface LocalNode {
   change(now: Millis, change: Partial<SelfRecord>): void
   /** Sets the health report. A new one is published only if it differs from the last. */
   setVitals(now: Millis, vitals: SelfVitals): void
-  /** Sets the coordinate. It goes out with every health report, and triggers one if it has moved enough. */
+  /** Sets the coordinate, which is included in every health report. A large enough change triggers a new report. */
   locate(now: Millis, coordinate: Coordinate): void
   /** Schedules a newer record to refute a suspicion or dismissal. */
   refute(now: Millis): void
   /**
-   * Moves this node's epoch above `epoch`. Needed when a peer holds a newer record of this node than this run has
-   * signed, as after restoring the data directory from an old copy.
+   * Raises this node's epoch above `epoch`. This is needed when a peer holds a record of this node that is newer than
+   * any that this process has signed, e.g. after the data directory was restored from a backup.
    */
   bumpEpoch(now: Millis, epoch: number): void
   /** Reports in the record, for a while, that a second daemon runs with this node's key. */
@@ -95,7 +95,8 @@ export function createLocalNode(
     },
     setVitals(now, next) {
       if (vitalsSeq > 0 && isDeepStrictEqual(next, vitals)) return
-      // Report a new image at once: the device may go offline, and members would show its old image until it returns.
+      // Report a new image at once. Otherwise, if the device goes offline first, members would keep showing the old
+      // image until the device reconnects.
       if (localNode.record.class === 'intermittent' && runsNewImage(vitals, next)) vitalsDue = now
       if (isUrgent(next.services)) vitalsDue = now
       vitals = next

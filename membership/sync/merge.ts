@@ -16,7 +16,10 @@ import type { LocalNode } from './local-node.ts'
 const DUPLICATE_AFTER_OUTBIDS = 2
 const NO_ADDRESSES: readonly Address[] = []
 
-/** The merged changes to a member whose status is yet to be recomputed. `known` holds its previous addresses. */
+/**
+ * Changes that have been merged into a member's entry but are not yet reflected in its status. `known` holds the
+ * member's previous addresses.
+ */
 interface Pending extends EntryChange {
   readonly node: NodeId
   readonly known: readonly Address[]
@@ -52,7 +55,10 @@ export interface Merger {
 export function createMerger(init: MergerInit): Merger {
   const { self, table, profile, localNode, tracker, overlay, awareness, revoked, addressesOf } = init
   let hasBumped = false
-  /** How many times in a row another statement signed with this node's key has superseded its new epoch. */
+  /**
+   * How many times in a row this node has raised its epoch, only to be superseded again by a statement signed with its
+   * own key.
+   */
   let outbids = 0
 
   const take = (now: Millis, items: readonly VerifiedStatement[], onNews?: (index: number) => void): number => {
@@ -95,7 +101,7 @@ export function createMerger(init: MergerInit): Merger {
       case 'vitals': {
         const { node, coordinate } = item.statement.body
         if (revoked.has(node)) return false
-        // A health report without a coordinate leaves the previous one in force.
+        // If the health report has no coordinate, keep the member's previous coordinate.
         const place = coordinate === undefined ? tracker.members.get(node)?.coordinate : undefined
         if (!table.mergeVitals(item.statement)) return false
         if (place !== undefined) tracker.members.get(node)!.coordinate = place
@@ -149,8 +155,8 @@ export function createMerger(init: MergerInit): Merger {
       case 'suspicion': {
         const { body } = item.statement
         if (refutes(record, item.statement)) return
-        // Ignore a suspicion about an incarnation that this process never signed: it may be forged to inflate the epoch.
-        // If the incarnation is real, its signed record will arrive too.
+        // Ignore a suspicion about an incarnation that this process never signed. The suspicion may be forged to
+        // inflate this node's epoch. If the incarnation is real, its signed record will arrive too.
         if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
         // Penalize local health only once per incarnation: further suspicions add no information.
         if (localNode.nextAt() > now + profile.probeInterval && overlay.mayObserve(item.observer, self))

@@ -9,7 +9,10 @@ import type { Member } from '../state/members.ts'
 import { claimItems } from './anti-entropy.ts'
 import type { SyncScheduler } from './scheduler.ts'
 
-/** Minimum interval for sending a suspect the suspicions against it, in case gossip did not deliver them. */
+/**
+ * A suspect is told directly about the suspicions against it, in case gossip did not deliver them. This is the minimum
+ * interval between such notifications.
+ */
 const NOTIFY_SUSPECT_MS = 1_000
 
 /** Responds to traffic from a peer. */
@@ -41,8 +44,8 @@ export const isSuspected = (member: Member | undefined): member is Member => mem
 export function createResponder(init: ResponderInit): Responder {
   const { self, tracker, relays, detector, sync, coordinates, absence, linked, send } = init
   /**
-   * Selects the entries that this node shares while its table is stale. If it shared the rest, another intermittent
-   * member could reintroduce forgotten members to the fleet.
+   * Selects the entries that this node shares while its table is stale. The other entries may be for members that the
+   * fleet has forgotten, and another intermittent node that received them could reintroduce those members.
    */
   const isSelfOrLinked = (node: NodeId): boolean => node === self || linked(node)
 

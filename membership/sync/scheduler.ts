@@ -17,7 +17,8 @@ const EAGER_SYNC_MS = 400
  */
 const BURST_STATEMENTS = 128
 /**
- * How long to wait before asking the same peer for a rejected document again. Its dependencies may arrive meanwhile.
+ * How long to wait before asking the same peer for a rejected document again. A retry can succeed if the document's
+ * dependencies have arrived in the meantime.
  */
 const DECLINED_MS = 5 * 60_000
 const FORGOTTEN_MS = 24 * 3_600_000
@@ -71,7 +72,7 @@ export interface SyncSchedulerInit {
   /** Like `send`, but the frame does not count as a heartbeat. */
   sendAside(peer: NodeId, frame: Frame): void
   publish(kind: Item[0], bytes: Uint8Array, nextReportOf?: NodeId): void
-  /** True for a member that is only kept so that late gossip does not reintroduce it. */
+  /** Whether a member has been reaped: it is unlisted, and kept only so that late gossip does not reintroduce it. */
   isReaped(node: NodeId): boolean
   /** Merges verified statements, and calls `onNews` with the index of each new one. */
   take(now: Millis, items: readonly VerifiedStatement[], onNews: (index: number) => void): void
@@ -186,7 +187,8 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     if (verified.some(heard => isOutdated(record, heard)))
       send(peer, { type: 'items', items: [['record', record.bytes]], last: false })
     if (continues) return void freshInFrame.set(peer, fresh)
-    // Pass the new statements on, since the other neighbours may lack them too: by gossip if few, otherwise by syncing.
+    // The other neighbours may lack the new statements too. Gossip the statements if there are only a few, and
+    // otherwise schedule a sync.
     if (fresh.length <= MAX_REGOSSIPED) for (const item of fresh) init.publish(...item)
     else {
       defer(now, EAGER_SYNC_MS + random.int(EAGER_SYNC_MS))
@@ -219,8 +221,9 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
         case 'digest': {
           const isFirst = !digestsOf.has(peer)
           if (!mayCompare(now, peer)) return
-          // Defer the comparison while catching up, since it would list what another peer is already sending. Defer
-          // only once per link, because a hostile peer could offer many entries and never send them.
+          // Defer the comparison while this node is catching up, since the differences would be entries that another
+          // peer is already sending. Defer only once per link, because a hostile peer could stall the catch-up by
+          // offering many entries and never sending them.
           if (isFirst && isCatchingUp()) return compare(now, peer)
           const answers = answerDigests(table, frame.digests)
           for (const answer of answers) send(peer, answer)
@@ -266,7 +269,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   }
 }
 
-/** Returns the author if the statement is the health report that directly follows the one in the table. */
+/** If the statement is a health report that directly follows the one in the table, returns the node that signed it. */
 function authorIfNextReport(table: MembershipTable, heard: VerifiedStatement): NodeId | undefined {
   if (heard.kind !== 'vitals') return undefined
   const { node, epoch, seq } = heard.statement.body

@@ -31,7 +31,10 @@ export const hostProgressSchema = z.object({
   problem: reason.nullable(),
   /** Why the new program failed, and the last lines that it wrote. */
   failure: z.object({ reason, output: z.string().max(MAX_OUTPUT) }).nullable(),
-  /** How the new program first exited, and the last lines that it wrote. It may still recover. */
+  /**
+   * Why the new program exited the first time, and its last lines of output. The program may still recover after a
+   * restart.
+   */
   firstExit: z.object({ reason, output: z.string().max(MAX_OUTPUT) }).optional(),
 })
 export type HostProgress = z.infer<typeof hostProgressSchema>
@@ -41,13 +44,16 @@ const rolloutHostSchema = hostProgressSchema.extend({
   name: z.string(),
   outcome: z.enum(['pending', 'ok', 'failed', 'written-off']),
   /**
-   * Set with the outcome `written-off` if the rollout only skipped the host, because it left or stayed down. Unlike a
-   * host that was really written off, it updates when it returns.
+   * Qualifies the outcome `written-off`: the rollout merely skipped the host because the host left or stayed down.
+   * Unlike a host that was really written off, a skipped host updates when it returns.
    */
   passedOver: z.literal(true).optional(),
   /** Set if the host is an offline device, and the rollout is waiting only for offline devices. */
   awaitedOffline: z.literal(true).optional(),
-  /** How much of the image a fetching host has, from 0 to 1. It comes from gossip, which lags in a large fleet. */
+  /**
+   * The fraction of the image that the host has fetched, from 0 to 1. The value comes from gossip, so it lags in a
+   * large fleet.
+   */
   fetched: z.number().min(0).max(1).optional(),
 })
 export type RolloutHost = z.infer<typeof rolloutHostSchema>
@@ -80,7 +86,7 @@ const appSchema = z.object({
   /** The app's name, which is also the name of its layer. */
   app: label,
   group: label,
-  /** The image of the last rollout that completed; null before the first. */
+  /** The image of the last completed rollout, or null if no rollout has completed yet. */
   target: image.nullable(),
   /** The app's newest rollout, or null if that rollout has completed. */
   rollout: z
@@ -93,7 +99,7 @@ const appSchema = z.object({
       remedy: remedySchema.optional(),
       /** True if the plan has `coordination: local`. */
       local: z.boolean().optional(),
-      /** With `local`: no device starts the plan after this time. */
+      /** The expiry time of a plan with `coordination: local`. No device starts the plan after this time. */
       expires: time.optional(),
     })
     .nullable(),
@@ -112,7 +118,10 @@ const appSchema = z.object({
   assigned: counter.optional(),
   /** The names of the hosts that could take a missing replica, but already have the maximum number of layers. */
   atLayerLimit: list(z.string()).optional(),
-  /** Set if some hosts have less free memory than the `needed` bytes of the app. Each list names only a few hosts. */
+  /**
+   * Set if some hosts have too little free memory for the app, which requires `needed` bytes. Each list is truncated to
+   * a few hosts.
+   */
   memory: z
     .object({
       needed: counter,
@@ -128,7 +137,7 @@ export type AppView = z.infer<typeof appSchema>
 /** The result of a release's preflight check on one host. */
 export const hostVerdictSchema = z.object({
   problem: reason.nullable(),
-  /** Whether the host has the layer, even if it is only left over from an undeploy. */
+  /** Whether the layer exists on the host. A layer left over from an undeployed app counts too. */
   hasLayer: z.boolean(),
   /** Warnings, such as release settings that the host would not apply. */
   notes: z.array(reason).max(8),
@@ -156,7 +165,7 @@ export const preflightSchema = z.strictObject({
 })
 export type Preflight = z.infer<typeof preflightSchema>
 
-/** Apps of one host that run as the same user, so that one can reach the secrets or volumes of another. */
+/** Apps that run as the same user on one host, and can therefore access each other's secrets or volumes. */
 const sharedUserSchema = z.object({
   apps: list(label),
   /** The apps in `apps` whose secrets another app can read. */

@@ -17,9 +17,13 @@ export const peerCheckSchema = z.object({
   port: tcpProbe,
   /** Why the member's daemon did not respond; null if it did. */
   silence: z.string().nullable(),
-  /** How far the member's clock is ahead of this daemon's, and the margin of error. Null if it did not respond. */
+  /**
+   * How far the member's clock is ahead of this daemon's, and the margin of error. Null if the member did not respond.
+   */
   clock: z.object({ aheadMs: z.number(), errorMs: z.number().nonnegative() }).nullable(),
-  /** The member's TCP probe of this node's advertised addresses. Null if it did not respond. */
+  /**
+   * The result of the member's TCP probe back to this node's advertised addresses. Null if the member did not respond.
+   */
   back: tcpProbe.nullable(),
 })
 export type PeerCheck = z.infer<typeof peerCheckSchema>
@@ -41,7 +45,7 @@ export const checkupSchema = z.object({
   /** The daemon's own clock, which never goes back, and the host's wall clock. */
   at: time,
   wall: time,
-  /** The current time on the trusted clock, which this host uses to expire plans. Older daemons omit it. */
+  /** The current time on the trusted clock, which this host uses to expire plans. Older daemons omit this field. */
   trusted: time.optional(),
   /** In bytes: the image store's usage and quota, the disk's free space, and `--min-free`. */
   disk: z.object({ path: z.string(), used: counter, quota: counter, free: counter, minFree: counter }),
@@ -49,7 +53,7 @@ export const checkupSchema = z.object({
   healthScore: counter,
   /** The number of corrupt chunks that have not been repaired from a peer yet. */
   damagedChunks: counter,
-  /** The files found damaged or missing in the last seven days. Older daemons omit it. */
+  /** The files found damaged or missing in the last seven days. Older daemons omit this field. */
   damagedFiles: list(damagedFileSchema).optional(),
   /** The number of neighbours with an open link. */
   links: counter,

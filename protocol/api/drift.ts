@@ -25,7 +25,7 @@ export const layerDriftSchema = z.object({
   version: z.string().max(512).nullable(),
   /** When the slot became current; null if unknown. */
   since: time.nullable(),
-  /** When the slot reaches its layer's maximum age; null if there is none. */
+  /** When the slot will reach its layer's maximum age. Null if the layer has no maximum age. */
   until: time.nullable(),
   marks: list(markSchema),
   /** The slot's last comparison with its image. Null if it has not been compared yet. */
@@ -34,7 +34,7 @@ export const layerDriftSchema = z.object({
       at: time,
       files: counter,
       bytes: counter,
-      /** The first differences; `total` counts all of them. */
+      /** The differences found, truncated to the first 64. `total` is the full count. */
       differences: z.array(z.object({ path: z.string().max(4096), what: z.string().max(32) })).max(64),
       total: counter,
       /** Why the comparison failed; null if it succeeded. */
@@ -47,8 +47,8 @@ export type LayerDrift = z.infer<typeof layerDriftSchema>
 /** A host that an operator has taken out of service. */
 export const drainSchema = z.object({
   /**
-   * `leave`: drain hooks are running. `stay`: out of service. `return`: going back into service. `release`: back in
-   * service, and releasing its permit.
+   * The drain's phase. In `leave`, the drain hooks are running. In `stay`, the host is out of service. In `return`, it
+   * is going back into service. In `release`, it is back in service and is releasing its permit.
    */
   act: z.enum(['leave', 'stay', 'return', 'release']),
   token: counter,
@@ -67,7 +67,7 @@ export type DrainView = z.infer<typeof drainSchema>
 
 export const consentSchema = z.object({
   until: time,
-  /** The plan that used this consent, which is then valid for no other plan. If null, the next plan may use it. */
+  /** The plan that has used this consent. No other plan may use it afterwards. Null if the consent is still unused. */
   plan: digest.nullable(),
   reason: text,
   /** The operators who gave the consent. */
@@ -119,7 +119,9 @@ export const divergenceSchema = z.object({
           node: nodeId,
           name: z.string(),
           ...ran,
-          /** Since when the node has been off target; null if that is no longer in the ledger's history. */
+          /**
+           * When the node stopped matching the target image. Null if the ledger's history does not go back that far.
+           */
           since: time.nullable(),
           // `state` is absent if the daemon is an older version, or if the member only needs a restart.
           ...standingSchema.partial({ state: true }).shape,

@@ -17,7 +17,10 @@ export const fireSchema = z.strictObject({
 })
 export const firedSchema = z.object({
   author: nodeId,
-  /** Numbers the author's events from 1. Together with `author`, it identifies the event across the fleet. */
+  /**
+   * The event's sequence number on the node that fired it, starting at 1. Together, `author` and `seq` identify the
+   * event across the fleet.
+   */
   seq: counter,
   ltime: counter,
   /** The event's position in this node's event log. Pass it as `since` to resume. */
@@ -38,13 +41,13 @@ export const eventsQuerySchema = z.strictObject({
     .transform(text => text === 'true'),
 })
 export const eventViewSchema = firedSchema.extend({
-  /** The author's name, or its id if it is no longer a member. */
+  /** The name of the node that fired the event, or its id if that node is no longer a member. */
   authorName: z.string(),
   name: eventName,
   /** The event's payload, encoded as base64url. */
   payload,
   coalesce: z.boolean(),
-  /** The author's wall clock when it was fired. */
+  /** When the event was fired, by the wall clock of the node that fired it. */
   at: time,
 })
 export type EventView = z.infer<typeof eventViewSchema>

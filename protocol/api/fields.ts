@@ -2,7 +2,10 @@ import * as z from 'zod'
 import type { FleetId } from '../ids.ts'
 import { storedVersion } from '../input/names.ts'
 
-/** A signed document in JSON: unpadded base64url of at most `max` bytes. Parses to bytes. */
+/**
+ * A JSON field that holds a signed document of at most `max` bytes, encoded as unpadded base64url. Parsing returns the
+ * decoded bytes.
+ */
 export const document = (max: number) =>
   z
     .string()

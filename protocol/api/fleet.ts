@@ -23,7 +23,7 @@ export const serviceStateSchema = z.object({
 })
 export type ServiceStateView = z.infer<typeof serviceStateSchema>
 
-/** Describes a daemon. `fleet` is null until it has joined one. */
+/** Describes a daemon. `fleet` is null until the daemon has joined a fleet. */
 export const infoSchema = z.object({
   id: nodeId,
   name: label,
@@ -73,18 +73,20 @@ export const memberSchema = z.object({
   taint: list(z.string()),
   /** The operator's reason for draining the node; null while it is in service. */
   drained: reason.nullable(),
-  /** The measured round-trip time. Null for this node, and if it has not been measured. */
+  /** The measured round-trip time. Null if the member is this node or there is no measurement yet. */
   rttMs: z.number().nullable(),
   /** The node that this one was launched to replace. */
   replaces: nodeId.optional(),
-  /** The member reports that a second daemon runs with its key. */
+  /** True if the member reports that a second daemon is running with the same node key. */
   duplicated: z.literal(true).optional(),
   /** The member has refused a plan, policy or other document that only a newer fleetd understands. */
   needsUpgrade: needsUpgradeSchema.optional(),
-  /** The round-trip time estimated from network coordinates. Null for this node, and without coordinates. */
+  /**
+   * The round-trip time estimated from network coordinates. Null if the member is this node or a coordinate is missing.
+   */
   estimatedRttMs: z.number().nullable(),
   version: z.string(),
-  /** The features that its fleetd supports, such as `releases`. */
+  /** The features that the member's fleetd supports, such as `releases`. */
   features: list(z.string()).optional(),
   /** The member's memory, in bytes, that apps can reserve with `run.resources.memory`. */
   memory: counter.optional(),
@@ -96,8 +98,8 @@ export const membersSchema = z.object({ members: list(memberSchema) })
 export type MembersResult = z.infer<typeof membersSchema>
 
 /**
- * The member changes since the previous update. A stream starts by listing all members. A member is not reported if
- * only its round-trip time changed. A large change is split into several updates, the last with `more: false`.
+ * One update in a stream of member list changes. A stream starts by listing all members. A member is not reported if
+ * only its round-trip time changed. A large change is split into several updates, the last of which has `more: false`.
  */
 export const membersChangeSchema = z.object({
   members: list(memberSchema),

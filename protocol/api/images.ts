@@ -36,7 +36,8 @@ export const spareCopySchema = z.object({
   /** The names of the live members that have the whole image. */
   holders: list(z.string()),
   /**
-   * Why each member that was asked failed to copy the image. Empty if any succeeded, or if there was no member to ask.
+   * The error from each member that was asked to copy the image. Empty if any member succeeded, or if there was no
+   * member to ask.
    */
   problems: list(z.string()),
 })
@@ -59,8 +60,9 @@ export const builtSchema = z.object({
 export type Built = z.infer<typeof builtSchema>
 
 /**
- * Why an image is protected from garbage collection. `busy`: it is being fetched, unpacked, verified or exported.
- * `copy`: this node holds a replica, or the nodes that should hold one do not have it yet.
+ * Why an image is protected from garbage collection. `busy` means that it is being fetched, unpacked, verified or
+ * exported. `copy` means that this node holds a replica, or that the designated replica holders do not have the image
+ * yet.
  */
 export const keptFor = z.enum(['running', 'previous', 'staged', 'wanted', 'pinned', 'busy', 'copy'])
 export type KeptFor = z.infer<typeof keptFor>
@@ -115,7 +117,10 @@ export const imageCopiesSchema = z.object({
   name: imageName,
   version: imageVersion,
   copies: copiesSchema.nullable(),
-  /** When the newest replica order was signed, by its signer's clock, or 0. The next order must be later. */
+  /**
+   * When the newest replica order was signed, by its signer's clock, or 0 if there is none. The next order must have a
+   * later timestamp.
+   */
   orderedAt: counter,
 })
 export type ImageCopies = z.infer<typeof imageCopiesSchema>
@@ -174,8 +179,8 @@ const transferEstimateSchema = z.object({
   /** The download size if the host fetches from another zone or has a download rate limit. */
   bytes: counter,
   /**
-   * The range of download sizes if the host fetches within its zone and has no download rate limit. It is a range
-   * because patching and compression are then skipped whenever sending plain chunks is faster.
+   * The minimum and maximum download size for a host that fetches from its own zone with no rate limit. The size varies
+   * because such transfers skip patching and compression whenever sending plain chunks is faster.
    */
   fastLink: z.object({ minBytes: counter, maxBytes: counter }),
 })
@@ -198,7 +203,10 @@ export const exportQuerySchema = z.strictObject({
   since: imageRef.optional(),
   /** `true` includes the newest plans that roll out this image. */
   plan: z.enum(['true', 'false']).default('false'),
-  /** The bundle format. 2 is compressed and has no Content-Length. `auto` picks 2 unless fleetd 0.1 might import it. */
+  /**
+   * The bundle format. Format 2 is compressed, so the response has no Content-Length. `auto` picks format 2 unless a
+   * host on fleetd 0.1 might import the bundle.
+   */
   format: z.enum(['1', '2', 'auto']).default('1'),
 })
 

@@ -8,7 +8,7 @@ const invitedHostSchema = z.object({
   id: nodeId,
   /** Null for a node that is no longer listed as a member. */
   name: label.nullable(),
-  /** When the host redeemed the invite, by its own clock. */
+  /** When the host redeemed the invite, by that host's clock. */
   joinedAt: time,
   /** Whether the node itself was revoked. */
   revoked: z.boolean(),
@@ -30,7 +30,7 @@ const inviteViewSchema = z.object({
   revocation: z.object({ at: time, by: list(publicKey), reason }).nullable(),
   /** The hosts that joined with this invite, oldest first. */
   hosts: list(invitedHostSchema),
-  /** The signed invite in base64url, which a revocation embeds. It does not include the token's private key. */
+  /** The signed invite in base64url, for embedding in a revocation. The token's private key is not included. */
   statement: z.string(),
 })
 export type InviteView = z.infer<typeof inviteViewSchema>

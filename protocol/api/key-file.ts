@@ -19,7 +19,7 @@ const sealedSchema = z.object({
     salt: base64url,
   }),
   nonce: base64url,
-  /** AES-256-GCM of the seed, followed by its tag. */
+  /** The seed encrypted with AES-256-GCM, followed by the authentication tag. */
   ciphertext: base64url,
 })
 const keyFileSchema = z.union([

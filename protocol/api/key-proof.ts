@@ -13,8 +13,8 @@ export interface TlsSession {
 }
 
 /**
- * Builds the challenge that the client signs. The prefix stops the signature from being reused for a statement, whose
- * signed bytes are a msgpack array.
+ * Builds the challenge that the client signs. The prefix ensures that the signature cannot be passed off as a
+ * statement's signature, because a statement's signed bytes are always a msgpack array.
  */
 const challengeOf = (session: TlsSession): Buffer =>
   Buffer.concat([

@@ -20,7 +20,7 @@ const logLineSchema = z.object({
   job: z.string().optional(),
   /** When the line was written, by its host's clock. */
   at: time,
-  /** The line without its newline. Secrets are redacted, but control characters remain, so escape it before display. */
+  /** The line without its newline. Secrets are redacted. Control characters are kept, so escape them before display. */
   text: z.string().max(MAX_LOG_LINE),
 })
 export type LogLine = z.infer<typeof logLineSchema>

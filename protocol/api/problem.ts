@@ -3,7 +3,7 @@ import { type ErrorCode, type FleetError, HTTP_STATUS } from '../errors.ts'
 
 /** An error response: a problem document (RFC 9457) with the extension members `code` and `particulars`. */
 export const problemSchema = z.object({
-  /** Always `about:blank`: the code, not a URL, says what happened. */
+  /** Always `about:blank`, because errors are identified by `code` instead of a type URL. */
   type: z.literal('about:blank'),
   title: z.string(),
   status: z.number().int(),

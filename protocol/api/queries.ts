@@ -5,7 +5,10 @@ import { queryName, tagPatterns } from '../statements/query.ts'
 import { list, nodeRef } from './fields.ts'
 import { memberStatus } from './fleet.ts'
 
-/** Unpadded base64url of at most `max` bytes, possibly empty. Parses to bytes. */
+/**
+ * A payload field of at most `max` bytes, encoded as unpadded base64url. It may be empty. Parsing returns the decoded
+ * bytes.
+ */
 const payloadOf = (max: number) =>
   z
     .string()
@@ -32,7 +35,7 @@ export const queryAnswerSchema = z.object({
   type: z.enum(['ack', 'response']),
   node: nodeId,
   name: label,
-  /** In base64url; empty for an ack. */
+  /** The response payload in base64url. Empty for an ack. */
   payload: z.string(),
 })
 export type QueryAnswerView = z.infer<typeof queryAnswerSchema>

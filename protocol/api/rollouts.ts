@@ -67,8 +67,8 @@ export type Remedy = z.infer<typeof remedySchema>
 /** Why a member does not run a layer's target. */
 export const standingSchema = z.object({
   /**
-   * `unselected`: the operator left the member out. `rollout` and `converging`: it will update without help. `stuck`:
-   * it is trying to update but cannot. `held`: it stays on its image until an operator acts.
+   * `unselected`: the operator excluded the member. `rollout` and `converging`: the member will update automatically.
+   * `stuck`: it is trying to update but cannot. `held`: it stays on its current image until an operator acts.
    */
   state: z.enum(['unselected', 'rollout', 'converging', 'stuck', 'held', 'down']),
   reason: z.string(),
@@ -102,8 +102,8 @@ export const rolloutStatusSchema = z.object({
     }),
   ),
   /**
-   * Set in a watch stream if too few voters answer, so this is only the last known status. `reason` then describes the
-   * missing quorum instead of the phase.
+   * Set in a watch stream when too few voters answer. The status is then only the last known one, and `reason`
+   * describes the missing quorum instead of the phase.
    */
   stale: z.literal(true).optional(),
   /**
@@ -187,7 +187,7 @@ export const historySchema = z.object({
 })
 export type RolloutHistory = z.infer<typeof historySchema>
 
-/** The inputs for a plan, if it were signed now. */
+/** The data needed to build and sign a plan, based on the group's current state. */
 export const draftSchema = z.object({
   group: label,
   layer: label,
@@ -209,7 +209,7 @@ export const draftSchema = z.object({
    */
   placement: placementSchema.nullable().optional(),
   assignment: list(nodeId).optional(),
-  /** Hosts that run the app, and stop it once the plan is done. */
+  /** The hosts that run the app now, but will stop it once the plan completes. */
   stopping: list(z.object({ node: nodeId, name: label })).optional(),
   /** Images that failed in this group before. */
   denied: list(digest),
@@ -240,7 +240,7 @@ export const draftSchema = z.object({
       zone: label,
       /** The node's taints. Tainted nodes are replaced first. */
       taint: list(z.string()),
-      /** The layer fails its checks on this node, which therefore goes first. */
+      /** True if the layer is failing its health checks on this node. Such nodes are updated first. */
       failing: z.boolean().optional(),
       /** A drained node is skipped, and is replaced when it returns to service. */
       drained: z.boolean(),
@@ -251,7 +251,10 @@ export const draftSchema = z.object({
       surges: z.boolean().default(false),
     }),
   ),
-  /** The plan's `select`. Absent if hosts could not evaluate the patterns; the plan then applies only to its roster. */
+  /**
+   * The `select` field to put in the plan. Absent if hosts would be unable to evaluate the patterns, in which case the
+   * plan applies only to its roster.
+   */
   select: selectorSchema.optional(),
   /** The members that the plan leaves out, and why. `writtenOff` marks a member that was written off but is running. */
   excluded: list(z.object({ node: nodeId, name: label, reason: z.string(), writtenOff: z.boolean().optional() })),
@@ -306,7 +309,7 @@ export const ledgerSchema = z.object({
   denied: list(digest),
   /** Nodes that were written off. */
   fenced: list(nodeId),
-  /** How many older denied images and written-off nodes are no longer listed above. They remain in effect. */
+  /** The number of older image denials and node write-offs that the lists above omit. They remain in effect. */
   unlisted: z.object({ denied: counter, fenced: counter }).optional(),
   /** The time of the last permit grant, permit release or phase change. */
   progressAt: time,
@@ -314,14 +317,15 @@ export const ledgerSchema = z.object({
 export type LedgerView = z.infer<typeof ledgerSchema>
 
 /**
- * A recovery for an operator to sign after a ledger has lost its quorum. `silent` says why each lost voter is
- * unreachable.
+ * An unsigned recovery order for a ledger that has lost its quorum, ready for an operator to sign. `silent` says why
+ * each lost voter is unreachable.
  */
 export const recoveryDraftSchema = z.object({
   recovery: recoverySchema,
   silent: list(z.object({ node: nodeId, reason: z.string() })),
   /**
-   * True if no copy of the ledger survived. Targets then come from what members run; denials and write-offs are lost.
+   * True if no copy of the ledger survived. The target images are then inferred from what the members run, and image
+   * denials and write-offs are lost.
    */
   rebuilt: z.boolean().optional(),
 })

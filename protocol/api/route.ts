@@ -2,8 +2,8 @@ import type * as z from 'zod'
 import { statementOf } from './fields.ts'
 
 /**
- * One API route. With `events` it is a stream of Server-Sent Events: each `update` carries an `events` value, and the
- * last event is either `result` (if the stream ends by itself) or `problem`.
+ * One API route. If the `events` schema is set, the response is a stream of Server-Sent Events. Each `update` event
+ * carries a value of that schema. The last event is `result` if the stream ends normally, or `problem` on an error.
  */
 export interface Route {
   readonly summary: string
@@ -18,8 +18,8 @@ export interface Route {
    */
   readonly lossless?: true
   /**
-   * The query parameter that holds the position to resume from. Each update's `cursor` is also its SSE id, so a caller
-   * that reconnects with `Last-Event-ID` continues after it.
+   * The name of the query parameter that holds the position to resume from. Each update's `cursor` is also sent as its
+   * SSE id, so a caller can also resume by reconnecting with `Last-Event-ID`.
    */
   readonly resume?: string
   /** The response is binary, with a Content-Length. On an error the connection is closed early. */

@@ -10,7 +10,7 @@ const groupVotersSchema = z.object({
   voters: list(z.object({ node: nodeId, name: z.string(), problem: z.string().nullable() })),
   /** The command that recovers the ledger. Null if a majority of the voters answers, or if `cutOff` is set. */
   recover: z.string().nullable(),
-  /** This host follows a plan under its local ledger, which needs no voter. */
+  /** True if this host is running a plan from its local ledger, and so needs no voters. */
   local: z.boolean(),
   /** Set if this host has reached no other member. It then cannot tell a lost quorum from its own isolation. */
   cutOff: z.boolean().optional(),
@@ -38,7 +38,10 @@ export const leftSchema = z.object({
   lastMember: z.boolean().optional(),
   /** Set if the daemon is still transferring its voter roles. It logs the outcome. */
   handingOff: z.boolean().optional(),
-  /** The node has not left yet: it serves these apps until their replicas run on other hosts. */
+  /**
+   * Set if the node has not left yet. Lists the apps that it keeps serving until their replicas are running on other
+   * hosts.
+   */
   moving: list(z.string()).optional(),
 })
 

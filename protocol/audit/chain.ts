@@ -11,7 +11,10 @@ export interface AuditTail {
 /** The `previous` hash of a node's first entry. It binds the log to that node. */
 export const auditGenesis = (node: NodeId): Digest => sha256(Buffer.from(`fleetd/audit/1\n${node}`))
 
-/** Builds the line that follows `tail`, and the new tail. Overlong text is truncated, so an entry is never refused. */
+/**
+ * Builds the log line that follows `tail`, and returns it with the new tail. Overlong text is truncated instead of
+ * rejected.
+ */
 export function nextEntry(tail: AuditTail, at: Millis, what: AuditEntryInput): { line: string; tail: AuditTail } {
   const entry: AuditEntry = {
     seq: tail.seq + 1,

@@ -64,7 +64,10 @@ export const auditEntrySchema = z.object({
   kind: z.string().regex(/^[a-z][a-z-]{0,31}$/, 'expected an audit entry kind, such as plan-accepted'),
   /** The group, layer, node or image that the entry is about. */
   subject: z.string().max(256),
-  /** The operator keys that signed the action, `fleetctl` on this host, or '' if the node acted on its own. */
+  /**
+   * Who caused the action: the operator keys that signed it, `fleetctl` for a command run on this host, or '' if the
+   * node acted on its own.
+   */
   by: z.string().max(512),
   /** A one-sentence description of the event. */
   text: reason,
@@ -78,7 +81,10 @@ export type AuditEntry = z.infer<typeof auditEntrySchema>
 /** The caller's part of an entry. The log adds `seq`, `at` and `previous`. */
 export type AuditEntryInput = Pick<AuditEntry, 'subject' | 'by' | 'text' | 'detail'> & { readonly kind: AuditKind }
 
-/** Formats an entry for storage and export: its SHA-256 in hex, a space, and the hashed JSON, with no newline. */
+/**
+ * Formats an entry as a line for storage and export: the hex SHA-256 of the entry's JSON, a space, and the JSON itself.
+ * No newline is appended.
+ */
 export function sealEntry(entry: AuditEntry): { readonly line: string; readonly hash: Digest } {
   const json = JSON.stringify(entry)
   const hash = sha256(Buffer.from(json))
@@ -96,7 +102,7 @@ export interface ReadLine {
   readonly stated: Digest | undefined
   /** The hash of the rest of the line. */
   readonly actual: Digest
-  /** How many entries start in this line: two if the newline between them was damaged. */
+  /** The number of entries that start in this line. It exceeds one if a damaged newline has joined two lines. */
   readonly begun: number
 }
 

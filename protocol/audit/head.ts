@@ -9,7 +9,7 @@ import { counter, digest, nodeId } from '../statements/fields.ts'
  */
 export const auditHeadSchema = z.object({
   node: nodeId,
-  /** The node's epoch when it signed. The log must not be shorter in a later epoch. */
+  /** The node's epoch at signing time. A head from a later epoch must not have a lower `seq`. */
   epoch: counter,
   seq: counter.min(1),
   hash: digest,

@@ -32,7 +32,8 @@ export function authorityFrom(chain: readonly Uint8Array[], expected?: FleetId):
 /** Verifies the next policy and returns the updated authority. Passing the current policy again is a no-op. */
 export function withPolicy(authority: Authority, bytes: Uint8Array): Authority {
   const current = authority.chain.at(-1)!
-  // Skip the signature checks, so that a token which repeats one policy many times costs little.
+  // If this is the current policy again, skip the signature checks. Otherwise a token that repeats one policy many
+  // times would be expensive to verify.
   if (Buffer.compare(bytes, current.bytes) === 0) return authority
   const next = open(POLICY, authority.fleet, bytes)
   if (next.id === current.id) return authority
@@ -49,12 +50,13 @@ export function withPolicy(authority: Authority, bytes: Uint8Array): Authority {
 
 /**
  * Adds a node revocation. A revocation signed by a current operator replaces one signed by a removed operator, because
- * nodes that join later accept only current operators.
+ * newly joined nodes would reject the removed operator's signature.
  */
 export function withRevocation(authority: Authority, bytes: Uint8Array): Authority {
   const revocation = open(REVOCATION, authority.fleet, bytes)
   const known = authority.revoked.get(revocation.body.node)
-  // Keep the known revocation if a current operator signed it. Members also forward older ones, which is not an error.
+  // Keep the known revocation if a current operator signed it. Members may still forward revocations by former
+  // operators, so ignore those without an error.
   if (known !== undefined && isSignedByOperator(authority, known) && wasEverOperator(authority, revocation))
     return authority
   assertOperator(authority, revocation)
@@ -62,8 +64,8 @@ export function withRevocation(authority: Authority, bytes: Uint8Array): Authori
 }
 
 /**
- * Reloads a revocation from this node's disk, in the original order. Its signer was an operator at the time, and
- * removing that operator does not undo the revocation.
+ * Reloads a revocation from this node's disk. Revocations must be reloaded in their original order. The signer may be a
+ * former operator, because removing an operator does not undo their revocations.
  */
 export function withStoredRevocation(authority: Authority, bytes: Uint8Array): Authority {
   const revocation = open(REVOCATION, authority.fleet, bytes)
@@ -119,11 +121,17 @@ export function assertWithinInvite(
   }
 }
 
-/** How many more operator signatures a plan needs; 0 if it has enough or a deployer of its app signed it. */
+/**
+ * Returns the number of operator signatures that a plan still needs. Returns 0 if a deployer for the plan's app has
+ * signed the plan.
+ */
 export const approvalsMissing = ({ policy }: Pick<Authority, 'policy'>, plan: Statement<Plan>): number =>
   planGrants(policy, plan).length > 0 ? 0 : signaturesMissing(policy, plan)
 
-/** How many more signatures the next policy needs from the current policy's operators, and from its own operators. */
+/**
+ * Returns the number of signatures that a new policy still needs, counted separately for the current policy's operators
+ * and the new policy's operators.
+ */
 export const policyApprovalsMissing = (
   { policy }: Authority,
   next: Statement<Policy>,
@@ -145,7 +153,8 @@ export function genesisVotersOf({ chain }: Authority, group: string): readonly N
 }
 
 /**
- * Whether a current operator or publisher signed the replica order. Removing a key invalidates its orders and images.
+ * Whether a current operator or publisher signed the replica order. Like images, replica orders become invalid when
+ * their signing key is removed from the policy.
  */
 export const mayOrderCopies = ({ policy }: Authority, { signers }: Statement<CopiesOrder>): boolean =>
   signers.some(key => policy.operators.includes(key) || policy.publishers.includes(key))

@@ -30,7 +30,7 @@ export function assertSelfSigned(statement: Statement<unknown>, subject: NodeId)
   }
 }
 
-/** The node's public key; undefined if the id is malformed, so that no signer can match it. */
+/** Returns the node's public key. For a malformed id it returns undefined, which matches no signer. */
 export function keyOf(node: NodeId): PublicKey | undefined {
   try {
     return publicKeyOf(node)

@@ -29,11 +29,14 @@ export const covers = (grant: Deployer, { app, layer, group, secrets = [] }: Use
   (group === undefined || grant.groups.includes(group)) &&
   secrets.every(name => grant.secrets.includes(name))
 
-/** Returns the permissions needed to deploy a release. Undefined for other images, which no deployer grant covers. */
+/**
+ * Returns the permissions that a deployer needs to deploy an image. Undefined if the image is not a release, since
+ * deployer grants cover only releases.
+ */
 export const useOf = ({ name, release }: Manifest): Use | undefined =>
   release && { app: name, layer: release.layer, secrets: Object.keys(release.secrets) }
 
-/** The grants of a plan's signers that cover its layer and its group. */
+/** Returns the deployer grants that the plan's signers hold for the plan's layer and group. */
 export const planGrants = (policy: Policy, { signers, body }: Statement<Plan>): Deployer[] =>
   grantsOf(policy, signers).filter(grant => covers(grant, { layer: body.layer, group: body.group }))
 

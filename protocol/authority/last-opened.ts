@@ -4,8 +4,9 @@ import { open, type Statement, type StatementKind } from '../statement.ts'
 const last = new Map<StatementKind<unknown>, { readonly bytes: Buffer; readonly statement: Statement<unknown> }>()
 
 /**
- * Like `open`, but caches the last statement of each kind. Thousands of records carry the same invite, and a large plan
- * is opened several times on its way to the ledger. Callers still check the signers' authorization each time.
+ * Like `open`, but caches the last statement of each kind. This pays off because thousands of records carry the same
+ * invite, and a large plan is opened several times on its way to the ledger. Callers still check the signers'
+ * authorization each time.
  */
 export function openOrReuse<T>(kind: StatementKind<T>, fleet: FleetId, bytes: Uint8Array): Statement<T> {
   const known = last.get(kind as StatementKind<unknown>)

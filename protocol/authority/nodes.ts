@@ -45,7 +45,7 @@ function withUnreadTags(record: NodeRecord, invite: Invite): NodeRecord {
   return Object.keys(unread).length === 0 ? record : { ...record, tags: { ...unread, ...record.tags } }
 }
 
-/** Throws `unauthorized` unless the replaced node signed a request to launch this one. */
+/** Throws `unauthorized` unless the node being replaced signed a request to launch `node` as its replacement. */
 function assertLaunched(
   { fleet }: Authority,
   node: NodeId,
@@ -90,12 +90,12 @@ function openTimely<T extends { readonly node: NodeId }>(
   return statement
 }
 
-// Records, health reports and suspicions are ordered by (epoch, seq), so their clocks are not checked. Otherwise a node
-// with a fast clock could never refute a suspicion.
+// The timestamps of records, health reports and suspicions are not checked, since these statements are ordered by
+// (epoch, seq). A timestamp check would prevent a node with a fast clock from ever refuting a suspicion.
 export const openVitals = (authority: Authority, bytes: Uint8Array): Statement<Vitals> =>
   openOwn(VITALS, authority, bytes)
 
-/** Verifies a suspicion. Membership checks whether the signer is one of the subject's observers. */
+/** Verifies a suspicion, but leaves it to membership to check that the signer is one of the subject's observers. */
 export function openSuspicion(authority: Authority, bytes: Uint8Array): Statement<Suspicion> {
   const suspicion = open(SUSPICION, authority.fleet, bytes)
   assertNotRevoked(authority, nodeSigner(suspicion))
@@ -103,8 +103,8 @@ export function openSuspicion(authority: Authority, bytes: Uint8Array): Statemen
 }
 
 /**
- * Verifies a user event, which its author must have signed. The timestamp is not checked: events are ordered by seq,
- * and the author has already accepted the event, so refusing it here would lose it.
+ * Verifies that a user event is signed by the node that fired it. The timestamp is not checked, since events are
+ * ordered by seq. Rejecting a bad timestamp here would also lose an event that the firing node has already accepted.
  */
 export const openEvent = (authority: Authority, bytes: Uint8Array): Statement<FleetEvent> =>
   openOwn(EVENT, authority, bytes)
@@ -118,7 +118,7 @@ export function openDismissal(authority: Authority, bytes: Uint8Array, now: Mill
   return dismissal
 }
 
-/** Verifies a query's signature. The caller checks that its author is a known member. */
+/** Verifies a query's signature. The caller must check that the signer is a known member. */
 export const openQuery = (authority: Authority, bytes: Uint8Array, now: Millis): Statement<Query> =>
   openTimely(QUERY, authority, bytes, now)
 

@@ -53,8 +53,8 @@ export function openStoredPlan(authority: Authority, bytes: Uint8Array): Stateme
 }
 
 /**
- * Verifies a plan from a peer. It must be valid under the current policy, or be valid under an earlier policy and named
- * by a known ledger. Throws like `openPlan`.
+ * Verifies a plan from a peer against the current policy. If a known ledger refers to the plan, an earlier policy is
+ * enough. Throws the same errors as `openPlan`.
  */
 export function openSentPlan(
   authority: Authority,
@@ -79,7 +79,7 @@ function tryOpenStoredPlan(authority: Authority, bytes: Uint8Array): Statement<P
   }
 }
 
-/** Verifies an operator's command to one node. That node checks for expiry and replay. */
+/** Verifies an operator's order to one node. Checking for expiry and replay is left to the target node. */
 export function openMarkOrder(authority: Authority, bytes: Uint8Array, now: Millis): Statement<MarkOrder> {
   const order = openOperatorStatement(MARK_ORDER, authority, bytes)
   assertNotFromTheFuture(order, now)

@@ -75,8 +75,9 @@ function roughly(ms: number): string {
 }
 
 /**
- * Distinguishes an expired invite from a wrong clock. The invite's signing time is the only independent reference: it
- * can prove that this host's clock is behind, but not that the member's is ahead.
+ * Decides whether an `expired` refusal is due to an expired invite or a wrong clock. The invite's signing time is the
+ * only independent reference. It can prove that this host's clock is behind, but not that the refusing member's clock
+ * is ahead.
  */
 export function explainExpiry(
   invite: { readonly clock: number; readonly body: { readonly expires: number } },

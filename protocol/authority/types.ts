@@ -9,7 +9,7 @@ import type { Policy } from '../statements/policy.ts'
  */
 export interface Authority {
   readonly fleet: FleetId
-  /** From policy 1 to the current one; never empty. */
+  /** All policies, from the first to the current one. Never empty. */
   readonly chain: readonly Statement<Policy>[]
   readonly policy: Policy
   readonly revoked: ReadonlyMap<NodeId, Statement<Revocation>>

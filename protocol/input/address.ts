@@ -9,7 +9,7 @@ export const PEER_PORT = 7946
 
 const MULTIADDR = /^\/(ip4|ip6|dns|dns4|dns6)\/([^/]+)\/tcp\/(\d{1,5})(?:\/p2p\/[^/]+)?$/
 const HOST_PORT = /^(?:\[([^\]]+)\]|([^:]*))(?::(\d{1,5}))?$/
-// RFC 1123 host names: letters, digits and hyphens in labels of at most 63.
+// RFC 1123 host names: letters, digits and hyphens, in labels of at most 63 characters.
 const HOST_NAME = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_]([a-z0-9_-]{0,62}))*\.?$/i
 
 // Equivalents of node:net's isIPv4 and isIPv6, because this folder may not import that module.
@@ -18,8 +18,8 @@ const isIPv6 = (text: string): boolean =>
   /^[\da-f:.]+(%[\da-z.:-]+)?$/i.test(text) && URL.canParse(`http://[${text.replace(/%.*/, '')}]`)
 
 /**
- * Splits `HOST:PORT` or `[IPV6]:PORT` without validating the host. `defaults` supplies a part that is left out, as in
- * `:7946` or `seed.example`. Undefined if a part is missing or the port is invalid.
+ * Splits `HOST:PORT` or `[IPV6]:PORT` without validating the host. `defaults` supplies an omitted part, as in `:7946`
+ * or `seed.example`. Returns undefined if an omitted part has no default, or if the port is invalid.
  */
 export function splitHostPort(given: string, defaults: Partial<Endpoint> = {}): Endpoint | undefined {
   const text = given.trim()

@@ -10,7 +10,10 @@ const UNITS: readonly (readonly [name: RegExp, ms: number])[] = [
 ]
 const PART = /(\d+(?:\.\d+)?|\.\d+)\s*([a-z]+)\s*/giy
 
-/** Parses `500ms`, `1.5h`, `1h30m` or `2 days` into milliseconds. Undefined if it is invalid. Only 0 needs no unit. */
+/**
+ * Parses `500ms`, `1.5h`, `1h30m` or `2 days` into milliseconds. A unit is required, except for `0`. Returns undefined
+ * for invalid input.
+ */
 export function parseDuration(given: string): number | undefined {
   const total = Math.round(exactMs(given))
   return Number.isSafeInteger(total) ? total : undefined

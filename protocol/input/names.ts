@@ -1,5 +1,5 @@
-// Normalizes names with characters that signed manifests, paths or container tags do not allow. This happens on input,
-// so that every daemon in a fleet sees only names that it accepts.
+// Normalizes names that contain characters not allowed in signed manifests, paths or container tags. Names are
+// normalized when the user enters them, so that no daemon in the fleet receives a name that it would reject.
 
 /** Converts `v1.2.3+build5` to `v1.2.3_build5`, as Helm does for registries. Also accepts `name:version`. */
 export const storedVersion = (version: string): string => version.replaceAll('+', '_')

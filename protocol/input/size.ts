@@ -1,8 +1,8 @@
 const SIZE = /^(\d{1,16}(?:\.\d{1,6})?)\s*(?:([kmgt])(i?))?(b?)$/i
 
 /**
- * Parses a size into bytes. `4M`, `4Mi` and `4MiB` are powers of 1024, as for Docker and systemd; `4MB` is a power of
- * 1000. Undefined if it is invalid.
+ * Parses a size into bytes. The suffixes `M`, `Mi` and `MiB` use powers of 1024, as in Docker and systemd, while `MB`
+ * uses powers of 1000. Returns undefined for invalid input.
  */
 export function parseSize(text: string): number | undefined {
   const [, count, prefix, binary, bytes] = SIZE.exec(text.trim()) ?? []

@@ -10,7 +10,7 @@ export function decodeText(bytes: Uint8Array): string {
   return new TextDecoder(encoding).decode(bytes).replaceAll(/\r\n?/g, '\n')
 }
 
-/** Parses `true`, `yes`, `on`, `1` and their opposites, in any case. Undefined for other text. */
+/** Parses `true`, `yes`, `on`, `1` and their opposites, ignoring case. Returns undefined for other text. */
 export function parseBoolean(text: string): boolean | undefined {
   if (/^(true|yes|on|1)$/i.test(text.trim())) return true
   return /^(false|no|off|0)$/i.test(text.trim()) ? false : undefined

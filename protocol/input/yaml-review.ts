@@ -85,7 +85,10 @@ const sum = (sizes: readonly Size[]): Size => ({
   characters: sizes.reduce((total, { characters }) => total + characters, 0),
 })
 
-/** Reports duplicate and forbidden keys in a map. The YAML library's own duplicate check takes quadratic time. */
+/**
+ * Reports duplicate and forbidden keys in a map. This replaces the YAML library's duplicate check, which takes
+ * quadratic time.
+ */
 function reviewKeys({ items }: YAMLMap, { problems, warnings }: Review): void {
   const seen = new Map<string, Scalar>()
   for (const { key } of items) {

@@ -19,7 +19,7 @@ export interface ParsedYaml {
   readonly content: unknown
   /** Warnings about text that looks like a value but that YAML discards, each as `FILE:LINE: ...`. */
   readonly warnings: readonly string[]
-  /** The line of the key at `path` or, if it is missing, of its nearest ancestor. */
+  /** Returns the line number of the key at `path`. If the key is missing, uses its nearest ancestor. */
   lineOf(path: readonly PropertyKey[]): number
 }
 
@@ -68,7 +68,8 @@ function assertSmall(file: string, text: string): void {
 }
 
 /**
- * Reports the first syntax error, since later ones usually result from it. Tab errors are independent, so all are kept.
+ * Reports only the first syntax error, since it usually causes the later ones. Tab indentation errors are all reported,
+ * because they are independent of each other.
  */
 const syntaxProblems = (errors: readonly YAMLError[], text: string): Finding[] =>
   errors
@@ -80,7 +81,8 @@ const syntaxProblems = (errors: readonly YAMLError[], text: string): Finding[] =
     })
 
 /**
- * Finds the offset that caused an error. A no-break space after a key may make the parser fail only on a later line.
+ * Finds the offset of an error's real cause, which may be before the reported position. A no-break space after a key
+ * can make the parser fail on a later line.
  */
 function originOf({ code, pos }: YAMLError, text: string): number {
   const key = code === 'TAB_AS_INDENT' ? -1 : text.slice(0, pos[0]).search(/^ *[\w-]+:\u00a0/m)

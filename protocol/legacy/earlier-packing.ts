@@ -34,7 +34,10 @@ export interface EarlierSearch {
   measure(packing: EarlierPacking): Promise<Pick<Manifest, 'size' | 'chunks' | 'index'>>
 }
 
-/** Finds the image that an earlier fleetd built from the same source. Undefined if the current build already exists. */
+/**
+ * Finds the image that an earlier fleetd version built from the same source. Returns undefined if the image that the
+ * current version would build is already stored.
+ */
 export async function findEarlierImage(search: EarlierSearch): Promise<EarlierImage | undefined> {
   const { manifest: current, namesakes } = search
   if (current.kind !== 'tree' || namesakes.length === 0 || namesakes.includes(digestOf(current))) return undefined

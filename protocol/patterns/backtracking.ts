@@ -1,5 +1,6 @@
-// Uses JavaScript's engine to match the patterns that RE2 rejects. It runs in a child process, because V8 can take
-// exponential time even to compile a pattern, and neither a script timeout nor terminating a thread interrupts it.
+// Matches the patterns that RE2 rejects, using JavaScript's regex engine in a child process. A process is needed
+// because V8 can take exponential time even to compile a pattern, and neither a script timeout nor terminating a thread
+// can interrupt the compilation.
 import pLimit from 'p-limit'
 import { FleetError } from '../errors.ts'
 
@@ -9,7 +10,10 @@ import { FleetError } from '../errors.ts'
  */
 const CPU_LIMIT_MS = 1_000
 
-/** The child process's script. It enforces the CPU limit itself, so that it also ends if its parent was killed. */
+/**
+ * The script that the child process runs. The child enforces its own CPU limit, so that it exits even if its parent has
+ * been killed.
+ */
 const SCRIPT = `
 const { Worker } = require('node:worker_threads')
 const workerData = JSON.parse(require('node:fs').readFileSync(0, 'utf8'))

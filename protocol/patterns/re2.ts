@@ -6,8 +6,8 @@ import { FleetError } from '../errors.ts'
  */
 const MAX_PROGRAM = 500
 
-// The limit on a filter's estimated compile cost, in units of about 1.5 µs (re2js 2.10). Compiling cannot be
-// interrupted, and a pattern of 256 characters can take a quarter of a second.
+// The limit on a filter's estimated compile cost, in units of about 1.5 µs (re2js 2.10). The cost is estimated
+// beforehand because compiling cannot be interrupted, and can take a quarter of a second for a 256-character pattern.
 const MAX_EFFORT = 10_000
 const BASE_EFFORT = 20
 /** The compile cost of a class such as `\pL`. Its hundreds of ranges are merged once and copied per repetition. */
@@ -15,8 +15,8 @@ const UNICODE_CLASS = { once: 200, repeated: 20 } as const
 /** The compile cost of a wide case-insensitive range, which RE2 case-folds character by character. */
 const WIDE_RANGE = 3_000
 /**
- * Finds repeat counts such as `{3}`. It also consumes escapes, because `\x{2019}` is a single character, whereas in
- * `\\x{2019}` the braces are a repeat count.
+ * Finds repeat counts such as `{3}`. It also matches escape sequences, so that their braces are not mistaken for
+ * counts: `\x{2019}` is a single character, whereas `\\x{2019}` ends in a repeat count.
  */
 const ESCAPE_OR_COUNT = /\\x\{\d+\}|\\.|\{(\d+)(?:,(\d+))?,?\}/g
 

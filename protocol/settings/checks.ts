@@ -6,7 +6,10 @@ import { expand } from './variables.ts'
 
 const threshold = z.number().int().min(1).max(100)
 
-/** Replaces each variable with `1` for validation, as only hosts know the values. `1` is a valid host and port. */
+/**
+ * Replaces each variable with a placeholder for validation, since only hosts know the real values. The placeholder is
+ * `1`, which is valid as both a host and a port.
+ */
 const withSamples = (template: string): string => expand(template, () => '1')
 
 const isHostAndPort = (template: string): boolean => (splitHostPort(withSamples(template))?.port ?? 0) > 0
@@ -14,7 +17,7 @@ const isHostAndPort = (template: string): boolean => (splitHostPort(withSamples(
 const httpUrl = z.url({ protocol: /^https?$/ })
 
 export const checkFields = {
-  /** A URL. Passes on a 2xx or 3xx response. */
+  /** The URL to request. The check passes on a 2xx or 3xx response. */
   http: z
     .string()
     .trim()
@@ -23,7 +26,10 @@ export const checkFields = {
       'Invalid URL; expected one such as http://127.0.0.1:8080/',
     )
     .optional(),
-  /** How an `https:` URL is verified. The default is the system's CAs and the URL's host name. */
+  /**
+   * How to verify the certificate of an `https:` URL. By default it is checked against the system's CAs and the URL's
+   * host name.
+   */
   tls: z
     .strictObject({
       /** A PEM file with the CAs to trust, absolute or relative to the slot. */
@@ -33,7 +39,10 @@ export const checkFields = {
       skipVerify: z.boolean().optional(),
     })
     .optional(),
-  /** HOST:PORT, with an IPv6 host in brackets, or a port on loopback. Passes when a connection is accepted. */
+  /**
+   * The address to connect to: HOST:PORT, [IPV6]:PORT, or just a port for loopback. The check passes if the connection
+   * is accepted.
+   */
   tcp: z
     .string()
     .overwrite(text => text.replace(/^:?(?=\d+$)/, '127.0.0.1:'))

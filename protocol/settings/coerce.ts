@@ -53,9 +53,9 @@ function coerceObject(shape: Readonly<Record<string, unknown>>, given: Record<st
   const entries = Object.entries(given).flatMap(([key, value]) => {
     const schema = Object.hasOwn(shape, key) ? shape[key] : undefined
     if (!isEmpty(value)) return [[key, coerce(schema, value)]]
-    // An empty section, as when all its entries are commented out, gets its default. Other empty values stay null for
-    // the schema to accept or reject: dropping a section that has no default could lift a restriction, and an empty
-    // scalar is probably a mistake.
+    // If a section is empty, e.g. because all its entries are commented out, use its default. Leave other empty values
+    // as null for the schema to accept or reject. They are not dropped, because dropping a section that has no default
+    // could lift a restriction, and an empty scalar is probably a mistake.
     const isSection = [z.ZodObject, z.ZodRecord, z.ZodArray].some(kind => unwrapped(schema) instanceof kind)
     const hasDefault = schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault
     return isSection && hasDefault ? [] : [[key, null]]

@@ -3,7 +3,7 @@ import { text } from './text.ts'
 import { expand } from './variables.ts'
 
 // Parses `ports` and `volumes` in Compose syntax, and normalizes both to the short form. The validators return an error
-// message, and each host runs them again after it has expanded the variables.
+// message for an invalid entry. Entries may contain variables, so each host validates them again after expansion.
 
 /** A placeholder for variables while a template is validated. No setting can contain this character. */
 const VARIABLE = '\0'

@@ -31,8 +31,8 @@ const jobSchema = z.strictObject({
 export type JobSettings = z.infer<typeof jobSchema>
 
 /**
- * The job settings. They are top-level keys in a deploy file. A manifest puts them under `run`, so that a fleetd
- * without job support refuses the release.
+ * The job settings. In a deploy file they are top-level keys. In a manifest they are stored under `run`, where unknown
+ * keys are rejected, so a fleetd without job support refuses the release.
  */
 export const jobFields = {
   preDeploy: z

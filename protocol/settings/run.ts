@@ -22,7 +22,10 @@ export const layerFields = {
        */
       ready: commandLine.optional(),
       drain: commandLine.optional(),
-      /** Reverses `drain` if the update is cancelled. Without this hook, fleetd restarts a supervised program. */
+      /**
+       * The hook that reverses `drain` if the update is cancelled. If it is not set and fleetd supervises the program,
+       * fleetd restarts the program instead.
+       */
       undrain: commandLine.optional(),
       /** The time limit for each hook. */
       timeout: duration.default(60_000),
@@ -45,21 +48,27 @@ export const layerFields = {
       ignore: z.array(relativePath).max(64).default([]),
     })
     .prefault({}),
-  /** Reinstall a slot at this age. Jittered up to 10% earlier per node and slot, so that not all are due at once. */
+  /**
+   * The age at which a slot is reinstalled. Jitter shortens it by up to 10% for each node and slot, so that slots do
+   * not all expire at once.
+   */
   maxAge: longDuration(1_000).optional(),
 }
 
 /** Settings for a layer whose program fleetd supervises, as a process or in a container. */
 export const programFields = {
   ...layerFields,
-  /** The user to run as: a name or numeric id, with an optional `:group`. For a container, a user in the container. */
+  /**
+   * The user to run as: a name or numeric id, with an optional `:group`. For a container, the user is looked up inside
+   * the container.
+   */
   user: z
     .string()
     .regex(/^[A-Za-z0-9_][A-Za-z0-9_.$-]{0,63}(:[A-Za-z0-9_][A-Za-z0-9_.$-]{0,63})?$/, 'expected USER or USER:GROUP')
     .optional(),
-  /** Scratch space within the slot. It does not count as drift, and does not outlive the slot. */
+  /** Scratch paths within the slot. Their contents do not count as drift, and are deleted with the slot. */
   writable: z.array(writablePath).max(64).default([]),
-  /** How long the program has after its stop signal before it gets SIGKILL. */
+  /** How long to wait after sending the program its stop signal before sending SIGKILL. */
   stopTimeout: duration.default(10_000),
   /** Defaults to a container image's STOPSIGNAL, or else SIGTERM. */
   stopSignal: stopSignal.optional(),

@@ -1,9 +1,9 @@
-/** `${FLEET_…}` in a setting. Any other `${…}` is left for the program or its shell. */
+/** Matches a `${FLEET_…}` reference in a setting. Any other `${…}` is left for the program or its shell to expand. */
 const REFERENCE = /\$\{(FLEET_[A-Z0-9_]+)\}/g
 
 const TAG_PREFIX = 'FLEET_TAG_'
 
-/** The variables that every host defines for its programs, besides one for each tag. */
+/** The variables that every host defines for its programs. Each host also defines one variable per tag. */
 export const HOST_VARIABLES = [
   'FLEET_NODE',
   'FLEET_NODE_NAME',

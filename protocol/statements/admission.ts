@@ -4,7 +4,10 @@ import type { StatementKind } from '../statement.ts'
 import { bytes, label, nodeClass, nodeId, publicKey, reason, tags, time } from './fields.ts'
 import { joinTags, splitTags } from './tags.ts'
 
-/** An operator's invite. Until it expires, the holder of its key may certify new nodes that meet these constraints. */
+/**
+ * An operator's invite. Until the invite expires, whoever holds its private key may sign certificates for new nodes
+ * that meet the constraints below.
+ */
 export const inviteSchema = z.object({
   key: publicKey,
   expires: time,
@@ -43,7 +46,7 @@ export const CERTIFICATE: StatementKind<Certificate> = {
   maxBytes: LIMITS.certificate,
 }
 
-/** An operator permanently excludes a node. Revocations are never deleted. */
+/** An operator's statement that permanently bans a node from the fleet. Revocations are never deleted. */
 export const revocationSchema = z.object({ node: nodeId, reason })
 export type Revocation = z.infer<typeof revocationSchema>
 export const REVOCATION: StatementKind<Revocation> = {
@@ -52,9 +55,12 @@ export const REVOCATION: StatementKind<Revocation> = {
   maxBytes: LIMITS.revocation,
 }
 
-/** An operator withdraws an invite. The nodes that joined with it stay members. */
+/** An operator's statement that revokes an invite. Nodes that have already joined with the invite remain members. */
 export const inviteRevocationSchema = z.object({
-  /** The whole INVITE envelope. Its expiry tells members that never saw the invite how long to keep the revocation. */
+  /**
+   * The whole INVITE envelope. It is embedded because the invite's expiry determines how long the revocation is kept,
+   * and some members may never have seen the invite.
+   */
   invite: bytes(LIMITS.invite),
   reason,
 })

@@ -4,7 +4,10 @@ import { imageName, imageVersion } from '../manifest.ts'
 import type { StatementKind } from '../statement.ts'
 import { digest } from './fields.ts'
 
-/** An operator or publisher sets how many replicas of an image the fleet keeps. The newest order per image wins. */
+/**
+ * An order from an operator or publisher that sets how many replicas of an image the fleet keeps. The newest order for
+ * each image wins.
+ */
 export const copiesOrderSchema = z.object({
   image: digest,
   /** The image's name and version, repeated here because the assigned nodes may not have the manifest yet. */

@@ -3,19 +3,23 @@ import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { bytes, counter, nodeId } from './fields.ts'
 
-/** A user event's name. Control characters are excluded because it is passed in an environment variable. */
+/**
+ * A user event's name. It may not contain control characters, because handlers receive the name in an environment
+ * variable.
+ */
 export const eventName = z
   .string()
   .min(1)
   .max(LIMITS.eventName)
   .regex(/^[^\p{Cc}]+$/u, 'expected a name without control characters')
 
-/** An event's sequence number. Each author numbers its own events from 1. */
+/** An event's sequence number. Each node numbers the events that it fires, starting at 1. */
 const seq = counter.min(1)
 
 /**
- * A user event, identified by `(node, seq)`. `ltime` is its Lamport time. Delivery is causal: an event is delivered
- * after its author's previous event and the events in `after`, and so after everything that its author had delivered.
+ * A user event, identified by `(node, seq)`. `ltime` is its Lamport time. Delivery is causal: an event waits for the
+ * previous event from `node` and for the events listed in `after`. It therefore follows every event that `node` had
+ * delivered before firing it.
  */
 export const eventSchema = z.object({
   node: nodeId,
@@ -25,7 +29,7 @@ export const eventSchema = z.object({
   payload: bytes(LIMITS.eventPayload),
   /** If true, consumers that coalesce events may skip this event when another of the same name follows soon. */
   coalesce: z.boolean(),
-  /** The event's direct causal predecessors: the latest events that its author had delivered. */
+  /** The event's direct causal predecessors: the latest events that `node` had delivered when it fired this one. */
   after: z
     .array(z.tuple([nodeId, seq]))
     .max(LIMITS.eventAfter)

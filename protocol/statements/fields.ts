@@ -8,7 +8,10 @@ import { openEnum } from '../newer.ts'
 /** Brands a schema's type with a cast. A zod transform would make parsing a roster about 50% slower. */
 const branded = <T>(schema: z.ZodType): z.ZodType<T> => schema as z.ZodType<T>
 
-/** A string that must match `pattern`. A mismatch aborts, so the parent's refinements see only valid values. */
+/**
+ * A string that must match `pattern`. A mismatch aborts validation, so refinements on the enclosing schema see only
+ * valid values.
+ */
 const matching = <T>(pattern: RegExp, error: string): z.ZodType<T> =>
   branded(z.string().regex(pattern, { error, abort: true }))
 
@@ -41,7 +44,7 @@ export const repository = z
   )
 /** A tag of the OCI distribution-spec. */
 export const tag = z.string().regex(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$/, 'expected a tag')
-/** A tag, or a digest as registries write it. */
+/** A registry reference: a tag, or a digest in the form `sha256:HEX`. */
 export const reference = z.union([tag, z.string().regex(/^sha256:[0-9a-f]{64}$/, 'expected a tag or a digest')])
 export const reason = z.string().max(LIMITS.reason)
 export const tags = z
@@ -73,7 +76,7 @@ const LONG_LIST = 128
 
 /**
  * Speeds up the schema of a list with one element per host. Long lists use a compiled parser, which is several times as
- * fast. It is compiled on first use, so a small fleet never pays for it.
+ * fast. The parser is compiled when the first long list arrives, so a small fleet never pays the compilation cost.
  */
 export function fastIfLong<T extends z.ZodArray>(list: T): T {
   let compiled: T | undefined

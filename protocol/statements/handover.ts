@@ -2,7 +2,7 @@ import * as z from 'zod'
 import type { StatementKind } from '../statement.ts'
 import { digest, label, nodeId } from './fields.ts'
 
-/** A leaving node names its successor as the initial voter of all groups that do not exist yet. */
+/** A statement in which a leaving node names its successor as the initial voter for groups created in the future. */
 const handoverSchema = z.object({
   /** The handover that made the signer the initial voter. Null if the signer is the fleet's founder. */
   previous: digest.nullable(),

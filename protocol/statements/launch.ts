@@ -4,8 +4,8 @@ import type { StatementKind } from '../statement.ts'
 import { bytes, digest, label, nodeId, publicKey } from './fields.ts'
 
 /**
- * A node's signed request to be replaced by a new host. Without it, no host can take the node's place. The private half
- * of `key` goes only to the new host, through the launch command.
+ * A node's signed request to be replaced by a new host. No host can replace the node without this request. The private
+ * key for `key` is given only to the new host, through the launch command.
  */
 export const launchSchema = z.object({
   node: nodeId,
@@ -26,7 +26,10 @@ export const LAUNCH: StatementKind<Launch> = {
   maxBytes: LIMITS.launch,
 }
 
-/** A node's claim to be the launched host. It is signed with the launch key and valid only for that node. */
+/**
+ * A node's claim to be the replacement that a launch request asked for. The claim is signed with the launch key, and is
+ * valid only for `node`.
+ */
 export const launchClaimSchema = z.object({ node: nodeId, launch: bytes(LIMITS.launch) })
 export type LaunchClaim = z.infer<typeof launchClaimSchema>
 export const LAUNCH_CLAIM: StatementKind<LaunchClaim> = {

@@ -4,7 +4,8 @@ import type { StatementKind } from '../statement.ts'
 import { label, nodeId, reason, time } from './fields.ts'
 
 /**
- * An operator's command to one node. To prevent replay, it is valid once and only for a few minutes after signing.
+ * An operator's order to one node. To prevent replay, an order can be used only once and expires a few minutes after
+ * signing.
  *
  * `drain` takes the host out of service until `undrain`. `consent` lets a rollout update a host of a protected group.
  * `taint` marks a slot for reinstallation. `hotfix` opens a slot for manual changes and reinstalls it at `until`;

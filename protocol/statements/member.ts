@@ -59,7 +59,7 @@ export const recordSchema = z.object({
   memory: counter.optional(),
   /** For class intermittent: how long the node may be offline before it is overdue, in milliseconds. */
   contactDeadline: counter.optional(),
-  /** The CERTIFICATE envelope, so that the record can be trusted by nodes that never met its author. */
+  /** The node's CERTIFICATE envelope. It lets peers verify the record even if they have never connected to the node. */
   certificate: bytes(LIMITS.certificate),
   services: byName(serviceSchema, LIMITS.services).optional(),
   /**
@@ -67,7 +67,7 @@ export const recordSchema = z.object({
    * proves both.
    */
   replaces: z.object({ node: nodeId, host: label, claim: bytes(LIMITS.claim) }).optional(),
-  /** The node has recently noticed a second daemon that runs with its key. */
+  /** Set if the node has recently detected a second daemon running with the same node key. */
   duplicated: z.literal(true).optional(),
   needsUpgrade: needsUpgradeSchema.optional(),
 })
@@ -97,7 +97,10 @@ export const layerState = openEnum(
 )
 export type LayerState = z.infer<typeof layerState>
 
-/** `failing`: a check of a layer is past its failure threshold. `unknown`: none has run yet. */
+/**
+ * `failing` means that one of a layer's checks is over its failure threshold. `unknown` means that no check has run
+ * yet.
+ */
 export const knownHealth = z.enum(['passing', 'failing', 'unknown'])
 export const health = enumOr(knownHealth, 'unknown')
 export type Health = z.infer<typeof health>
@@ -152,8 +155,8 @@ export const promiseVitalsSchema = z.object({
 export type PromiseVitals = z.infer<typeof promiseVitalsSchema>
 
 /**
- * Summarizes a node's replicas: it holds every assigned image except those in `lacking`. `of` is the SHA-256 of the
- * sorted hex digests of all assigned images.
+ * A compact summary of a node's image replicas. The node holds every image assigned to it, except those in `lacking`.
+ * The `of` field identifies the assigned images by the SHA-256 of their sorted hex digests.
  */
 const inventorySchema = z.object({ of: digest, lacking: z.array(digest).max(LIMITS.lackingCopies) })
 export type Inventory = z.infer<typeof inventorySchema>
@@ -193,9 +196,9 @@ export const VITALS: StatementKind<Vitals> = {
 }
 
 /**
- * An observer suspects the subject at this (epoch, seq) of its record. A newer record refutes the suspicion. If the
- * signer is not one of the subject's assigned observers, a much longer timeout applies. Suspicions and dismissals are
- * the only claims about another node's liveness.
+ * An observer's claim that the subject may be down. It applies to the subject's record with this (epoch, seq), and a
+ * newer record refutes it. If the signer is not one of the subject's assigned observers, a much longer timeout applies.
+ * Suspicions and dismissals are the only claims about another node's liveness.
  */
 export const suspicionSchema = z.object({
   subject: nodeId,
@@ -216,9 +219,9 @@ export const SUSPICION: StatementKind<Suspicion> = {
 }
 
 /**
- * Marks a failed or departed node as left (`force-leave`); with `prune`, also removes it from the member list. It
- * applies only to this version of the record, and only on nodes that themselves see the subject as failed, so it cannot
- * evict a live node.
+ * Marks a failed or departed node as left (`force-leave`). With `prune`, the node is also removed from the member list.
+ * A dismissal cannot evict a live node: it applies only to one version of the subject's record, and only members that
+ * have themselves seen the subject fail honour it.
  */
 export const dismissalSchema = z.object({
   subject: nodeId,

@@ -5,12 +5,12 @@ import type { StatementKind } from '../statement.ts'
 import { bytes, counter, label } from './fields.ts'
 
 /**
- * Gossips a ledger value that a node has read or written, so that others can show status and waiting nodes wake up. The
- * value may be stale, so it never authorizes anything.
+ * A gossiped copy of a ledger value that a node has read or written. Other nodes use it to show status and to wake up
+ * if they are waiting for a ledger change. The value may be stale, so it never authorizes anything.
  */
 export const noticeSchema = z.object({
   group: label,
-  /** Orders notices of one group: epoch first, then version. */
+  /** A group's notices are sorted by `epoch`, then by `version`. */
   epoch: counter,
   version: counter,
   /** The encoded ledger value. */
@@ -39,7 +39,9 @@ export const announcementSchema = z.object({
    */
   notice: bytes(BASE_ID_BYTES),
   base: bytes(BASE_ID_BYTES).nullable(),
-  /** Null if the delta is too large. The receiver then fetches the notice from the peer that relayed this. */
+  /**
+   * Null if the delta is too large. The receiver then fetches the notice from the peer that relayed the announcement.
+   */
   delta: bytes(MAX_ANNOUNCED_DELTA_BYTES).nullable(),
 })
 export type Announcement = z.infer<typeof announcementSchema>

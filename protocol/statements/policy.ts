@@ -5,7 +5,7 @@ import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, publicKey, recordOf } from './fields.ts'
 import { secretName } from './secret.ts'
 
-/** The minimum for `reclaimAfter`. It exceeds the time for which a host may act on a permit after reading it. */
+/** The minimum for `reclaimAfter`. It is longer than a host may rely on a permit without rereading the ledger. */
 export const MIN_RECLAIM_AFTER_MS = 10_000
 
 export const policyGroupSchema = openObject({
@@ -16,7 +16,10 @@ export const policyGroupSchema = openObject({
   maxUnavailable: z.union([z.number().int().min(1), z.string().regex(/^(100|[1-9]?[0-9])%$/)]).optional(),
   /** Each host of the group needs an operator's consent before it is replaced. */
   protected: z.boolean().optional(),
-  /** Milliseconds after which a failed host loses its permits and stops counting against budgets. Absent: never. */
+  /**
+   * Milliseconds after which a failed host loses its permits and stops counting against budgets. If absent, failed
+   * hosts are never reclaimed.
+   */
   reclaimAfter: counter.min(MIN_RECLAIM_AFTER_MS).optional(),
   /** The initial voters of the group's ledger, odd in number. Later changes of voters go through the ledger. */
   genesisVoters: z
@@ -33,7 +36,10 @@ export const deployerSchema = openObject({
   /** The apps that the deployer may deploy. Both a release's name and its layer must be in this list. */
   apps: z.array(label).min(1).max(64),
   groups: z.array(label).min(1).max(64),
-  /** The secrets that the deployer's releases may use. It can read their values through the program that it deploys. */
+  /**
+   * The secrets that the deployer's releases may use. In effect, the deployer can read these secrets, because it
+   * controls the program that receives them.
+   */
   secrets: z.array(secretName).max(256).default([]),
 })
 export type Deployer = z.infer<typeof deployerSchema>

@@ -5,7 +5,7 @@ import { bytes, digest, nodeId, reference, repository, time } from './fields.ts'
 
 /** The target of a pushed reference. */
 const pushedSchema = z.object({
-  /** The SHA-256 of the OCI manifest or index, which is what registries call its digest. */
+  /** The SHA-256 of the OCI manifest or index. Registries call this the image digest. */
   manifest: digest,
   /** The fleetd image, of kind `oci`, that holds the manifest and everything that it refers to. */
   image: digest,
@@ -20,13 +20,14 @@ const pushedSchema = z.object({
 export type Pushed = z.infer<typeof pushedSchema>
 
 /**
- * Records a registry push: `repository:reference` now points to `pushed`. The newest by (`at`, statement id) wins, so
- * all nodes that know the same pushes agree.
+ * Records a registry push: `repository:reference` now points to `pushed`. For each reference, the push with the highest
+ * (`at`, statement id) wins, so nodes that have seen the same pushes resolve the reference identically.
  */
 export const pushSchema = z
   .object({
     /**
-     * The node that received the push. Its certificate is included so that the push stays verifiable after it leaves.
+     * The node that received the push. Its certificate is included so that the push can still be verified after the
+     * node leaves the fleet.
      */
     node: nodeId,
     certificate: bytes(LIMITS.certificate),

@@ -10,7 +10,10 @@ export const queryName = z
   .max(LIMITS.name)
   .regex(/^[^\p{Cc}]+$/u, 'expected a name without control characters')
 
-/** For each tag, an RE2 expression that the whole value must match. The evaluator must bound its cost. */
+/**
+ * Maps each tag key to an RE2 pattern that the tag's whole value must match. Code that evaluates the patterns must
+ * limit their cost.
+ */
 export const tagPatterns = z
   .record(z.string().min(1).max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern))
   .refine(
@@ -30,8 +33,9 @@ const filters = {
 export const queryTimeout = z.number().int().min(1).max(LIMITS.queryTimeout)
 
 /**
- * A query, identified by (node, epoch, seq) and answered once even if it arrives twice. It expires `timeoutMs` after it
- * arrives, but no later than LIMITS.clockSkew past the deadline according to the sender's clock.
+ * A query, identified by (node, epoch, seq). A node answers it once, even if it arrives twice. The query expires
+ * `timeoutMs` after it arrives. It is dropped on arrival if the sender's deadline passed more than LIMITS.clockSkew
+ * ago.
  */
 export const querySchema = z.object({
   node: nodeId,
@@ -52,7 +56,10 @@ export const QUERY: StatementKind<Query> = {
   maxBytes: LIMITS.query,
 }
 
-/** An answer to a query. A node sends at most one `ack` (the filters matched; no payload) and one `response`. */
+/**
+ * An answer to a query. A node sends at most one `ack` and one `response`. An `ack` has no payload, and only confirms
+ * that the node matches the filters.
+ */
 export const answerSchema = z.object({
   node: nodeId,
   /** The id of the QUERY statement. */

@@ -22,14 +22,17 @@ export const NO_NODE = '12D3KooW9pNAk8aiBuGVQtWRdbkLmo5qVL3e2h5UxbN2Nz9ttwiw' as
 export const recoverySchema = z
   .object({
     group: label,
-    /** The new era's first epoch, chosen at random so that two independent recoveries differ. The higher one wins. */
+    /**
+     * The first epoch of the recovered ledger. It is random, so that two independent recoveries get different epochs.
+     * The recovery with the higher epoch wins.
+     */
     epoch: z.number().int().min(ERA).max(Number.MAX_SAFE_INTEGER),
     voters: z.array(nodeId).min(1).max(7),
     /** The lost voters, which are written off. */
     lost: z.array(nodeId).min(1).max(7),
     /**
-     * Every group member that might be out of service. Each starts with a permit, and releases it once it has seen the
-     * recovery and is in service.
+     * Every group member that might be out of service. The recovered ledger starts with a permit for each of them. A
+     * member releases its permit after seeing the recovery, as soon as it is in service.
      */
     members: z.array(z.object({ node: nodeId, zone: label })).max(LIMITS.recoveredMembers),
     /** The recovered ledger's version. Numbering continues from the newest version known before the recovery. */

@@ -14,8 +14,8 @@ export const coordination = z.enum(['group', 'local'])
 export type Coordination = z.infer<typeof coordination>
 
 /**
- * A maintenance window: opens on the `cron` schedule in an IANA time zone, for `duration` milliseconds. Only the shape
- * is checked here, to keep untrusted input cheap; `windowsAt` interprets the fields.
+ * A maintenance window, which opens on the `cron` schedule in an IANA time zone and lasts `duration` milliseconds. This
+ * schema checks only the shape, so that validating untrusted input is cheap. `windowsAt` interprets the fields.
  */
 export const windowSchema = z.object({
   cron: z.string().min(1).max(128),
@@ -73,13 +73,16 @@ export const selectorSchema = z
 
 export type Selector = z.infer<typeof selectorSchema>
 
-/** Which hosts of a group run an app. A host must match all of `tags`, and be among `hosts` unless that is empty. */
+/**
+ * Which hosts of a group run an app. A host must match all of `tags`. If `hosts` is not empty, the host must also be
+ * listed there.
+ */
 export const placementSchema = z.object({
   /** The number of hosts that run the app. Null means every matching host. */
   replicas: z.number().int().min(1).max(LIMITS.replicas).nullable(),
   tags: selectorSchema,
   hosts: z.array(label).max(LIMITS.replicas),
-  /** How long a host is down before its replica moves, in milliseconds. Null: a replica never moves by itself. */
+  /** How long a host must be down before its replica is moved, in milliseconds. Null disables automatic moves. */
   failover: counter.nullable(),
 })
 export type Placement = z.infer<typeof placementSchema>
@@ -94,14 +97,20 @@ export const planSchema = z
     image: digest,
     /** The image's `name:version` label, from `planVersionOf`. Only the digest identifies the image. */
     version: z.string().max(2 * LIMITS.name),
-    /** The image to roll back to: the target of the last finished generation, or else `INSTALLED_SYSTEM` or null. */
+    /**
+     * The image to roll back to, which is the target of the last finished generation. If there is no such target, this
+     * is `INSTALLED_SYSTEM` or null.
+     */
     previous: digest.nullable(),
     /**
      * The layer's earlier images in this group, oldest first. An outdated node must install each barrier image listed
      * after its current image, or every barrier image if its current image is not listed.
      */
     lineage: z.array(pastSchema).max(LIMITS.lineage).default([]),
-    /** False if the image cannot be rolled back: a failed node stays on it, and the rollout pauses instead. */
+    /**
+     * False if the image cannot be rolled back. A node that fails then keeps the new image, and the rollout pauses
+     * instead of rolling back.
+     */
     reversible: z.boolean().default(true),
     /** The plan's nodes in rollout order. The first `canary` of them are the canaries. */
     roster: fastIfLong(z.array(nodeId).min(1).max(LIMITS.roster)),
@@ -122,7 +131,7 @@ export const planSchema = z
     analysis: counter.default(NO_GATES.analysis),
     /** K: how many of the app's hosts may be down at once. With `surge`: how many extra hosts may exist at once. */
     maxUnavailable: z.number().int().min(1).max(LIMITS.roster),
-    /** The per-zone cap; null ignores zones. */
+    /** The limit on how many nodes may be down in each zone. If null, zones are ignored. */
     zones: zonesSchema.nullable().default(null),
     /** Nodes update only within these windows; an empty list allows any time. Rollbacks ignore them. */
     windows: z.array(windowSchema).max(LIMITS.windows).default([]),
@@ -136,11 +145,11 @@ export const planSchema = z
     maxFailed: z.number().int().min(1),
     /** The plan's expiry, after which the rollout stops advancing. The target of a finished rollout stays valid. */
     notAfter: time,
-    /** Activates the image even where its digest was denied before. */
+    /** If true, hosts activate the image even if its digest was previously denied. */
     force: z.boolean(),
     /**
-     * `restart`: hosts that already run the image restart it. `rollback`: a host that ran the image before runs it with the
-     * settings that it had then. Absent on an ordinary rollout.
+     * With `restart`, hosts that already run the image restart their program. With `rollback`, a host that has run the
+     * image before reuses the settings from that time. Absent for an ordinary rollout.
      */
     purpose: z.enum(['restart', 'rollback']).optional(),
     /**

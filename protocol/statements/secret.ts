@@ -3,7 +3,7 @@ import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { digest, label, nodeId } from './fields.ts'
 
-/** A secret is named like the environment variable that carries it. */
+/** A secret's name, which is also the name of the environment variable that programs read it from. */
 export const secretName = z
   .string()
   .regex(/^[A-Za-z_][A-Za-z0-9_]{0,127}$/, 'expected the name of an environment variable, such as DATABASE_URL')
@@ -18,15 +18,16 @@ export const MAX_SECRET_PAYLOAD = SECRET_SALT_BYTES + LIMITS.secretValue
 export const MIN_REDACTED_LENGTH = 4
 
 /**
- * One version of a secret, or its removal. The version is the statement's id. Only a hash of the salt and value is
- * signed, so a member without access to the value can still verify the current version and its list of hosts.
+ * One version of a secret, or the secret's removal. The statement's id serves as the version id. The statement contains
+ * only a salted hash of the value, so a member without access to the value can still verify which version is current
+ * and which hosts may hold it.
  */
 export const secretSchema = z.object({
   group: label,
   name: secretName,
-  /** SHA-256 of the payload. Null removes every version that was signed earlier. */
+  /** The SHA-256 of the payload. If null, this statement removes all earlier versions of the secret. */
   payload: digest.nullable(),
-  /** Hosts that may hold the value although their invite does not bind them to the group. */
+  /** Additional hosts that may hold the value. Hosts whose invite binds them to the group do not need to be listed. */
   hosts: z.array(nodeId).max(LIMITS.secretHosts),
   /** The older versions to keep. A host deletes all others, except those that a release in one of its slots uses. */
   keep: z.array(digest).max(LIMITS.secretVersions),

@@ -25,8 +25,8 @@ export function assertHostTags(all: TagMap): void {
 }
 
 /**
- * The tag keys that fleetd 0.1 accepts. It rejects a statement with any other key in `tags`. It does ignore unknown
- * fields, so the other tags can go in `extendedTags`.
+ * Matches the tag keys that fleetd 0.1 accepts. That version rejects a statement with any other key in `tags`, but
+ * ignores unknown fields, so the other tags are sent in `extendedTags`.
  */
 const BASIC_KEY = /^[A-Za-z0-9_.-]+$/
 

@@ -11,7 +11,10 @@ const MAX_MTIME_SECONDS = 2 ** 31 - 1
 
 const STALE = 'the bytecode does not match its source, so Python will compile it again; run "python3 -m compileall"'
 
-/** Returns the mtimes to preserve, in seconds: those of Python sources whose cached bytecode depends on the mtime. */
+/**
+ * Returns the mtimes, in seconds, that the image must preserve. A Python source file needs its mtime if its cached
+ * bytecode is validated against that mtime.
+ */
 export function mtimesToKeep(entries: readonly SourceEntry[], warnings: Warnings): Map<string, number> {
   const sources = new Map<string, FileEntry>()
   for (const entry of entries) if (entry.type === 'file' && entry.path.endsWith('.py')) sources.set(entry.path, entry)

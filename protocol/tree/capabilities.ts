@@ -72,7 +72,8 @@ async function run<T>(
   signal: AbortSignal,
   read: (output: Readable) => Promise<T>,
 ): Promise<T | undefined> {
-  // Load child_process at run time: the fleetctl bundle stubs out static imports of it, to start faster.
+  // Load child_process at run time, because the fleetctl bundle replaces static imports of this module with a stub to
+  // speed up startup.
   const { spawn } = process.getBuiltinModule('node:child_process')
   // Drop relative PATH entries, which could run programs from the source directory.
   const PATH = `${process.env.PATH ?? '/usr/bin:/bin'}:/usr/sbin:/sbin`

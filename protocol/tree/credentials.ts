@@ -51,7 +51,10 @@ const LIKELY_CREDENTIALS =
 export interface CredentialRules {
   /** Whether a key belongs to a member or is in the policy. Called only for key formats not specific to fleetd. */
   readonly isFleetKey?: ((key: PublicKey) => Promise<boolean>) | undefined
-  /** Whether the user included this file by name, which suppresses the warning. A fleet key is still left out. */
+  /**
+   * Whether the user explicitly included this file, which suppresses the credentials warning. A file that holds a
+   * fleet's private key is excluded regardless.
+   */
   readonly isWanted?: ((path: string) => boolean) | undefined
   /**
    * Keeps key files in the tree. Used only to compute the digest of the image that an older fleetd would build. That

@@ -10,13 +10,16 @@ const WINDOW_BYTES = 4 * CHUNK.max
 
 export interface CutChunk {
   readonly ref: ChunkRef
-  /** Valid until the next chunk is requested. Absent if the chunk was known without reading it. */
+  /**
+   * The chunk's data, valid only until the next chunk is requested. Absent if the chunk was already known and so was
+   * not read.
+   */
   readonly bytes?: Buffer
 }
 
 /**
- * Splits a tree into the same chunks as `chunks(tree.bytes())`. If `known` returns the chunk that starts at a position,
- * its bytes are not read. Throws `conflict` at the end if the source has changed.
+ * Splits a tree into the same chunks as `chunks(tree.bytes())`. `known` may return an already known chunk for a
+ * position, in which case that chunk is not read. After the last chunk, throws `conflict` if the source has changed.
  */
 export async function* cutTree(
   tree: Tree,
@@ -41,7 +44,7 @@ export async function* cutTree(
 
 /**
  * Creates a function that cuts and hashes the first chunk of a buffer. It caches the last maximum-size chunk, because a
- * hole in a sparse file repeats that chunk, and comparing is faster than hashing.
+ * hole in a sparse file produces many identical chunks of that size, and comparing them is faster than hashing them.
  */
 function createCutter(): (data: Buffer) => CutChunk {
   const longest = Buffer.allocUnsafeSlow(CHUNK.max)

@@ -23,7 +23,7 @@ export type PathSelection = (path: string, isDirectory: boolean) => 'keep' | 'sk
 
 interface DirectoryOptions extends CredentialRules {
   readonly select?: PathSelection
-  /** Reproduces the tree of fleetd 0.1: every entry is world-readable, and every mtime is zero. */
+  /** If true, builds the tree as fleetd 0.1 did: every entry is world-readable, and every mtime is zero. */
   readonly dropMetadata?: boolean
 }
 
@@ -74,7 +74,10 @@ export async function readDirectory(
   })
 }
 
-/** Returns a stamp for change detection. A directory's times are ignored, since excluded files change them too. */
+/**
+ * Returns a stamp for change detection. A directory's timestamps are ignored, because they also change when an excluded
+ * file is added or removed.
+ */
 const entryStampOf = (info: BigIntStats): string => (info.isDirectory() ? String(info.mode) : stampOf(info))
 
 function withoutMetadata(entry: SourceEntry): SourceEntry {
@@ -114,7 +117,7 @@ function childrenOf(directory: string, isExcluded: boolean): Dirent[] {
   try {
     return readdirSync(directory, { withFileTypes: true })
   } catch (error) {
-    // Ignore errors in an excluded directory, since excluding it is how users get past an unreadable one.
+    // Ignore errors in an excluded directory, so that users can work around an unreadable directory by excluding it.
     if (isExcluded) return []
     throw cannotRead(resolve(directory), error)
   }

@@ -30,8 +30,8 @@ export const stampOf = ({ ino, size, mode, mtimeNs, ctimeNs }: BigIntStats): str
   `${ino} ${size} ${mode} ${mtimeNs} ${ctimeNs}`
 
 /**
- * Creates the entry `path` for the regular file at `location`. Reading the entry throws `conflict` if the file no
- * longer matches `info`. `isSettled` says whether every later change to the file will show in its metadata.
+ * Creates a tree entry named `path` for the regular file at `location`. Reading the entry throws `conflict` if the file
+ * no longer matches `info`. `isSettled` says whether every later change to the file will show in its metadata.
  */
 export function readFileEntry(
   location: string,

@@ -1,5 +1,5 @@
-// Turns files into the content of an image. fleetctl and the daemon share this code, so a tree has one digest whoever
-// builds it. It is the only part of protocol/ that does I/O, and protocol/index.ts does not export it.
+// Turns files into the content of an image. fleetctl and the daemon share this code, so both compute the same digest
+// for a tree. This folder is the only part of protocol/ that does I/O, and is not exported by protocol/index.ts.
 
 export { warnOfAttributes } from './capabilities.ts'
 export { type CredentialRules, withoutKeys } from './credentials.ts'

@@ -5,19 +5,21 @@ const PIECE_BYTES = 256 * 1024
 /** A byte range of an image's content, such as one member of a tar with its header and padding. */
 export interface Part {
   readonly size: number
-  /** A build cache key: an equal identity implies equal bytes. Undefined if a change could go unnoticed. */
+  /**
+   * The build cache key: parts with equal identities have equal bytes. Undefined if the bytes could change undetected.
+   */
   readonly identity: string | undefined
   /** Fills `into` with the bytes from `position` on. */
   read(into: Uint8Array, position: number): void
 }
 
-/** The content of an image: a canonical tar, or one file. Reading throws `conflict` if it meets a changed file. */
+/** The content of an image: a canonical tar, or one file. Reading throws `conflict` if a source file has changed. */
 export interface Tree {
   /** Warnings about anything that the image drops or that will not work on a host. */
   readonly warnings: readonly string[]
   readonly size: number
   readonly parts: readonly Part[]
-  /** Fills `into` with the bytes from `position` on. It blocks, and reads only the files in that range. */
+  /** Synchronously fills `into` with the bytes that start at `position`, reading only the files in that range. */
   read(into: Uint8Array, position: number): void
   /** Throws `conflict`, naming the path, if the source has changed since it was listed. */
   assertUnchanged(): void | Promise<void>

@@ -1,8 +1,8 @@
 import { type BigIntStats, statfsSync } from 'node:fs'
 
 /**
- * How old a file's ctime must be before it is trusted. A second write within one tick of the file system's clock leaves
- * the timestamps unchanged ("racily clean" in git). The coarsest tick is a second.
+ * The minimum age of a file's ctime for detecting changes. Two writes within one tick of the file system's clock get
+ * the same timestamps ("racily clean" in git), and a tick can last up to one second.
  */
 const RACY_MS = 2_000
 

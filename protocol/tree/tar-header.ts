@@ -46,7 +46,7 @@ export function encodeHeader(header: TarHeader): Buffer {
   ])
 }
 
-/** Returns the offset that splits a path into ustar's prefix and name fields, or undefined if it needs PAX. */
+/** Returns the offset that splits a path into ustar's prefix and name fields; undefined if a PAX header is needed. */
 function nameStart({ name, linkname }: TarHeader): number | undefined {
   if (Buffer.byteLength(name) !== name.length || Buffer.byteLength(linkname) > NAME_BYTES) return undefined
   if (name.length <= NAME_BYTES) return 0

@@ -11,7 +11,9 @@ export interface StoredHead extends AuditTail {
 /** The stored heads of one node's audit log: the consistent heads, oldest first, and those that contradict them. */
 export interface HeadList {
   readonly heads: readonly StoredHead[]
-  /** Contradicting heads. Each proves that the node rewrote its log or was restored from an old copy. */
+  /**
+   * Heads that contradict a stored head. Each proves that the node rewrote its log or was restored from an old copy.
+   */
   readonly conflicts: readonly StoredHead[]
 }
 
@@ -63,6 +65,6 @@ function thin(heads: readonly StoredHead[]): readonly StoredHead[] {
   return heads.filter((_, at) => at !== drop)
 }
 
-/** Every stored head of a node, for checking its log. */
+/** Returns all stored heads of a node's audit log, against which the log can be verified. */
 export const allHeads = (list: HeadList): { seq: number; hash: Digest; at: Millis }[] =>
   [...list.heads, ...list.conflicts].map(({ seq, hash, at }) => ({ seq, hash, at }))

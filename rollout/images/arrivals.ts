@@ -1,7 +1,7 @@
 import type { ChunkRef, Digest } from '../../protocol/index.ts'
 import type { ChunkReader, StoredImage } from './store.ts'
 
-/** Tracks the chunks of one download as they arrive, so that unpacking can run during or right after it. */
+/** Tracks the chunks of a download as they arrive, so that unpacking can run during or right after the download. */
 export class Arrivals {
   readonly #store: Pick<ChunkReader, 'has'>
   /** The chunks that the store lacked at the start, with their lengths. */
@@ -20,7 +20,7 @@ export class Arrivals {
     return bytes
   }
 
-  /** Whether this download fetches the chunk. If so, its digest was verified just now, before it was stored. */
+  /** Whether the chunk is part of this download, which verifies each chunk's digest just before storing the chunk. */
   isFresh(chunk: Digest): boolean {
     return this.#expected.has(chunk)
   }

@@ -116,7 +116,7 @@ export interface StoredContent {
   readonly newChunks: number
 }
 
-/** Chunks a stream and stores it durably. `hold` protects the chunks from collection. */
+/** Splits a stream into chunks and stores them durably. `hold` protects the chunks from garbage collection. */
 export async function storeContent(
   store: ChunkReader & ChunkWriter,
   input: AsyncIterable<Uint8Array>,

@@ -21,10 +21,10 @@ import { decodeWindow, encodeWindow, MAX_ENCODED_WINDOW_BYTES, type PatchWindow 
 import { type VerifiedChunk, verifyChunk } from './verify-chunk.ts'
 
 /**
- * A bundle is an image in one file, for offline hosts. It has 16 bytes of magic, then frames in the order of `FRAMES`
- * (a letter, a 4-byte big-endian length, the content). The chunks marked in frame `c` come last: back to back in format
- * 1, and as the windows of a patch (`w`) in format 2. Every length is checked before it is read. See
- * docs/internals/formats.md.
+ * A bundle is an image in one file, for offline hosts. After a 16-byte magic string come frames in the order of
+ * `FRAMES`, each made of a type letter, a 4-byte big-endian length and the content. The chunks marked in frame `c` come
+ * last: concatenated in format 1, and as patch windows (`w` frames) in format 2. Every length is checked before that
+ * many bytes are read. See docs/internals/formats.md.
  */
 export type BundleFormat = 1 | 2
 const magicOf = (format: BundleFormat): Buffer => Buffer.from(`fleetd bundle ${format}\n`)
@@ -109,7 +109,7 @@ function frameOf(letter: Letter, content: Uint8Array): Uint8Array {
 export interface BundleSource {
   /** The total size, if known. */
   readonly size: number | undefined
-  /** Reads the next bytes. Returns fewer only at the end. */
+  /** Reads the next `length` bytes. Returns fewer only at the end of the stream. */
   read(length: number): Promise<Uint8Array>
   /** Skips the next bytes. */
   skip(length: number): Promise<void>
@@ -120,7 +120,10 @@ export type BundlePart =
   | ({ readonly type: 'head' } & BundleHead)
   /** Only the statement's size has been checked. */
   | { readonly type: 'statement'; readonly kind: BundledKind; readonly bytes: Uint8Array }
-  /** The manifest matches the header's digest. The consumer must check the endorsement before it reads on. */
+  /**
+   * The manifest has been verified against the header's digest. The consumer must verify the endorsement before reading
+   * the next item.
+   */
   | {
       readonly type: 'image'
       readonly digest: Digest
@@ -147,7 +150,7 @@ export type BundlePart =
    */
   | { readonly type: 'patch'; readonly windows: AsyncIterable<PatchWindow> }
 
-/** Reads the frames of a bundle, and counts its bytes. */
+/** Creates a reader for a bundle's frames, which also counts the bytes read. */
 function frameReader(source: BundleSource) {
   let at = 0
   const read = async (length: number, what: string): Promise<Uint8Array> => {
@@ -193,8 +196,9 @@ type FrameReader = ReturnType<typeof frameReader>
 export type IndexLookup = (image: Digest) => readonly ChunkRef[] | undefined
 
 /**
- * Parses an untrusted bundle, holding one frame at a time. Throws `corrupt` if it is malformed, truncated or does not
- * match its digests, `too-large` if it exceeds a limit, and `refused` if it needs a base image that is unknown.
+ * Parses an untrusted bundle, holding one frame in memory at a time. Throws `corrupt` if the bundle is malformed,
+ * truncated or does not match its digests, `too-large` if it exceeds a limit, and `refused` if its base image is
+ * unknown.
  */
 export async function* readBundle(
   source: BundleSource,
@@ -254,8 +258,8 @@ export async function* readBundle(
 function indexFromDelta(delta: Uint8Array, head: BundleHead, manifest: Manifest, indexOf: IndexLookup): Uint8Array {
   const base = head.since === null ? [] : indexOf(head.since)
   if (base !== undefined) return applyIndexDelta(delta, base, manifest.chunks)
-  // The base image may have been garbage-collected since an earlier import. Use the image's stored index, so that the
-  // bundle can be imported again for its rollout plan.
+  // The base image may have been garbage-collected since this bundle was first imported. Fall back to the index stored
+  // by that import, so that the bundle can be imported again to load its rollout plan.
   const known = indexOf(head.image)
   if (known !== undefined) return encodeIndex(known)
   throw new FleetError(

@@ -17,7 +17,10 @@ export interface Chunks {
   /** Compacts packs to free nearly all of `waste`. */
   reclaim(): Promise<void>
   readonly put: Packs['put']
-  /** Reads a chunk and verifies its digest. Undefined if absent. A damaged chunk is removed, and `corrupt` thrown. */
+  /**
+   * Reads a chunk and verifies its digest. Returns undefined if the chunk is missing. If the chunk is damaged, removes
+   * it and throws `corrupt`.
+   */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
   /** Like `get`, but checks only the chunk's CRC-32 instead of its digest. */
   read(chunk: Digest): Promise<Buffer | undefined>

@@ -1,6 +1,6 @@
 import type { ChunkRef, Digest, Millis } from '../../protocol/index.ts'
 
-/** An image used this recently is removed only on request, because its rollout may be about to start. */
+/** How long after its last use an image is protected from automatic removal, in case its rollout is about to start. */
 export const RECENT_USE_MS = 60_000
 /** The extra fraction of the quota to free when space is short, so that the next collection is not needed at once. */
 const EXTRA_SHARE = 1 / 20

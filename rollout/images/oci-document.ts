@@ -5,7 +5,10 @@ import { check, FleetError, fields, issueText } from '../../protocol/index.ts'
 /** Size limit for a manifest or index. The distribution-spec ("Pushing Manifests") asks for at least 4 MiB. */
 export const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
 
-/** Limits on JSON nesting and value count. An index of 500 annotated manifests has about 10,000 values. */
+/**
+ * Limits on the nesting depth and number of values in a JSON document. For comparison, an OCI index of 500 annotated
+ * manifests has about 10,000 values.
+ */
 const MAX_DEPTH = 16
 const MAX_VALUES = 64 * 1024
 
@@ -14,7 +17,9 @@ const annotations = fields.recordOf(z.string(), z.string(), 1024).optional()
 /** A reference to a blob or manifest (image-spec, descriptor.md). */
 const descriptorSchema = z.object({
   mediaType: z.string().max(255),
-  /** `ALGORITHM:ENCODED`. Only sha256 and sha512 content is stored. */
+  /**
+   * A digest in the form `ALGORITHM:ENCODED`. Any algorithm parses, but fleetd stores only sha256 and sha512 content.
+   */
   digest: z.string().regex(/^[a-z0-9]+(?:[+._-][a-z0-9]+)*:[a-zA-Z0-9=_-]{1,256}$/, 'expected a digest'),
   size: z.number().int().nonnegative().max(Number.MAX_SAFE_INTEGER),
   urls: z.array(z.string()).max(64).optional(),
@@ -85,13 +90,14 @@ export function parseDocument(bytes: Uint8Array): OciDocument {
 }
 
 /**
- * Throws `bad-input` for JSON with too much nesting or too many values, which is cheap to send and would block the
- * event loop for most of a second. It only counts delimiters outside strings; `JSON.parse` checks the syntax.
+ * Throws `bad-input` for JSON with too much nesting or too many values. Such JSON is cheap to send, but parsing it
+ * would block the event loop for most of a second. This function only counts delimiters outside strings, and leaves
+ * syntax checking to `JSON.parse`.
  */
 function assertWithinLimits(bytes: Buffer): void {
   let depth = 0
   let values = 0
-  // Read the length once: V8 does not hoist a Buffer's getter, which makes the loop ten times slower.
+  // Read the length once: V8 does not hoist a Buffer's getter, so reading it in the loop is ten times slower.
   const { length } = bytes
   for (let at = 0; at < length; at++) {
     const byte = bytes[at]!

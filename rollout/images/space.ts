@@ -24,7 +24,7 @@ export interface SpaceUse {
 /** Keeps a store within its limits: collects unneeded images, and refuses writes that still do not fit. */
 export interface Space {
   use(): Promise<SpaceUse>
-  /** Runs a collection and returns what it removed. With `dryRun`, nothing is removed. */
+  /** Runs garbage collection and returns what was removed. With `dryRun`, only reports what would be removed. */
   collect(options: CollectOptions & { readonly dryRun?: boolean }): Promise<Collection>
 }
 
@@ -33,7 +33,7 @@ export interface SpaceInit {
   /** Any path on the store's file system. */
   readonly directory: string
   readonly limits: () => SpaceLimits
-  /** The images to keep. Undefined while they are not known yet, and then nothing is collected. */
+  /** Returns the images to keep, or undefined if they are not known yet, in which case nothing is collected. */
   readonly roots: () => { has(image: Digest): boolean } | undefined
   readonly now: () => Millis
   readonly onCollected: (collection: Collection) => void

@@ -17,7 +17,7 @@ export interface StoredImage {
   readonly digest: Digest
   readonly manifest: Manifest
   readonly index: readonly ChunkRef[]
-  /** The ENDORSEMENT envelope; absent between build and endorsement. */
+  /** The signed ENDORSEMENT envelope. Undefined if the image has been built but not yet endorsed. */
   readonly endorsement: Uint8Array | undefined
 }
 
@@ -39,20 +39,27 @@ export interface Hold {
 /** Reads chunks by digest. */
 export interface ChunkReader {
   has(chunk: Digest): boolean
-  /** Reads a chunk and verifies its digest. Undefined if absent. A damaged chunk is removed, and `corrupt` thrown. */
+  /**
+   * Reads a chunk and verifies its digest. Returns undefined if the chunk is missing. If the chunk is damaged, removes
+   * it and throws `corrupt`.
+   */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
   /** Like `get`, but accepts a matching CRC-32 without hashing. Use it when the digest is verified downstream. */
   read(chunk: Digest): Promise<Uint8Array | undefined>
   /**
-   * A batched `read` into `into`. Each chunk is preceded by HEADROOM bytes, which hold its checksum (`checksumBefore`)
-   * and may be overwritten. An entry is undefined if that chunk needs a separate `read`. Never rejects.
+   * Like `read`, but reads several chunks into one buffer. Each chunk is preceded by HEADROOM bytes, which hold its
+   * checksum (`checksumBefore`) and which the caller may overwrite. An entry of the result is undefined if that chunk
+   * needs a separate `read`. Never rejects.
    */
   readMany(chunks: readonly ChunkRef[], into: Buffer): Promise<(Uint8Array | undefined)[]>
 }
 
 /** Stores verified chunks. A write that has resolved is durable. */
 export interface ChunkWriter {
-  /** Stores chunks, idempotently. Their bytes must not change meanwhile. Throws `no-space` if disk or quota is full. */
+  /**
+   * Stores chunks, idempotently. Their bytes must not change until the call settles. Throws `no-space` if the disk is
+   * full or the quota is exceeded.
+   */
   put(...chunks: readonly VerifiedChunk[]): Promise<void>
   /** Like `put`, for chunks that will not be read soon. They may bypass the page cache. */
   putCold(...chunks: readonly VerifiedChunk[]): Promise<void>
@@ -84,8 +91,8 @@ export interface StoreMaintenance {
   /** The store's input to `decideCollection`. */
   state(): Pick<StoreState, 'images' | 'chunks' | 'held'>
   /**
-   * Removes images and chunks: from memory at once, and from disk by the time it resolves. Manifests go first and
-   * chunks last, so a crash leaves no half-removed image, and the next collection removes the rest.
+   * Removes images and chunks: from memory at once, and from disk before the call resolves. Manifests are deleted first
+   * and chunks last, so a crash leaves no half-removed image, only leftovers for the next garbage collection.
    */
   remove(going: Pick<Collection, 'images' | 'chunks'>): Promise<void>
   /** Sets the check that runs before each write, replacing the previous one. */
@@ -97,7 +104,7 @@ export interface StoreMaintenance {
 /** The whole store: chunks in pack files, and everything else in the metadata. */
 export interface ImageStore extends ChunkReader, ChunkWriter, ImageCatalog, StoreMaintenance {}
 
-/** Approves a write of `bytes`, or rejects. Resolves to a callback that is run when the write ends, even in failure. */
+/** Approves a write of `bytes` bytes, or rejects. Resolves to a callback to run once the write succeeds or fails. */
 export type WriteGuard = (bytes: number) => Promise<() => void>
 
 export interface StoreOptions {
@@ -135,7 +142,7 @@ export async function openStore(
       const opened = openManifest(manifest, digest)
       images.set(digest, { digest, manifest: opened, index: openIndex(index, opened), endorsement })
     } catch (error) {
-      // The image counts as absent, so it is fetched again. Its chunks stay until they are collected.
+      // Treat a damaged image as absent, so that it is fetched again. Its chunks stay until they are garbage-collected.
       if (!(error instanceof FleetError)) throw error
       await onDamagedImage?.(digest)
     }

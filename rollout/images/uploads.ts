@@ -30,7 +30,7 @@ export class ImageUpload {
   readonly #index: ChunkRef[] = []
   readonly #missing = new Set<Digest>()
   readonly chunks: number
-  /** Size of the chunks that the store lacked when they were listed. */
+  /** The total size of the chunks that the store lacked when their index entries arrived. */
   missingBytes = 0
 
   constructor(store: UploadStore, chunks: number) {
@@ -140,7 +140,7 @@ interface OpenUpload {
   requests: number
 }
 
-/** The uploads that are under way. They live in memory; after a restart a client starts again. */
+/** The uploads in progress. They are tracked only in memory, so clients must start over after a daemon restart. */
 export class ImageUploads {
   readonly #store: UploadStore
   readonly #idleMs: number

@@ -7,7 +7,10 @@ import { majorityOf } from '../ledger/voter-selection.ts'
 
 // Lets voters mark a job run as lost when its host cannot report the result.
 
-/** The grace period before a run counts as lost. It allows for a daemon restart, which running commands survive. */
+/**
+ * The grace period before a run counts as lost. It gives the host's daemon time to restart, since a restart does not
+ * stop running commands.
+ */
 const GRACE_MS = 30_000
 
 const openRunsOf = (value: LedgerValue): { app: string; job: string; run: JobRun }[] =>
@@ -27,7 +30,7 @@ export function watchRuns(
 ): RunWatch | undefined {
   const runs = openRunsOf(value).map(({ run }) => run)
   if (runs.length === 0) return undefined
-  // Track nothing while this voter cannot reach a majority, because every other host would look gone to it.
+  // Track nothing while this voter cannot reach a majority: to a partitioned voter, every other host looks gone.
   if (value.voters.filter(voter => isReachable(find(voter))).length < majorityOf(value.voters.length)) return new Map()
   return new Map(
     runs.map(({ id, node }) => {
@@ -39,9 +42,9 @@ export function watchRuns(
 }
 
 /**
- * Returns the actions that mark runs as lost. A partitioned or silent host may still be running its job, so the job's
- * timeout must pass first. A pre-deploy run on an unreachable host is marked without that wait, because no second run
- * can start until an operator deploys again.
+ * Returns the actions that mark runs as lost. A partitioned or silent host may still be running its job, so a run is
+ * marked only after the job's timeout. A pre-deploy run on an unreachable host is marked without that wait, because no
+ * second run can start until an operator deploys again.
  */
 export function lostRuns(value: LedgerValue, watch: RunWatch, watched: number, now: Millis): ActionOf<'finish'>[] {
   return openRunsOf(value)

@@ -18,7 +18,7 @@ const MAX_SLEEP_MS = 30_000
 /** The maximum number of unanswered claims to remember. If a forgotten claim commits, its run is reported lost. */
 const MAX_UNANSWERED = 64
 
-/** A run that this host has started. It is persisted before it starts, and kept until the ledger has its result. */
+/** A job run on this host. The record is persisted before the run starts, and kept until the ledger has the result. */
 export interface LocalRun {
   readonly job: string
   readonly due: number
@@ -29,7 +29,10 @@ export type JobInput =
   | { readonly type: 'wake' }
   /** The app's last known ledger state, which may be stale, and this host's state. */
   | { readonly type: 'situation'; readonly app: AppState; readonly host: JobHost }
-  /** The result of a proposal: the quorum's state of the app, even if the action was refused. Null without a quorum. */
+  /**
+   * The result of a proposal. `app` is the app's state according to a quorum, even if the action was refused, or null
+   * if no quorum answered.
+   */
   | { readonly type: 'answered'; readonly action: ActionOf<'claim' | 'finish'>; readonly app: AppState | null }
   | { readonly type: 'ended'; readonly id: number; readonly result: RunResult }
 
@@ -43,7 +46,7 @@ export type JobEffect =
 export interface JobScheduler {
   /** Handles one input and returns the effects to run. `now` is wall-clock time. */
   step(now: Millis, input: JobInput): JobEffect[]
-  /** Whether a run is in progress here, or its result has not reached the ledger. */
+  /** Whether this host has a run that is still in progress or whose result has not reached the ledger. */
   isBusy(): boolean
 }
 
@@ -59,7 +62,8 @@ export interface JobSchedulerInit {
  * Runs the jobs of one app on one host: claim a run -> a quorum confirms the claim -> start -> report the result.
  *
  * A claim's random id is kept only in memory, and discarded when the run starts. So a repeated answer, a restart or a
- * restored disk cannot start a run twice (invariant J1). A claim for this host with an unknown id is reported as lost.
+ * restored disk cannot start a run twice (invariant J1). If the ledger holds a claim for this host with an id that this
+ * process does not know, the run is reported as lost.
  */
 export const createJobScheduler = (init: JobSchedulerInit): JobScheduler => new Scheduler(init)
 

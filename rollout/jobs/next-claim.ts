@@ -12,7 +12,7 @@ import { jobOf, openRunOf } from '../ledger/apps/runs.ts'
 import { activePhase } from '../ledger/stages.ts'
 import type { AppState } from '../ledger/value.ts'
 
-/** How late a job may start. After this, its scheduled time counts as missed. */
+/** How long after its scheduled time a job may still start. Any later, the run counts as missed. */
 export const MAX_LATE_MS = 5 * 60_000
 
 /** A host's ability to run an app's jobs. Timeouts are in milliseconds, and include the time to stop the command. */

@@ -26,8 +26,8 @@ import type { LedgerAction, LedgerValue, PlanLookup } from './value.ts'
 import { isPerApp } from './value.ts'
 
 /**
- * A voter's state for one group's ledger. It must be on disk before any reply that depends on it is sent (Rystsov,
- * arXiv 1802.07000 §2.2).
+ * A voter's state for one group's ledger. The voter must persist this state before sending any reply that depends on it
+ * (Rystsov, arXiv 1802.07000 §2.2).
  */
 export interface VoterState {
   /** The first value of this voter's current epoch. */
@@ -43,7 +43,7 @@ export interface VoterContext {
   readonly self: NodeId
   /** Looks up a plan that this node already stores. */
   readonly plan: (id: Digest) => Statement<Plan> | undefined
-  /** The group's initial voters according to the policy. An install of epoch 1 with other voters is refused. */
+  /** The group's initial voters according to the policy. A request to install epoch 1 with other voters is refused. */
   readonly genesisVoters: (group: string) => readonly NodeId[]
   /**
    * Returns why this node rejects a new plan, or undefined. Each voter checks for itself, since the proposer may have
@@ -67,7 +67,7 @@ export function vote(
   context: VoterContext,
 ): { state: VoterState | null; reply: VoterReply } {
   const first = context.recovered(request.group)
-  // A recovery has superseded this voter's epoch, so it must stop answering for that epoch.
+  // A recovery has superseded this voter's epoch, so stop answering requests for that epoch.
   if (first !== undefined && (state === null || state.first.epoch < first.epoch)) {
     if (first.voters.includes(context.self)) return vote(installedIn(first, null), request, context)
     if (epochOf(request) < first.epoch) return { state, reply: { type: 'moved', first } }
@@ -157,13 +157,16 @@ function accept(
   return { state: { ...state, promised, accepted: ballot, value, plan: plan ?? null }, reply }
 }
 
-/** Whether the proposed value matches this voter's result. Omitted fields are ignored, as fleetd 0.1 lacks some. */
+/**
+ * Whether the proposed value matches the one that this voter computed. Fields missing from the proposal are ignored,
+ * because fleetd 0.1 omits some.
+ */
 export const agreesWith = (own: LedgerValue, proposed: LedgerValue): boolean =>
   Object.entries(proposed).every(([field, value]) => isDeepStrictEqual(own[field as keyof LedgerValue], value))
 
 /**
- * Runs the checks that depend on this node's policy and clock. Voters may disagree on these, so they cannot be in the
- * reducer. They apply only to changes, never to a rewrite of a value that other voters may already have accepted.
+ * Runs the checks that depend on this node's policy and clock. Their results can differ between voters, so they cannot
+ * be in the reducer. Only changes are checked, never a rewrite of a value that other voters may already have accepted.
  */
 function localRejection(
   action: LedgerAction,
@@ -198,7 +201,7 @@ function install(
   first: LedgerValue,
   context: VoterContext,
 ): { state: VoterState | null; reply: VoterReply } {
-  // Already installed. Reinstalling would overwrite later writes with the first value.
+  // The epoch is already installed. Installing it again would reset it to its initial value and lose later writes.
   if (state !== null && state.first.epoch === first.epoch) return { state, reply: { type: 'installed' } }
   if (state !== null && state.first.epoch > first.epoch) return { state, reply: { type: 'moved', first: state.first } }
   if (!first.voters.includes(context.self) || first.successors !== null)

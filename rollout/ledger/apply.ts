@@ -10,8 +10,9 @@ import { isPerApp, type LedgerAction, type LedgerValue, type PlanLookup, type Re
 export { genesis } from './legacy/apply.ts'
 
 /**
- * The ledger's reducer: pure and total. A proposer runs it to compute the next value, and every voter runs it again
- * before accepting, so no voter stores an illegal transition. `plans` must have all of `plansNeeded`.
+ * The ledger's reducer, a pure and total function. A proposer runs it to compute the next value, and every voter runs
+ * it again before accepting, so no voter stores an illegal transition. `plans` must contain every plan that
+ * `plansNeeded` lists.
  */
 export function apply(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerValue | Refusal {
   if (value.successors !== null) return refuse('closed', `epoch ${value.epoch} of this ledger is closed`)
@@ -61,7 +62,10 @@ export function withRules(
   return isComplete ? { ...rest, convert: summaries } : rest
 }
 
-/** Refuses to change a value that requires features which this fleetd lacks. Other unknown fields are preserved. */
+/**
+ * Refuses to change a value whose `requires` lists a feature that this fleetd lacks. Unknown fields alone cause no
+ * refusal, and are preserved.
+ */
 function refuseIfNewer({ requires = [] }: LedgerValue): Refusal | undefined {
   const unknown = requires.filter(name => !(FEATURES as readonly string[]).includes(name))
   if (unknown.length === 0) return undefined
@@ -96,7 +100,7 @@ function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
   return { ...value, successors: value.voters, version: value.version + 1 }
 }
 
-/** The first value of the epoch after a closed one. */
+/** Returns the initial value of the epoch that follows `closed`. */
 export function successor(closed: LedgerValue): LedgerValue {
   if (closed.successors === null)
     throw new RangeError(`epoch ${closed.epoch} of the ledger of ${closed.group} is not closed`)

@@ -14,17 +14,19 @@ export interface Asker {
   readonly isInGroup: boolean
   /** True if the member runs fleetd 0.1, which forwards orders without their signature, and the policy allows this. */
   readonly mayOmitSignature: boolean
-  /** Parses an order and verifies that its signer has authority over this ledger. Returns an error text if not. */
+  /**
+   * Parses an order and verifies that its signer has authority over this ledger. Returns an error message on failure.
+   */
   openOrder(bytes: Uint8Array): Statement<Order> | string
-  /** Whether a node is neither alive nor suspect, so that another may take its roster position. */
+  /** Whether a node is neither alive nor suspect, in which case another node may take its roster position. */
   isAbsent(node: NodeId): boolean
   /** If `node` replaced another host in the roster, returns the entry that writing off `node` would leave vacant. */
   vacatedBy(node: NodeId): NodeId | undefined
 }
 
 /**
- * Returns why a member may not request this action, or undefined if it may. Any member may submit a plan, because every
- * voter verifies it.
+ * Returns why a member may not request this action, or undefined if the request is allowed. Any member may submit a
+ * plan, because every voter verifies the plan.
  */
 export function forbidden(group: string, action: LedgerAction, asker: Asker): string | undefined {
   switch (action.type) {
@@ -115,8 +117,8 @@ export function admit(
     const changesNothing = state !== null && state.first.epoch >= first.epoch
     return changesNothing || isVoter || sender.isKnownVoter || isGenesis(first) ? 'vote' : 'verify'
   }
-  // Reply `not-installed` here instead of leaving it to the acceptor. The epoch could be installed in between, and the
-  // request would then bypass the checks below.
+  // Reply `not-installed` here instead of letting the acceptor do so. Otherwise, if the epoch were installed before the
+  // acceptor ran, the request would bypass the checks below.
   if (state === null || state.first.epoch < request.epoch) return { type: 'not-installed' }
   // Anyone may send a request for an earlier epoch, because it cannot change the acceptor's state.
   if (isVoter || state.first.epoch > request.epoch) return 'vote'
@@ -128,5 +130,7 @@ export function admit(
     : 'vote'
 }
 
-/** Whether this is a ledger's initial value. The acceptor separately checks its voters against the policy. */
+/**
+ * Whether `first` is a ledger's initial value. Its voter list is checked against the policy by the acceptor, not here.
+ */
 const isGenesis = (first: LedgerValue): boolean => isDeepStrictEqual(first, genesis(first.group, first.voters))

@@ -67,7 +67,7 @@ export function changeFor(requests: readonly Waiting[]): Change | null {
 }
 
 const LINGER_MS = { perPermit: 60, most: 1_200 }
-/** A batch counts as full, and stops waiting, once its size reaches this fraction of the permits held. */
+/** A batch is written without further waiting once its size reaches this fraction of the number of permits held. */
 const FULL_SHARE = 1 / 3
 
 /** Counts the held permits per app. Whole-host permits, such as drains, are not counted. */

@@ -12,9 +12,9 @@ export interface BudgetRequest {
 }
 
 /**
- * Refuses a permit that would exceed a budget (K) or the zone cap. Both count permit holders of any
- * generation, plus members that the requester sees as not serving, whether or not the roster names them.
- * Written-off nodes do not count.
+ * Refuses a permit that would exceed a budget (K) or the zone cap. A host counts against both limits if it holds a
+ * permit of any generation or the requester sees it as not serving, even if it is not on the roster. Written-off nodes
+ * do not count.
  */
 export function overBudget(
   value: Pick<Register, 'permits' | 'fenced' | 'overflow'>,
@@ -41,7 +41,7 @@ export function overBudget(
   const zone = zoneIn(plan, node) ?? at
   let beside = 0
   for (const other of down) {
-    // For a node outside the plan, use the zone from its permit or from the requester.
+    // For a node outside the plan, use the zone recorded in its permit or reported by the requester.
     const where = zoneIn(plan, other) ?? zoneNow.get(other)
     if (other !== node && where === zone) beside += 1
   }
@@ -69,9 +69,9 @@ export const budgetAfter = (plan: Plan): Budget => ({
 export function disrupts(state: App, { node, app, apps, kind }: Pick<Permit, 'node'> & Partial<Permit>): boolean {
   const { layer, assignment, incoming } = state
   if (app === layer || !coversHost({ app, apps })) return app === layer
-  // If the rollout is moving a replica to the host, a drain or system update there counts too, since it can outlast the
-  // rollout. A failure of that host does not count: failover cannot replace the host yet, so counting it would block
-  // the rollout.
+  // If the rollout is moving a replica to this host, a drain or system update there counts against the budget, since
+  // either can outlast the rollout. A failure of the host does not count: failover cannot replace the host yet, so
+  // counting the failure would block the rollout.
   const isIncoming =
     (kind === 'drain' || app !== undefined) && isForward(activePhase(state)) && incoming?.includes(node) !== false
   return apps === undefined || (apps.includes(layer) && (assignment?.includes(node) !== false || isIncoming))

@@ -30,8 +30,8 @@ export type CatchUp =
 
 /**
  * Decides whether a restarted voter may vote. Voting is safe once the voters that replied overlap every majority that
- * could have included this voter. With fewer replies, the voter trusts its own disk unless there is evidence of lost
- * state, so that one dead voter cannot keep it from ever voting again.
+ * could have included this voter. With fewer replies, this voter trusts its own disk unless there is evidence of lost
+ * state. Otherwise one dead peer could keep this voter from ever voting again.
  */
 export function catchUp({ self, state, hasForgotten, answers, witnessed, hasWaited }: CatchUpInput): CatchUp {
   const { voters, epoch } = state.first

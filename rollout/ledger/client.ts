@@ -6,11 +6,12 @@ import type { LedgerAction, LedgerValue } from './value.ts'
 
 export interface LedgerClient {
   /**
-   * Proposes one action. A null action is a read that is queued with the proposals. A client makes one write at a time,
-   * because concurrent writes would preempt each other. `signal` also cancels the wait in the queue.
+   * Proposes one action. A null action is a read, which waits in the same queue as proposals. The client makes one
+   * write at a time, because concurrent writes would preempt each other. `signal` also cancels a request that is still
+   * queued.
    */
   propose(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome>
-  /** A quorum read: returns a committed value at least as new as the start of the call. */
+  /** Reads from a quorum. The result is a committed value that includes every write committed before the call. */
   read(signal: AbortSignal): Promise<ProposerOutcome>
 }
 

@@ -7,7 +7,7 @@ import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from './value.ts'
 /** The result of applying a change to a ledger value. */
 export interface Decision {
   readonly value: LedgerValue
-  /** The actions that were not refused, as the voters must apply them. Null if the value stays as it is. */
+  /** The change for the voters to apply: the actions that were not refused. Null if the ledger value is unchanged. */
   readonly applied: Change | null
   /** One entry per action, in order: its refusal, or undefined if it was not refused. */
   readonly refusals: readonly (Refusal | undefined)[]
@@ -18,7 +18,7 @@ export const unchanged = (value: LedgerValue): Decision => ({ value, applied: nu
 export interface DecisionContext {
   readonly plan: PlanLookup
   readonly rules?: GroupRules | undefined
-  /** Whether an action's caller has given up, and may have asked another voter. If so, the action is skipped. */
+  /** Whether an action's caller has given up. Such an action is skipped, as the caller may have asked another voter. */
   readonly isWithdrawn?: ((action: LedgerAction) => boolean) | undefined
 }
 
@@ -48,7 +48,8 @@ export function decide(
 }
 
 /**
- * Returns one outcome per action, or one for a read. Without a `decision`, each is a `no-quorum` failure with `reason`.
+ * Returns one outcome per action, or a single outcome for a read. If `decision` is undefined, every outcome is a
+ * `no-quorum` failure with the given `reason`.
  */
 export function outcomesOf(change: Change | null, decision: Decision | undefined, reason: string): ProposerOutcome[] {
   return (change === null ? [null] : actionsOf(change)).map((_, at) => {

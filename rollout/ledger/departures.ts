@@ -6,8 +6,8 @@ import { activePhase, isOver } from './stages.ts'
 import { awaited } from './stall.ts'
 import type { RolloutState } from './value.ts'
 
-// Keeps departed roster members from blocking a rollout. They are normally skipped. If no host has tried the image yet,
-// another host takes the departed one's place, because skipping a canary would let an untested image through.
+// Keeps departed roster members from blocking a rollout, normally by skipping them. But if no host has tried the image
+// yet, another host takes the departed member's place, because skipping a canary would let an untested image through.
 
 /** The roster entries that the rollout waits for and for which no permit is held. */
 function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
@@ -41,8 +41,8 @@ export function vacantSeat(
   { isGone, canStandIn }: Presence,
 ): NodeId | undefined {
   const held = value.permits.find(({ node }) => node === self.node)
-  // Keep standing in only while the original host is gone. Once that host is back, voters refuse requests for its
-  // roster entry, so a retry after a lost reply would never get this node its permit.
+  // Keep standing in only while the original host is gone. Once that host is back, voters refuse stand-in requests for
+  // its roster entry, so this node could never recover a permit whose grant reply was lost.
   if (held !== undefined) return held.seat !== undefined && isGone(held.seat) ? held.seat : undefined
   if (!isUntested(value, plan)) return undefined
   const waiting = pending(value, plan)

@@ -41,7 +41,10 @@ export const isDenied = (value: Pick<Exclusions, 'denied' | 'overflow'>, image: 
 export const isFenced = (value: Pick<Exclusions, 'fenced' | 'overflow'>, node: NodeId): boolean =>
   value.fenced.includes(node) || hasOverflowed(value, 'fenced', node)
 
-/** Moves the oldest entries of `all`, beyond MAX_LISTED, to `overflow`. That field stays absent until it is needed. */
+/**
+ * Moves the oldest entries of `all` to `overflow`, leaving at most MAX_LISTED. The `overflow` field is not created
+ * until a list exceeds its limit.
+ */
 function spill(value: Exclusions, list: List, all: readonly string[]): Pick<Exclusions, 'overflow'> {
   const dropped = all.slice(0, -MAX_LISTED[list]).filter(id => !hasOverflowed(value, list, id))
   if (dropped.length === 0) return value.overflow === undefined ? {} : { overflow: value.overflow }

@@ -21,8 +21,8 @@ export function fastReject(
   if (action.type !== 'grant' || known === undefined || now - known.at > FRESH_MS) return undefined
   if (action.drain === true || action.reboot !== undefined) return undefined
   const { value } = known
-  // If the cached value lists a permit for this host, ask a quorum. Otherwise the host would use that permit, which may
-  // have been released since.
+  // If the cached value lists a permit for this host, ask a quorum. Answering from the cache would let the host use a
+  // permit that may already have been released.
   if (value.permits.some(({ node }) => node === action.node)) return undefined
   const result = apply(value, action, plans)
   return isRefusal(result) ? { type: 'refused', refusal: result, value } : undefined

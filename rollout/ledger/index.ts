@@ -1,5 +1,5 @@
-// A group's ledger: a CASPaxos register that holds the rollout state and the permits. apply.ts is its reducer,
-// with the rules in apps/, and read.ts its reader. proposer.ts and acceptor.ts are the two Paxos roles.
+// A group's ledger: a CASPaxos register that holds the rollout state and the permits. apply.ts is the reducer, apps/
+// holds the reducer's rules, and read.ts queries a ledger value. proposer.ts and acceptor.ts are the two Paxos roles.
 
 export { agreesWith, installedIn, type VoterContext, type VoterState, vote } from './acceptor.ts'
 export { apply, type GroupRules, genesis, plansNeeded, successor, withRules } from './apply.ts'

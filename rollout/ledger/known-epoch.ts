@@ -1,7 +1,7 @@
 import { eraOf } from '../../protocol/index.ts'
 import type { LedgerValue } from './value.ts'
 
-/** The newest epoch of a ledger that a node knows of, which decides where its requests go. */
+/** Tracks the newest ledger epoch that this node knows of, so that requests go to that epoch's voters. */
 export class KnownEpoch {
   #first: LedgerValue
   #verified: LedgerValue
@@ -13,7 +13,7 @@ export class KnownEpoch {
     this.#verified = genesis
   }
 
-  /** The ledger value of the newest known epoch, possibly unverified. Requests go to its voters first. */
+  /** The ledger value of the newest known epoch, possibly unverified. The voters that it lists are tried first. */
   get first(): LedgerValue {
     return this.#first
   }
@@ -33,7 +33,9 @@ export class KnownEpoch {
     return this.#era.signal
   }
 
-  /** Moves to the epoch of `value`, if that is later. An unverified value may never have been committed. */
+  /**
+   * Moves to the epoch of `value` if that epoch is newer. Pass 'unverified' if `value` might not have been committed.
+   */
   advance(value: LedgerValue, source?: 'unverified'): void {
     if (value.successors !== null) return
     if (source === undefined && value.epoch > this.#verified.epoch) this.#verified = value

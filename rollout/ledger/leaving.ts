@@ -7,9 +7,9 @@ import type { LedgerValue } from './value.ts'
 
 /**
  * Decides a leaving member's next step. `value` is from a quorum read that began after the member stopped accepting
- * offers to become a voter. `offeredIn` is the newest epoch in which it accepted such an offer, or 0.
+ * offers to become a voter. `offeredIn` is the newest epoch in which the member accepted such an offer, or 0.
  *
- * - `hand-off`: propose a set of voters without itself, and read again.
+ * - `hand-off`: propose a set of voters that excludes the member, and read again.
  * - `withdraw`: ask a voter to close the epoch, and read again.
  */
 export function nextLeaveStep(value: LedgerValue, self: NodeId, offeredIn: number): 'hand-off' | 'withdraw' | 'leave' {

@@ -17,7 +17,7 @@ import { isExtended, isForwardableToAll } from './legacy/actions.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
 import { appNames, assignment, holder, placed, planSummaries, schedule, valueSchema, voters } from './value-schema.ts'
 
-/** Orders proposals within one epoch: by round, then by proposer. Round 0 is the value that the epoch was installed with. */
+/** Orders proposals within one epoch: by round, then by proposer. Round 0 is reserved for the epoch's initial value. */
 export interface Ballot {
   readonly round: number
   readonly node: string
@@ -46,7 +46,7 @@ export type VoterRequest =
       /** The plan that the change needs. Sent only after the voter replies `need-plan`. */
       readonly plan: Statement<Plan> | null
     }
-  /** Opens an epoch at a voter, with its first value. */
+  /** Installs an epoch on a voter. `first` is the epoch's initial value. */
   | { readonly type: 'install'; readonly group: string; readonly first: LedgerValue }
 
 export type VoterReply =
@@ -71,7 +71,7 @@ export type VoterReply =
   /** The reducer refuses the action or computes a different value. */
   | { readonly type: 'illegal'; readonly reason: string }
 
-/** The result of a proposal or read. A voter also returns it to the host on whose behalf it proposed. */
+/** The result of a proposal or read. Also the reply that a voter sends after proposing on a host's behalf. */
 export type ProposerOutcome =
   | { readonly type: 'committed'; readonly value: LedgerValue }
   | { readonly type: 'refused'; readonly refusal: Refusal; readonly value: LedgerValue }

@@ -33,7 +33,7 @@ export type PhaseResult =
 export interface Phase {
   readonly voters: readonly NodeId[]
   readonly request: VoterRequest
-  /** Records a reply. Returns undefined until the replies call for an action. */
+  /** Records a voter's reply. Returns the phase's result, or undefined if more replies are needed. */
   onReply(from: NodeId, reply: VoterReply): PhaseResult | undefined
 }
 

@@ -5,8 +5,8 @@ const PHASE_TIMEOUT_MS = 2_000
 /** How long a phase that asks only a majority waits before it asks the other voters too. */
 const THRIFTY_TIMEOUT_MS = 500
 /**
- * Exponential backoff with jitter, to separate duelling proposers. It starts at the voters' measured response time,
- * because the competing proposer needs that long to finish its round.
+ * Exponential backoff with jitter, to separate duelling proposers. The first delay is based on the voters' measured
+ * response time, because the competing proposer needs that long to finish its round.
  */
 const BACKOFF_MS = { first: 10, last: 1_000 }
 const MAX_ROUNDS = 24
@@ -22,7 +22,7 @@ export class ProposerTimer {
     return this.#deadline
   }
 
-  /** Starts a round. Returns false if MAX_ROUNDS is used up. */
+  /** Starts a round. Returns false if MAX_ROUNDS rounds have already been tried. */
   startRound(now: Millis): boolean {
     if (this.#rounds >= MAX_ROUNDS) return false
     this.#rounds += 1

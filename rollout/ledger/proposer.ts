@@ -20,14 +20,19 @@ export interface ProposerInit {
   readonly self: NodeId
   /** The first value of the newest known epoch, which names its voters. Initially the genesis value. */
   readonly first: LedgerValue
-  /** `first` comes from an unverified report. Its voters are queried, but it is never installed at a voter. */
+  /**
+   * Whether `first` comes from an unverified report. If so, the proposer queries the voters that `first` lists, but
+   * never installs that value on a voter.
+   */
   readonly isUnverified?: boolean
   /**
    * Whether this node may write in an epoch with these voters. If not, the proposer can read, but fails if a write is
    * needed.
    */
   readonly mayWrite?: (voters: readonly NodeId[]) => boolean
-  /** The highest round seen so far in that epoch; 0 when none. A good guess saves a round trip. */
+  /**
+   * The highest ballot round seen in the epoch of `first`, or 0. Only a hint: a stale value costs an extra round trip.
+   */
   readonly round: number
   /** The change to propose, or null for a read. */
   readonly action: Change | null
@@ -59,7 +64,9 @@ export type ProposerEffect =
       readonly round: number
     }
 
-/** The maximum number of read attempts during concurrent writes. After that, the reader rewrites the newest value. */
+/**
+ * How many times a read is tried while concurrent writes interfere, before falling back to rewriting the newest value.
+ */
 const READ_TRIES = 6
 
 /** The proposer's state within one epoch. */
@@ -78,8 +85,8 @@ interface State {
   readonly timer: ProposerTimer
   epoch: Epoch
   /**
-   * The first value of the next epoch, if installing that epoch timed out. Its voters may be gone because the ledger
-   * has already moved on to a later epoch.
+   * The first value of the next epoch, set if installing that epoch timed out. The timeout may mean that the ledger has
+   * already moved on to a later epoch with other voters.
    */
   unopened?: LedgerValue
   /** The current phase. Undefined during a backoff, and after the proposer has finished. */
@@ -104,14 +111,15 @@ export interface Proposer {
  * The CASPaxos proposer (arXiv 1802.07000 §2.2) for one proposal or read: prepare, apply the action to the value with
  * the highest ballot, then accept.
  *
- * It first reads without a ballot. If a majority reports the same accepted ballot, that value is committed and no newer
- * one was when the read began, since any two majorities share a voter. That is enough for a read or a refusal. A read
- * that keeps meeting concurrent writes falls back to rewriting the newest value.
+ * The proposer first reads without a ballot. If a majority reports the same accepted ballot, that ballot's value is
+ * committed. No newer value was committed before the read began, since any two majorities share a voter. This is enough
+ * to answer a read or refuse an action. A read that keeps colliding with writes falls back to rewriting the newest
+ * value.
  *
  * Each accept also prepares the next ballot (§2.2.1), so a node that is the only writer needs one phase for a write.
  *
  * A closed value (one that names successors) is rewritten and installed at a majority of the successors, and the
- * proposal continues in their epoch. `committed` always means accepted by a majority of the value's epoch.
+ * proposal continues in their epoch. `committed` always means accepted by a majority of the value's voters.
  */
 export function createProposer(init: ProposerInit): Proposer {
   const prepared = init.prepared?.value.epoch === init.first.epoch ? init.prepared : undefined

@@ -6,9 +6,9 @@ import { generationsOf } from './legacy/history.ts'
 import { isOver } from './stages.ts'
 import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, type PlanLookup } from './value.ts'
 
-// The read API for ledger values, used everywhere outside the reducer. Values of fleetd 0.1 and 0.2 are converted to
-// the per-app format, using their plans. If the plans are missing, images, phases and histories are still correct, but
-// the set of hosts that a target applies to is not.
+// The read API for ledger values, used everywhere outside the reducer. A value written by fleetd 0.1 or 0.2 is
+// converted to the per-app format, using the plans that it refers to. Without those plans, the result still has correct
+// images, phases and histories, but not the correct set of hosts for each target.
 
 const NO_PLANS: PlanLookup = () => undefined
 const converted = new WeakMap<LedgerValue, AppLedger>()
@@ -62,7 +62,10 @@ export function newestRollout(value: LedgerValue, plans: PlanLookup = NO_PLANS):
   return { ...stateOf(ledger, ''), generation, permits, progressAt, phase, reason: operatorReason(recovery) }
 }
 
-/** Returns the active rollout that blocks a new plan for `layer`. Unless `perApp`, a rollout of any layer blocks it. */
+/**
+ * Returns the active rollout that blocks a new plan for `layer`. With `perApp`, only a rollout of the same layer
+ * counts; otherwise any rollout does.
+ */
 export const rolloutBefore = (value: LedgerValue, layer: string, perApp: boolean, plans: PlanLookup): App | undefined =>
   appsOf(value, plans).find(app => !isOver(settled(app).phase) && (app.layer === layer || !perApp))
 
@@ -82,7 +85,7 @@ export const targetsOf = (value: LedgerValue): Record<string, Digest> =>
 export const layerOf = (value: LedgerValue, generation: number): string | undefined =>
   appsOf(value).find(({ history }) => history.some(past => past.generation === generation))?.layer
 
-/** The phase that a plan is in or ended in. Undefined if the ledger does not remember it. */
+/** Returns the current or final phase of a plan's rollout, or undefined if the plan is not in the ledger's history. */
 export function phaseOfPlan(value: LedgerValue, id: Digest): App['phase'] | undefined {
   for (const { history, phase } of appsOf(value)) {
     const entry = history.find(({ plan }) => plan === id)
@@ -91,7 +94,7 @@ export function phaseOfPlan(value: LedgerValue, id: Digest): App['phase'] | unde
   return undefined
 }
 
-/** Returns the ids of the plans that the ledger refers to, which hosts may need in order to act on it. */
+/** Returns the ids of the plans that a ledger value refers to. Hosts may need those plans to act on the value. */
 export function plansIn(value: LedgerValue): Digest[] {
   if (!isPerApp(value)) return generationsOf(value).map(({ plan }) => plan)
   const targets = value.apps.flatMap(({ target, before }) => [target, before]).filter(target => target !== null)

@@ -5,7 +5,8 @@ import type { ActionOf, LedgerValue, Refusal } from './value.ts'
 // Readmits a written-off node. Any member could replay a signed write-off or readmission, so old orders are refused.
 
 /**
- * The maximum number of recorded readmissions. Once the list is full, orders older than all its entries are refused.
+ * The maximum number of readmissions that the ledger records. Once the list is full, a readmit order is refused if it
+ * is older than every entry.
  */
 export const MAX_READMITTED = 32
 

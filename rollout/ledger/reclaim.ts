@@ -19,7 +19,7 @@ export function trackAbsences(
   now: number,
 ): Absences {
   const reachable = new Set(members.filter(isReachable).map(({ id }) => id))
-  // Track nothing while this voter cannot reach a majority, because every other host would look gone to it.
+  // Track nothing while this voter cannot reach a majority: to a partitioned voter, every other host looks gone.
   if (voters.filter(voter => reachable.has(voter)).length < majorityOf(voters.length)) return new Map()
   const gone = [
     ...members.filter(member => member.group === group && member.status === 'failed').map(({ id }) => id),

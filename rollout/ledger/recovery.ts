@@ -37,11 +37,11 @@ const ERA_CHOICES = 10_000
 export const RECOVERY_CHANCES = ERA_CHOICES * 100_000
 
 /**
- * The first value of a recovered ledger. It depends only on the signed statement, so every voter of every version
- * computes the same value. Do not add to or reword its `reason`.
+ * Returns the first value of a recovered ledger. The value depends only on the signed statement, and voters of every
+ * version must compute it identically, so do not change the `reason` text.
  *
- * The lost voters' last grants may be unknown, so every member that might be out of service starts with a permit.
- * Nothing new is granted until enough of those are released to get under the budget.
+ * The lost voters' last grants may be unknown, so every member that might be out of service starts with a permit. No
+ * new permit is granted until enough of those permits are released to get under the budget.
  */
 export function recovered(recovery: Recovery): LedgerValue {
   const { group, epoch, voters, members, version, generation, nextToken, targets, denied, fenced, at, reason } =
@@ -65,8 +65,8 @@ export function recovered(recovery: Recovery): LedgerValue {
 }
 
 /**
- * Encodes the apps as base64 for a recovery's JSON draft. Their rollouts are ended and their histories trimmed to fit.
- * Their targets may be out of date, so hosts keep their current images until the next plan.
+ * Encodes the apps as base64 for a recovery's JSON draft, after ending their rollouts and trimming their histories to
+ * the size limit. The apps' targets may be out of date, so hosts keep their current images until the next plan.
  */
 function packApps({ apps, removed, readmitted }: AppLedger, generation: number, now: Millis): string {
   const ended = apps.map(app => {
@@ -106,7 +106,7 @@ export function draftRecovery(
   base: LedgerValue,
   found: Pick<Recovery, 'voters' | 'lost' | 'members'> & { planned: number; now: Millis; chance: number },
 ): Recovery {
-  // Skip the next era, to avoid colliding with a recovery from fleetd 0.1, which always picks it.
+  // Advance by at least two eras, to avoid colliding with a recovery by fleetd 0.1, which always advances by one.
   const eras = 2 + (found.chance % ERA_CHOICES)
   const lost = found.lost.length === 0 ? [NO_NODE] : [...found.lost]
   const generation = Math.max(base.generation, found.planned) + SAFETY_GAP.generations
@@ -155,8 +155,8 @@ export function findRecoveryDefect(
 }
 
 /**
- * Whether a recovery omits the apps' placement, as one from an older fleetctl does. Every host would then run every
- * app.
+ * Whether a recovery omits the apps' placement, as recoveries from an older fleetctl do. Applying such a recovery would
+ * make every host run every app.
  */
 export const dropsPlacement = (first: LedgerValue, known: LedgerValue): boolean =>
   !isPerApp(first) && appsOf(known).some(({ placement }) => placement !== null)

@@ -2,7 +2,7 @@ import type { Millis } from '../../protocol/index.ts'
 import { refuse } from './refusal.ts'
 import type { LedgerAction, Progress, Refusal } from './value.ts'
 
-// Replay protection for orders. The daemon that submits a signed pause, resume or promote must not be able to reuse it.
+// Replay protection: a daemon that submits a signed pause, resume or promote order must not be able to reuse the order.
 
 /** The maximum number of orders recorded per generation. At the limit, an order older than all of them is refused. */
 export const MAX_ORDERS = 64
@@ -20,7 +20,7 @@ export function refuseIfUsed({ orders = [] }: Progress, action: LedgerAction): R
     : undefined
 }
 
-/** Records an action's order as used, so that it cannot be replayed. Starting a new generation clears the list. */
+/** Adds an action's order to the list of used orders, to prevent replays. Starting a new generation clears the list. */
 export function withOrderUsed<T extends Progress>(result: T, action: LedgerAction): T {
   if (action.type === 'start') return result.orders === undefined ? result : { ...result, orders: [] }
   const signedAt = signedAtOf(action)

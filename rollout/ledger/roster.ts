@@ -2,7 +2,9 @@ import type { NodeId, Plan } from '../../protocol/index.ts'
 
 const positions = new WeakMap<Plan['roster'], ReadonlyMap<NodeId, number>>()
 
-/** Returns a node's position in a plan's roster, or -1. It caches an index, so it is fast for thousands of hosts. */
+/**
+ * Returns a node's position in a plan's roster, or -1. Positions are cached, as a roster can have thousands of hosts.
+ */
 export function rosterIndex({ roster }: Pick<Plan, 'roster'>, node: NodeId): number {
   let known = positions.get(roster)
   if (known === undefined) {

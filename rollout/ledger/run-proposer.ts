@@ -19,11 +19,14 @@ export const CANCELLED = 'the ledger request timed out or was cancelled before a
 /** The services that a node provides to its proposer. */
 export interface ProposerHost {
   readonly self: NodeId
-  /** The newest known epoch, whose voters get the requests. The proposer advances it when it finds a later one. */
+  /** The newest known epoch, whose voters get the requests. Updated when the proposer discovers a later epoch. */
   readonly epoch: KnownEpoch
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   readonly rules?: GroupRules | undefined
-  /** Sends one request to a voter. It must reject if the voter is unreachable, and must apply its own timeout. */
+  /**
+   * Sends one request to a voter. The implementation must apply its own timeout, and reject if the voter is
+   * unreachable.
+   */
   readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
   /** Called once for each phase. */
   readonly onRound?: (type: VoterRequest['type']) => void

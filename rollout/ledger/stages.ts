@@ -50,8 +50,8 @@ export function countSettled({ ok, failed }: Pick<RolloutState, 'ok' | 'failed'>
 }
 
 /**
- * Whether a canary or `maxFailed` nodes have failed. From then on the generation can only roll back; if it cannot, no
- * further node is updated.
+ * Whether a canary has failed, or at least `maxFailed` nodes have. From then on, the rollout can only roll back. If
+ * rollback is impossible, no more nodes are updated.
  */
 export function hasFailed({ failed }: RolloutState, plan: Plan): boolean {
   for (let index = 0; index < plan.canary; index++) if (hasBit(failed, index)) return true
@@ -66,7 +66,7 @@ export const cannotRollBack = ({ reversible, version }: Plan): string =>
   reversible ? 'there is no previous image to roll back to' : `${version} is marked irreversible`
 
 /**
- * Returns the roster indexes of drained nodes. A drain can last weeks, so the rollout skips them and they catch up
+ * Returns the roster indexes of drained nodes. A drain can last weeks, so the rollout skips these nodes, which catch up
  * later (see `isBehind`).
  */
 function drained({ permits }: RolloutState, plan: Plan): ReadonlySet<number> {
@@ -87,7 +87,7 @@ export function isBehind(value: RolloutState, plan: Plan, index: number): boolea
   return value.phase === 'done' && !hasBit(value.ok, index) && !hasBit(value.failed, index) && !hasFailed(value, plan)
 }
 
-/** How long the current stage soaks now that it is complete, in milliseconds. Undefined while it is not complete. */
+/** Returns the current stage's soak time in milliseconds, or undefined if the stage is not complete yet. */
 export function soakAfterStage(value: RolloutState, plan: Plan): number | undefined {
   const end = stageEnd(value, plan)
   // Drained nodes are not skipped in the canary stage or before any node is updated: the image is still untested.

@@ -23,7 +23,10 @@ export function stalled(value: RolloutState, plan: Plan, now: Millis): string | 
   return `nothing has moved for ${long}`
 }
 
-/** Whether the rollout paused itself for lack of progress. Hosts may still update, which ends this kind of pause. */
+/**
+ * Whether the rollout paused itself for lack of progress. Hosts may still update during such a pause, and an update
+ * resumes the rollout.
+ */
 export const isPausedByStall = ({ phase, reason, hasOwnBudget }: AppState): boolean =>
   hasOwnBudget && phase === 'paused' && reason.code === 'stalled'
 

@@ -11,9 +11,7 @@ export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | '
 /** Whether a permit is for a drain or reboot. A layer may neither use nor release such a permit. */
 export const isHostPermit = ({ kind }: Pick<Permit, 'kind'>): boolean => kind === 'reboot' || kind === 'drain'
 
-/**
- * Whether a permit or permit request takes down the whole host. Its holder can have no other permit at the same time.
- */
+/** Whether a permit or permit request takes down the whole host. A host with such a permit can hold no other. */
 export const coversHost = ({ app, apps }: Pick<Permit, 'app' | 'apps'>): boolean =>
   app === undefined || apps !== undefined
 
@@ -24,21 +22,21 @@ export const coversHost = ({ app, apps }: Pick<Permit, 'app' | 'apps'>): boolean
 export const coversApps = ({ app, apps }: Pick<Permit, 'app' | 'apps'>, needed: readonly string[]): boolean =>
   needed.every(each => each === app || (apps?.includes(each) ?? app === undefined))
 
-/** A host's right to be down. It never expires, because a holder that vanished must still count against the budget. */
+/** A host's right to be down. Permits never expire, because a vanished holder must still count against the budget. */
 export interface Permit {
   /** A fencing token: increasing, and never reused within a ledger. */
   readonly token: number
   readonly node: NodeId
-  /** The holder's name, for display after it has dropped out of the member list. */
+  /** The holder's name, kept for display in case the holder drops out of the member list. */
   readonly name?: string | undefined
   readonly zone: string
   readonly kind: PermitKind
   readonly generation: number
   /** The proposer's wall clock at the grant. For display only. */
   readonly since: Millis
-  /** For a `reboot`: the client on the host that holds the permit. Only that client may release it. */
+  /** For a `reboot` permit: which client on the host holds it. Only that client may release the permit. */
   readonly holder?: string | undefined
-  /** The roster entry that the node stands in for, if not its own. */
+  /** The roster entry of the host that this node stands in for, if any. */
   readonly seat?: NodeId | undefined
   /** The app that the holder is updating. */
   readonly app?: string | undefined
@@ -53,17 +51,20 @@ export interface Register {
   readonly group: string
   /** Incremented by every transition. Used to tell which of two gossiped values is newer. */
   readonly version: number
-  /** Numbers the set of voters. Each epoch is a separate register that starts from the last value of the one before. */
+  /**
+   * The sequence number of the voter set. Each epoch is a separate register that starts from the previous epoch's last
+   * value.
+   */
   readonly epoch: number
   readonly voters: readonly NodeId[]
-  /** Set when this epoch is closed: the voters of epoch + 1. A closed value is final in its epoch. */
+  /** The voters of the next epoch, or null while this epoch is open. Once set, this epoch's value cannot change. */
   readonly successors: readonly NodeId[] | null
-  /** The newest plan of any app, and its generation; 0 before the first. */
+  /** The generation and id of the newest plan of any app; 0 and null before the first plan. */
   readonly generation: number
   readonly plan: Digest | null
   readonly nextToken: number
   readonly permits: readonly Permit[]
-  /** Images that failed here; not activated again without `force`. */
+  /** Images that failed in this group. They are not activated again without `force`. */
   readonly denied: readonly Digest[]
   /** Written-off nodes, which get no permit unless they are readmitted. */
   readonly fenced: readonly NodeId[]
@@ -85,7 +86,10 @@ export interface Progress {
   readonly generation: number
   readonly plan: Digest | null
   readonly phase: RolloutPhase
-  /** The plan has `coordination: local`: its nodes get no permits here, and the next plan does not wait for them. */
+  /**
+   * Whether the plan has `coordination: local`. If so, its nodes take no permits from the group's ledger, and the next
+   * plan does not wait for those nodes.
+   */
   readonly local: boolean
   /** The phase that `resume` restores. Null unless the rollout is paused. */
   readonly resumeTo: 'canary' | 'rolling' | 'soaking' | 'reversing' | null
@@ -170,8 +174,8 @@ export interface Terms {
   readonly reversible: boolean
   readonly isRestart: boolean
   /**
-   * The expiry of a local plan, or null. It still applies after the rollout has ended, because a local rollout can
-   * count as done before any host has updated.
+   * When a local plan expires; null for other plans. The expiry still applies after the rollout has ended, because a
+   * local rollout can count as done before any host has updated.
    */
   readonly expires: Millis | null
 }
@@ -180,9 +184,11 @@ export interface Terms {
 export interface Hold {
   readonly cause: 'aborted' | 'recovered' | 'plan-unknown'
   readonly generation: number
-  /** The selectors of the plans that ended after the hold began. The hosts that they select are no longer held. */
+  /** The selectors of the plans that ended after the hold began. The hold no longer applies to hosts that match one. */
   readonly lifted: readonly Selector[]
-  /** Irreversible images of aborted rollouts. A host that runs one stays on it until a later plan updates the host. */
+  /**
+   * Irreversible images of aborted rollouts. A host keeps running such an image until a later plan updates the host.
+   */
   readonly irreversible: readonly Digest[]
 }
 
@@ -198,31 +204,37 @@ export interface Target {
   readonly hold: Hold | null
 }
 
-/** How many hosts of an app may be down outside its rollouts: in all, and in one zone. */
+/** How many hosts of an app may be down between rollouts, in total and per zone. */
 export interface Budget {
   readonly hosts: number
   readonly perZone: number | null
 }
 
-/** An app or a configured layer, with its newest rollout. The phase is `idle` once that rollout is archived. */
+/**
+ * An app, or a layer declared in fleetd.yaml, with its newest rollout. The phase is `idle` once that rollout is
+ * archived.
+ */
 export interface App extends Progress {
   readonly layer: string
   /** The image that hosts should run between rollouts. Null until a rollout has completed. */
   readonly target: Target | null
   readonly budget: Budget
   readonly placement: Placement | null
-  /** The hosts that run the app, if its placement has `replicas`. While a replica moves, both its hosts are listed. */
+  /**
+   * The hosts that run the app, if its placement sets `replicas`. While a replica moves, both the old and the new host
+   * are listed.
+   */
   readonly assignment: readonly NodeId[] | null
   /**
-   * The hosts to which the current plan assigns replicas. Empty if the plan keeps the placement, and null if its
-   * placement sets no `replicas`.
+   * The hosts to which the current plan assigns replicas. Empty if the plan does not change the placement, and null if
+   * the new placement does not set `replicas`.
    */
   readonly incoming: readonly NodeId[] | null
-  /** The app's placement before it was undeployed, so that a rollback does not start it on every host. */
+  /** The app's placement before an undeploy. Kept so that rolling back does not start the app on every host. */
   readonly undeployedFrom: Pick<App, 'placement' | 'assignment'> | null
   readonly reason: Reason
   readonly terms: Terms | null
-  /** The target from before the current rollout. A rollback restores it. */
+  /** The app's target before the current rollout started, which a rollback restores. */
   readonly before: Target | null
   /** Whether the rollout failed with no previous image to roll back to, so that hosts stop the app. */
   readonly stopped: boolean
@@ -230,10 +242,11 @@ export interface App extends Progress {
   readonly lost?: readonly number[] | undefined
   /** Whether the rollout stalled at some point and then resumed without an operator. */
   readonly hasStalled?: boolean | undefined
-  /** The app's scheduled jobs and pre-deploy command. Each is listed from its first run on. */
+  /** The app's scheduled jobs and pre-deploy command. A job is added to the list when it first runs. */
   readonly jobs?: readonly Job[] | undefined
   /**
-   * Runs scheduled up to this time are refused, since the voters lost before a recovery may already have granted them.
+   * Set by a recovery. Job runs scheduled up to this time are refused, because the lost voters may already have granted
+   * them.
    */
   readonly jobsAfter?: number | undefined
   /** The app's recent generations, oldest first. */

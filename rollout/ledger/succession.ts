@@ -10,8 +10,8 @@ import {
 import { genesis } from './apply.ts'
 import type { LedgerValue } from './value.ts'
 
-// The fleet's founder is the sole initial voter of every ledger that has not started yet, so it can choose a successor
-// by itself. One handover statement names that successor for all such ledgers.
+// The fleet's founder is the only initial voter of every ledger that has not started yet, and so needs no other votes
+// to choose its successor. One handover statement names that successor for all such ledgers.
 
 export type Handovers = readonly Statement<Handover>[]
 
@@ -28,7 +28,10 @@ function onlyGenesisVoter(authority: Authority, group: string): NodeId | undefin
 export const firstVoter = (authority: Authority, chain: Handovers): NodeId | undefined =>
   chain.at(-1)?.body.heir ?? onlyGenesisVoter(authority, '*')
 
-/** The handover id that each member reports for one position in the chain. Null if it has none or did not answer. */
+/**
+ * The handover id that each member reports for one position in the chain. Null if the member has no handover at that
+ * position or did not answer.
+ */
 type Witnesses = ReadonlyMap<NodeId, Digest | null>
 
 /**

@@ -21,7 +21,7 @@ import { MAX_READMITTED } from './readmit.ts'
 import { MAX_ORDERS } from './replay.ts'
 import type { LedgerValue, PermitKind } from './value.ts'
 
-// Schemas for ledger values. They keep unknown fields from newer fleetd versions, and so does the reducer.
+// Schemas for ledger values. Like the reducer, they preserve unknown fields written by newer fleetd versions.
 
 const { counter: count, digest, label, nodeId: node, reason: text, time } = fields
 // Copy into a plain Uint8Array: decoding yields a Buffer, which is not deeply equal to the reducer's output.
@@ -91,7 +91,7 @@ const register = {
   progressAt: time,
 }
 
-/** The fields of a rollout's progress. The defaults decode old values that have no wave or soak fields. */
+/** The fields of a rollout's progress. The defaults are for old values, which have no wave or soak fields. */
 const progress = {
   generation: count,
   plan: digest.nullable(),

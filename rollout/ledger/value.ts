@@ -17,7 +17,7 @@ export interface UnavailableMember {
   readonly apps?: readonly string[] | undefined
 }
 
-/** The value of a group's CASPaxos register. Read the state of its apps through read.ts, which takes either format. */
+/** The value of a group's CASPaxos register. To read an app's state, use read.ts, which handles both formats. */
 export type LedgerValue = AppLedger | LegacyValue
 
 export const isPerApp = (value: LedgerValue): value is AppLedger => 'format' in value && value.format === 3
@@ -26,9 +26,9 @@ export type PlanLookup = (id: Digest) => Statement<Plan> | undefined
 
 /** Proof for a voter that an operator ordered the action. fleetd 0.1 sends neither field. */
 interface Signed {
-  /** The ORDER envelope. The reducer ignores it: see authorize.ts. */
+  /** The signed ORDER envelope, which is verified in authorize.ts and ignored by the reducer. */
   readonly order?: Uint8Array | undefined
-  /** When the order was signed, which identifies it. */
+  /** When the order was signed. This timestamp also serves as the order's id. */
   readonly signedAt?: Millis | undefined
 }
 
@@ -62,11 +62,14 @@ interface ForLayer {
 type Purpose =
   /** The node takes its turn in a rollout. fleetd 0.1 sets `renew` to reinstall a tainted slot between rollouts. */
   | (ForLayer & Seated & { readonly renew?: true | undefined })
-  /** The node converges to the target of this layer, or reinstalls its image. It need not be in the plan. */
+  /** The node converges to the named layer's target, or reinstalls the layer. The node need not be in the plan. */
   | (ForLayer & { readonly converge: string })
   /** The named client wants to reboot the host. Granted only between rollouts. */
   | { readonly reboot: string }
-  /** An operator drains the host indefinitely, in any phase. `renew`: the drain began before a ledger recovery. */
+  /**
+   * An operator drains the host indefinitely, in any rollout phase. `renew` is set if the drain began before a ledger
+   * recovery.
+   */
   | { readonly drain: true; readonly renew?: true | undefined }
 
 type KeyOfAny<T> = T extends unknown ? keyof T : never
@@ -83,7 +86,7 @@ type PermitRequest = OneOf<Purpose> & {
   readonly unavailable: readonly UnavailableMember[]
   /** For a drain, a reboot or a new system: the apps that go down with the host. */
   readonly apps?: readonly string[] | undefined
-  /** Set by the proposing voter: how many hosts of the group the policy allows to hold permits. */
+  /** The policy's limit on how many hosts of the group may hold permits. Set by the proposing voter. */
   readonly cap?: number | undefined
   readonly now: Millis
 }
@@ -110,8 +113,9 @@ export type LedgerAction =
     }
   | PermitRequest
   /**
-   * The node is back in service. `ok`: it runs the permit's target image. `rolledback`: the new image was not healthy
-   * in time, and the node flipped back. `skipped`: it has no result, since it never went down or was cut off.
+   * The node is back in service. `ok`: the node runs the permit's target image. `rolledback`: the new image was not
+   * healthy in time, and the node flipped back. `skipped`: there is no result, because the node either lost its network
+   * or never went down.
    */
   | {
       readonly type: 'release'
@@ -146,15 +150,15 @@ export type LedgerAction =
   /** Proposed by voters to stop waiting for roster members that are gone. A member that returns catches up later. */
   | { readonly type: 'skip'; readonly nodes: readonly NodeId[]; readonly generation: number; readonly now: Millis }
   /**
-   * Frees the permits of a host that has been gone for the policy's `reclaimAfter`. Voters propose it. `tokens` must
-   * match the host's permits exactly, so that a delayed proposal cannot take a newer permit.
+   * Proposed by voters to free the permits of a host that has been gone for the policy's `reclaimAfter`. `tokens` must
+   * match the host's permits exactly, so that a delayed proposal cannot free a newer permit.
    */
   | { readonly type: 'reclaim'; readonly node: NodeId; readonly tokens: readonly number[]; readonly now: Millis }
-  /** Ends the soak. Voters propose it once `soakUntil` has passed. */
+  /** Proposed by voters to end the soak once `soakUntil` has passed. */
   | { readonly type: 'soaked'; readonly generation?: number | undefined; readonly now: Millis }
-  /** Pauses a rollout that missed its progress deadline. Voters propose it. */
+  /** Proposed by voters to pause a rollout that missed its progress deadline. */
   | { readonly type: 'stall'; readonly generation?: number | undefined; readonly reason: string; readonly now: Millis }
-  /** Moves an app's replicas. Voters propose it. It is refused unless `placement` and `from` are still current. */
+  /** Proposed by voters to move an app's replicas. Refused unless `placement` and `from` are still current. */
   | {
       readonly type: 'assign'
       readonly app: string
@@ -162,9 +166,9 @@ export type LedgerAction =
       readonly from: readonly NodeId[]
       readonly to: readonly NodeId[]
     }
-  /** The node will run a job. Refused if that run was claimed before, or another is in progress. */
+  /** The node claims a job run. Refused if that run was already claimed, or another run of the job is in progress. */
   | (OfRun & Seated & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })
-  /** Records the end of a job run. The run's host proposes it, or a voter if that host is gone. */
+  /** Records the end of a job run. Proposed by the run's host, or by a voter if that host is gone. */
   | (OfRun & RunResult & { readonly type: 'finish' })
   /** Operator commands. */
   | ({ readonly type: 'pause' } & OperatorCommand)

@@ -19,7 +19,7 @@ export interface VoterCandidate {
 export interface Electorate {
   readonly group: string
   readonly voters: readonly NodeId[]
-  /** The members of all groups. A voter that is not listed is unreachable. */
+  /** The members of all groups. A voter missing from this list counts as unreachable. */
   readonly candidates: readonly VoterCandidate[]
   /** Whether the node has left, is leaving, or was written off or revoked. */
   readonly isGone: (node: NodeId) => boolean
@@ -30,7 +30,10 @@ export interface Electorate {
 }
 
 const TARGET_VOTERS = 5
-/** A group with at least this many members uses no voters from other groups, so that it works during a partition. */
+/**
+ * A group with at least this many members uses no voters from other groups, so that its ledger keeps working when the
+ * group is cut off from the rest of the fleet.
+ */
 const MIN_OWN_VOTERS = 3
 /** The factor by which `replaceAfterMs` is multiplied when one more failed voter would cost the ledger its majority. */
 const URGENT_FACTOR = 1 / 4
@@ -53,10 +56,10 @@ function countUpTo<T>(limit: number, items: readonly T[], passes: (item: T) => b
 }
 
 /**
- * Returns the voters that a group should change to now, or undefined. The set grows 1 -> 3 -> 5 as eligible members
- * appear, and shrinks as they go. A voter that is gone is dropped at once, and an unreachable one after a delay that
- * lets it reboot. A change needs a majority of the current voters. It reduces fault tolerance only in order to replace
- * voters from other groups with the group's own members.
+ * Returns a group's new voter set, or undefined if no change is due. The set grows 1 -> 3 -> 5 as eligible members
+ * join, and shrinks as they leave. A voter that is gone is dropped at once, but one that is only unreachable gets time
+ * to reboot. A change needs a majority of the current voters, and may reduce fault tolerance only to replace voters
+ * from other groups with the group's own members.
  */
 export function nextVoters(electorate: Electorate): readonly NodeId[] | undefined {
   const { voters, isGone, absentMs, replaceAfterMs } = electorate

@@ -11,12 +11,14 @@ export interface VoterStore {
 }
 
 /**
- * A daemon's voter for all groups: the acceptor plus persistence. It replies only once its state is on disk. After a
- * failed write it stops answering for that group until restarted, since it could forget what it promised.
+ * A daemon's voter for all groups: the acceptor plus persistence. The voter replies only once its state is on disk. If
+ * writing a group's state fails, a promise could be lost, so the voter stops answering for that group until restarted.
  */
 export interface Voter {
   answer(request: VoterRequest): Promise<VoterReply>
-  /** The voter's stored state; null if it never voted for this group. Throws `corrupt`. */
+  /**
+   * Returns the stored state, or null if this node never voted for the group. Throws `corrupt` if the state is damaged.
+   */
   recall(group: string): Promise<VoterState | null>
   /** Applies `change` to the voter's state and persists the result. Serialized with the group's requests. */
   update(group: string, change: (state: VoterState | null) => VoterState | null): Promise<void>
@@ -97,8 +99,8 @@ export function encodeState(state: VoterState): Uint8Array {
 }
 
 /**
- * Decodes the output of `encodeState`. Any other input rejects with `corrupt`, since a voter must not guess its state.
- * Awaits `pause` before parsing each large part.
+ * Decodes the output of `encodeState`. Rejects with `corrupt` on any other input, since a voter must not guess its
+ * state. Awaits `pause` before parsing each large part.
  */
 export async function decodeState(
   bytes: Uint8Array,

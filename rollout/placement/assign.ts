@@ -38,9 +38,9 @@ export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly Repli
   assigned.filter(host => mayStay(host, pinned)).length >= replicas
 
 /**
- * Chooses the hosts that should run an app, given the current assignment. It minimizes moves, spreads replicas over
- * zones, and prefers hosts with few apps. A replica that must move keeps its old host until the other replicas serve,
- * or for as long as no other host can take it. A `pinned` replica has data, and stays while its host matches the
+ * Chooses the hosts that should run an app, given the current assignment. Minimizes moves, spreads replicas over zones,
+ * and prefers hosts with few apps. A replica that must move stays on its old host until another host can take it and
+ * the other replicas are serving. A `pinned` replica has local data, so it stays as long as its host matches the
  * placement. A host that lacks memory or is at the layer limit gets no new replica, and its existing replica is moved.
  */
 export function assignReplicas(
@@ -56,7 +56,8 @@ export function assignReplicas(
   const compare = comparing(perZone)
   const fillFrom = (pool: readonly ReplicaHost[]): void => {
     if (chosen.length >= replicas) return
-    // Sort each zone once: a pick never reorders hosts within a zone, so only each zone's best host need be compared.
+    // Sort each zone's hosts once. Picking a host never reorders the rest of its zone, so each pick only has to compare
+    // the best host of each zone.
     const zones = byZone(pool.filter(host => host.matches && !isChosen.has(host)).sort((a, b) => compare(b, a)))
     while (chosen.length < replicas && zones.size > 0) {
       const best = [...zones.values()].map(left => left.at(-1)!).reduce((a, b) => (compare(a, b) <= 0 ? a : b))

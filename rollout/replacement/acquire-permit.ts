@@ -10,13 +10,14 @@ import { isEmpty, reasonToGiveUp } from './system.ts'
 import { type Move, nextMove, type ReplacementTarget } from './target.ts'
 import type { HostCondition, ReplaceIntent } from './types.ts'
 
-// The steps before a permit is held. Nothing is disrupted yet, so any of them can be dropped if the target changes.
+// The steps that a node takes before it holds a permit. They disrupt nothing, so any step can be abandoned if the
+// target changes.
 
 /**
- * Delays that stagger permit requests. Nodes that can expect a free permit ask in roster order, `apart` ms after each
- * other. Nodes behind them wait `each` ms per queue position. Nodes far behind wait at least `OUT_OF_TURN_MS`, and
- * together send one request per `OUT_OF_TURN_SPACING_MS`. A wait restarts when the queue advances, so requests arrive
- * no faster than the voters handle them.
+ * Delays that stagger permit requests. Nodes that can expect a free permit ask in roster order, at intervals of `apart`
+ * ms. Nodes further back in the queue wait `each` ms per position. Nodes far back wait at least `OUT_OF_TURN_MS`, and
+ * together send one request per `OUT_OF_TURN_SPACING_MS`. A node's wait restarts when the queue advances, so requests
+ * arrive no faster than the voters handle them.
  */
 const STAGGER_MS = { jitter: 30, apart: 20, each: 300 }
 /** How many nodes at the front of the queue request a permit immediately, if the voters cannot batch requests. */
@@ -32,7 +33,7 @@ const MAX_HEAD_START_MS = 60_000
 /** How often a first install rechecks the layers that its image requires. */
 const RECHECK_MS = 5_000
 
-// Calls `nextMove` with only the fields it needs. This runs on every ledger update, and spreading the state is slow.
+// Passes `nextMove` only the fields it needs, because spreading the whole state on every ledger update is slow.
 export const moveOf = (
   { node, seat, host, removable, current, newestPlan, plans, mark, consent, health, dateOf }: ReplacementState,
   now: Millis,
@@ -237,7 +238,7 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     setStatus(m, 'waiting', wanted.waitingFor)
     return
   }
-  // Do not retry while the rollout is paused: that would end the pause that this host's own failures caused.
+  // Do not retry while the rollout is paused. A retry would end a pause caused by this host's own failures.
   const isPaused = m.ledger?.phase === 'paused'
   if (
     m.setback?.plan === wanted.plan &&

@@ -4,9 +4,9 @@ import { missedDeadline } from './cut-off.ts'
 import type { Crashes, ReplacementState } from './state.ts'
 import type { Exit, ReplaceIntent } from './types.ts'
 
-// Detects a crash loop and fails the update early, so that the host is not down until the deadline. The program may be
-// waiting for a dependency, so it gets a grace period unless its command cannot be run at all. As at the deadline, the
-// image is blamed only after checking that the host has not lost its network (invariant I12).
+// Detects a crash loop and fails the update early, instead of leaving the host down until the deadline. The program may
+// be waiting for a dependency, so it gets a grace period unless its command cannot be run at all. As with a missed
+// deadline, the image is blamed only after checking that the host has not lost its network (invariant I12).
 
 /** If the program runs for this long before it exits, the count of consecutive exits is reset. */
 const SETTLED_MS = 10_000
@@ -16,9 +16,10 @@ const PATIENCE = { minMs: 10_000, share: 1 / 12 }
 
 export function onExit(m: ReplacementState, now: Millis, exit: Exit): void {
   const { stage } = m
-  // Count only exits after an update: a revert or reinstall cannot roll back, and `not-started` is the host's fault.
+  // Count only exits that follow an update, since a revert or reinstall cannot be rolled back. Ignore `not-started`,
+  // which is the host's fault.
   if (stage.at !== 'verifying' || stage.intent.kind !== 'replace' || exit.cause === 'not-started') return
-  // Skip system layers. Network outages during their boot are not counted, so crashes caused by such an outage would
+  // Skip system layers. Network outages are not counted while a system boots, so crashes caused by such an outage would
   // wrongly be blamed on the image.
   if (m.system !== null) return
   const elapsed = now - stage.flippedAt
@@ -41,7 +42,10 @@ function failureOf(exit: Exit, crashes: Crashes, elapsed: number, { deadline }: 
   return `${count} exits in ${Math.round(elapsed / 1000)} s: ${exit.reason}`
 }
 
-/** Whether an `at-once` rollout still has hosts to start. A program that needs a quorum may keep exiting until then. */
+/**
+ * Whether some hosts of an `at-once` rollout have yet to start. Until they do, a program that needs a quorum may keep
+ * exiting.
+ */
 function awaitsOtherHosts({ ledger, plan }: ReplacementState, intent: ReplaceIntent): boolean {
   if (ledger?.plan !== intent.plan || plan?.body.strategy !== 'at-once') return false
   const holders = new Set(ledger.permits.map(({ node }) => node))

@@ -6,11 +6,11 @@ import { outagesCountFrom, timesTried } from './system.ts'
 import type { ReleaseIntent, ReplaceIntent } from './types.ts'
 
 // Keeps a network outage from being blamed on the image (invariant I12). A partitioned host cannot have its health
-// confirmed, and its checks may need the network, so it rolls back and retries without recording a failure.
+// confirmed, and its checks may need the network, so the host rolls back and retries without recording a failure.
 //
-// The image itself may break the network, so reconnecting right after a rollback counts as a strike. After repeated
-// strikes the host's update fails, but the image is not denied, since a bad link looks the same. For an operating
-// system, each attempt costs two reboots, so one strike is enough.
+// But the image itself may have broken the network, so reconnecting right after a rollback counts as a strike against
+// the image. After repeated strikes the host's update fails. The image is still not denied, since a flaky link has the
+// same symptoms. An operating system update fails after one strike, because each attempt costs two reboots.
 
 /** Reconnecting this soon after a rollback is a strike against the image. It can take a minute to reach peers again. */
 export const PROMPT_RETURN_MS = 90_000
@@ -38,7 +38,7 @@ export function missedDeadline(
   const cause = isUnconfirmed
     ? `the host's checks pass, but its peers did not confirm its health ${within}`
     : `the host was cut off from its peers, and not healthy ${within} (${detail})`
-  // For a system layer, do not mention a retry: that is decided only after the rollback.
+  // For a system layer, do not mention a retry, because whether to retry is decided only after the rollback.
   if (m.system !== null) return { reason: cause, wasCutOff: true }
   const next = isLastAttempt(intent)
     ? `this was attempt ${MAX_STRIKES + 1}, and the host reconnected after each rollback; the image is not denied for future rollouts`

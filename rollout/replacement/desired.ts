@@ -56,8 +56,9 @@ const REMEDY = 'start a rollout to update this host'
 const selects = (host: HostLabels, select: Selector | null): boolean => select !== null && host.matches(select) === true
 
 /**
- * Decides whether a layer should switch images, stop, or stay as it is. The ledger value decides this for every member,
- * even one that joined late or missed rollouts. A roster only sets the order within a rollout: see target.ts.
+ * Decides whether a layer should switch images, stop, or stay as it is. Every member derives the answer from the ledger
+ * value, even a member that joined late or missed rollouts. A roster only sets the order within a rollout: see
+ * target.ts.
  */
 export function desiredImage(given: DesiredInput): Desired {
   const input = { ...given, value: settled(given.value) }
@@ -79,7 +80,7 @@ export function desiredImage(given: DesiredInput): Desired {
 
 function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan | undefined): Desired | undefined {
   if (value.isRemoved) return { type: 'stop', cause: 'undeployed', reason: 'the app was undeployed' }
-  // Check the whole history, since a host that missed the end of an earlier failed rollout still runs its image.
+  // Check the whole history: a host that missed the end of an earlier failed rollout still runs that rollout's image.
   const wasStopped = ({ image, end }: HistoryEntry): boolean =>
     image === current &&
     ['host-failed', 'hosts-lost', 'pre-deploy-failed', 'no-host'].includes((end ?? value).reason.code)
@@ -121,8 +122,8 @@ function duringRollout({ now, value, host, current, failing }: DesiredInput, pla
 }
 
 /**
- * Returns the host to its original operating system if it runs the layer's first image and that rollout was rolled
- * back. The layer has no target in that case, so the rolled-back plan authorizes the move.
+ * Moves the host back to its original operating system if the host runs the layer's first image and that image was
+ * rolled back. The layer has no target in that case, so the rolled-back plan authorizes the move.
  */
 function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | undefined {
   const past = value.history.findLast(({ image }) => image === current)
@@ -197,8 +198,8 @@ export const isLeftOut = ({ scopes }: Target, host: HostLabels): boolean =>
   scopes.length > 0 && scopes.every(({ select }) => select !== null && !selects(host, select))
 
 /**
- * Returns the image that marks a host's position on a plan's upgrade path. This is normally its current image. If that
- * image's rollout never completed, no lineage lists it, so the image before it is used instead.
+ * Returns the image that marks a host's position on a plan's upgrade path, normally the host's current image. An image
+ * whose rollout never completed is in no plan's lineage, so its predecessor is returned instead.
  */
 export function positionOf({ value, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
   if (lineage.some(({ image }) => image === current)) return current

@@ -53,7 +53,10 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
   flip(m, intent, millis(asked + PERMIT_READ_VALID_MS))
 }
 
-/** Undrains before the permit is released. Undraining may restart the service, so it must count against the budget. */
+/**
+ * Undrains before releasing the permit, because undraining may restart the service, and that downtime must count
+ * against the budget.
+ */
 export function returnToService(m: ReplacementState, intent: ReplaceIntent, reason: string): void {
   m.failures = 0
   m.stage = { at: 'undraining', intent, reason, again: null }
@@ -61,7 +64,10 @@ export function returnToService(m: ReplacementState, intent: ReplaceIntent, reas
   setStatus(m, m.surges ? 'reverting' : 'draining', `${m.surges ? 'staying in' : 'returning to'} service: ${reason}`)
 }
 
-/** Returns why the replacement must be cancelled, if so. A permit can outlive its rollout, window or plan. */
+/**
+ * Returns why the replacement must be cancelled, or undefined. The rollout or maintenance window may have ended, or the
+ * plan expired, since the permit was granted.
+ */
 function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent, value: AppState): string | undefined {
   if (intent.converges === true) return reasonNotToConverge(m, now, intent, value)
   if (value.plan !== intent.plan)
@@ -97,7 +103,9 @@ function reasonNotToConverge(
   return move.wanted.open ? undefined : move.wanted.waitingFor
 }
 
-/** Finishes a system switch after its reboot. It needs no quorum, since the new system may have broken the network. */
+/**
+ * Finishes a system switch after the reboot. Does not wait for a quorum, as the new system may have broken the network.
+ */
 export function resumeFlip(m: ReplacementState, intent: ReplaceIntent, resumedAt: Millis): void {
   m.stage = { at: 'flipping', intent, before: m.health, again: null, resumedAt }
   m.effects.push({ type: 'flip', image: intent.to, actBy: null })

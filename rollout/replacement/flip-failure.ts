@@ -37,7 +37,9 @@ export function onUndrainFailed(m: ReplacementState, now: Millis, reason: string
   )
 }
 
-/** Releases the permit of a system that cannot roll back, since the plan that repairs it will need a permit. */
+/**
+ * Releases the permit when a system layer cannot roll back, since a later plan will need a permit to repair the host.
+ */
 function stayAsItIs(m: ReplacementState, intent: ReplaceIntent, why: string): void {
   const { inconclusiveAt, ...rest } = intent
   const isUnproven = intent.failure === null || inconclusiveAt !== undefined

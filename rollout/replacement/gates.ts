@@ -34,7 +34,8 @@ export function consentGate(
   { id }: Statement<Plan>,
   mayMigrate = false,
 ): Gate | undefined {
-  // An empty slot needs no consent, unless it may run a pre-deploy migration, which affects other hosts.
+  // Installing into an empty slot needs no consent, unless the install may run a pre-deploy migration, which affects
+  // other hosts.
   if (consent === null || (current === null && !mayMigrate) || hasConsent(consent, id, now)) return undefined
   return gate(`the host's group is protected: waiting for an operator's consent (${consent.ask})`)
 }
@@ -49,11 +50,16 @@ export function windowGate({ windows }: Plan, now: Millis): Gate | undefined {
 
 export const PRE_DEPLOY_GATE = gate('waiting for the pre-deploy command')
 
-/** Waits for the pre-deploy command. Checked last, so that the command runs only when a host can update right after. */
+/**
+ * Makes a node wait for the pre-deploy command. This gate is checked last, so that the command runs only once a host is
+ * otherwise ready to update.
+ */
 export const preDeployGate = (value: AppState, plan: Plan): Gate | undefined =>
   isForward(activePhase(value)) && awaitsPreDeploy(value, plan) ? PRE_DEPLOY_GATE : undefined
 
-/** Makes a node wait during a soak or an earlier stage. A failing node does not wait for its stage. */
+/**
+ * Makes a node wait until the soak ends and the rollout reaches its stage. A failing node need not wait for its stage.
+ */
 export function stageGate(value: AppState, plan: Plan, index: number, failing: boolean): Gate | undefined {
   if (value.phase === 'soaking')
     return gate(`${describePhase(value, plan)}, until ${new Date(value.soakUntil).toISOString()}`)
@@ -72,7 +78,8 @@ export function noPermitFree(
   budget: number,
 ): string | undefined {
   const zones = plan?.zones ?? null
-  // A permit granted just before the daemon was killed is still this node's. Asking again returns the same one.
+  // A permit granted just before the daemon was killed still belongs to this node, and a new request returns that
+  // permit.
   const own = value.permits.find(permit => permit.node === node)
   if (own?.kind === 'reboot') return `waiting for the host to reboot under permit ${own.token}`
   if (own?.kind === 'drain')

@@ -28,7 +28,7 @@ export function onHealth(m: ReplacementState, now: Millis, state: Health, reason
   else reportIfUnhealthy(m, now)
 }
 
-/** Reports a node that became unhealthy after its update in the current generation. The ledger counts it as failed. */
+/** Reports this node to the ledger as failed if it became unhealthy after its update in the current generation. */
 export function reportIfUnhealthy(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'idle' || m.ledger === null || m.plan === undefined) return
   if (m.health.state !== 'failing' || m.current !== m.plan.body.image) return
@@ -37,10 +37,11 @@ export function reportIfUnhealthy(m: ReplacementState, now: Millis): void {
   if (index < 0 || !hasBit(m.ledger.ok, index) || hasBit(m.ledger.failed, index)) return
   // Do not blame the image if the node is down for a drain, a reboot or the convergence of another layer.
   if (m.ledger.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')) return
-  // Do not blame the image for a network outage either. After one, the program gets the plan's deadline to recover.
+  // Do not blame the image for a network outage either. After an outage, give the program as long as the plan's
+  // `deadline` to recover.
   const wasCutOff = m.cutOffAt !== null && now - m.cutOffAt < m.plan.body.deadline
   const report = { type: 'unwell', generation: m.ledger.generation, reason: m.health.reason } as const
   if (!wasCutOff) m.effects.push(report)
-  // A device may stay offline for months, so roll it back now without blaming the image.
+  // A device on a local ledger may stay offline for months, so roll back now without blaming the image.
   else if (isLocalLedger(m.value)) m.effects.push({ ...report, inconclusive: true })
 }

@@ -58,7 +58,9 @@ export interface ReplacementInit {
   readonly layer: string
   /** The layer is the host itself, and is replaced by launching a new host first. */
   readonly surges?: boolean
-  /** The layer runs releases, and is emptied when its app is not wanted on this host. */
+  /**
+   * Whether the layer is an app (it runs releases). Such a layer is emptied when the app is not wanted on this host.
+   */
   readonly removable?: boolean
   /** Whether a built-in fallback runs when the layer is emptied, as the packaged fleetd does for the agent layer. */
   readonly hasFallback?: boolean
@@ -70,7 +72,9 @@ export interface ReplacementInit {
   readonly intent: Intent | null
   /** The current slot's taint at start. */
   readonly mark?: Mark | null
-  /** Converts a step's `now` to wall-clock time, for expiry and maintenance windows. Needed if the clocks differ. */
+  /**
+   * Converts a step's `now` to wall-clock time, for expiry and maintenance windows. Omit if `now` is wall-clock time.
+   */
   readonly dateOf?: (now: Millis) => Millis
   readonly random: Random
 }
@@ -101,9 +105,9 @@ export interface Replacement {
  * -> healthy for `minHealthy` and confirmed by peers -> release `ok`
  *
  * If the image is not healthy by the deadline, or its program keeps exiting, the layer flips back under the same permit
- * and releases `rolledback`.
- * The node goes down only under a permit that the ledger holds, and the intent stays on disk for exactly as long as it
- * may be down. Once a release is proposed, the permit is never used again (`ReleaseIntent`).
+ * and releases it as `rolledback`.
+ * The node goes down only under a permit that the ledger holds, and the intent stays on disk for exactly as long as the
+ * node may be down. Once its release is proposed, a permit is never used again (`ReleaseIntent`).
  *
  * A surging layer launches the new host first and drains last (see surge.ts):
  *

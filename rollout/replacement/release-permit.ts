@@ -6,7 +6,7 @@ import { becomeIdle, noteSetback, type ReplacementState, save, setStatus } from 
 import { attemptsAfter } from './system.ts'
 import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 
-// Releases the permit: persist the release intent, propose it, then clear the intent.
+// Releases a permit in three steps: persist a release intent, propose the release to the ledger, and clear the intent.
 
 function intentToRelease(held: ReplaceIntent | Permit, outcome: Outcome, reason: string): ReleaseIntent {
   const intent: ReleaseIntent = { act: 'release', token: held.token, outcome, reason }
@@ -31,8 +31,8 @@ export function release(m: ReplacementState, held: ReplaceIntent | Permit, resul
 }
 
 /**
- * Releases the permit of a host that leaves the fleet, so that it stops counting against the budget. If the host
- * returns, it converges from whichever image it had reached. A surge continues, since its new host may be starting.
+ * Releases the permit of a host that is leaving the fleet, to free budget. If the host returns, it converges from
+ * whichever image it had reached. A surge is not interrupted, since the new host may already be starting.
  */
 export function leave(m: ReplacementState): void {
   m.isLeaving = true
@@ -48,7 +48,7 @@ export function leave(m: ReplacementState): void {
   )
 }
 
-/** For a surging layer: whether the new host has taken over, so that this one never returns to service. */
+/** For a surging layer: whether the new host has taken over, in which case this host never returns to service. */
 const hasTakenOver = (outcome: Outcome): boolean => outcome === 'ok' || outcome === 'passed'
 
 export function proposeRelease(m: ReplacementState, intent: ReleaseIntent): void {

@@ -10,7 +10,7 @@ export function onRemovalRead(m: ReplacementState, now: Millis, asked: Millis, v
   const move = value && moveOf(m, now, recordRead(m, value))
   if (move?.type !== 'remove') {
     reconcile(m, now)
-    // Schedule a retry. This does nothing if `reconcile` has just found that the app need no longer stop.
+    // Schedule a retry. The call does nothing if `reconcile` has just found that the app should keep running after all.
     return onRemoveFailed(m, now, 'no ledger quorum has confirmed that the app should stop')
   }
   m.stage = { ...m.stage, stops: true, again: null }

@@ -50,7 +50,7 @@ function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerV
 }
 
 function carryOn(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
-  // Repeat the revert even if the node is back on the previous image, since it may still be out of service.
+  // Repeat the revert even if the previous image is current again, since the node may still be out of service.
   if (intent.failure !== null) return revert(m, intent, intent.failure)
   const report = reportOn(m, intent)
   if (report?.state === 'failed')

@@ -51,9 +51,7 @@ interface Setback {
 /** Tracks consecutive early exits of the new program (see crash-loop.ts). */
 export interface Crashes {
   readonly count: number
-  /**
-   * Milliseconds after the flip spent waiting for other hosts. They do not count toward the crash-loop grace period.
-   */
+  /** Time spent waiting for other hosts since the flip, in milliseconds. Excluded from the crash-loop grace period. */
   readonly excusedFor: number
   /** The failure to report if the pending connectivity check finds that the host is online. */
   readonly failure?: string
@@ -100,7 +98,7 @@ export type Stage =
     }
   | { readonly at: 'committing'; readonly intent: ReplaceIntent; readonly again: Millis | null }
   | { readonly at: 'reverting'; readonly intent: ReplaceIntent; readonly again: Millis | null }
-  /** On the previous image, whether reverted or never flipped. The permit is released once the node is healthy. */
+  /** The node is on the previous image, because it reverted or never flipped. It releases the permit once healthy. */
   | {
       readonly at: 'recovering'
       readonly intent: ReplaceIntent
@@ -117,7 +115,10 @@ export type Stage =
       readonly reason: string
       readonly again: Millis | null
     }
-  /** The new host is healthy and confirmed. The old host confirms its permit (read sent at `since`), then drains. */
+  /**
+   * The new host is healthy and confirmed by peers. The old host checks its permit with a quorum read, sent at `since`,
+   * and then drains.
+   */
   | {
       readonly at: 'handing-over'
       readonly intent: ReplaceIntent
@@ -132,9 +133,9 @@ export type Stage =
   | { readonly at: 'resuming'; readonly intent: Intent; readonly again: Millis | null }
   /** The node already runs the plan's image but is unhealthy. It has until `again` to recover, as after a flip. */
   | { readonly at: 'awaiting-health'; readonly plan: Digest; readonly again: Millis | null }
-  /** The app must stop on this host. `stops` is set once a quorum read, sent at `since`, has confirmed that. */
+  /** The app must stop on this host. `stops` is set once a quorum read, sent at `since`, has confirmed the removal. */
   | { readonly at: 'removing'; readonly since: Millis; readonly stops: boolean; readonly again: Millis | null }
-  /** An empty slot serves nothing, so it installs the group's image without a permit. */
+  /** Installing the group's image into an empty slot. No permit is needed, because an empty slot serves nothing. */
   | { readonly at: 'installing'; readonly image: Digest; readonly again: Millis | null; readonly flips?: true }
 
 /**
@@ -173,7 +174,7 @@ export interface ReplacementState {
   /** The current image of each of the host's other layers. */
   beside: Readonly<Record<string, Digest | null>>
   health: { state: Health; reason: string }
-  /** An intent that is being persisted, which blocks all other steps. `again`: when to retry a failed write. */
+  /** An intent that is being persisted. All other steps wait for this write. `again`: when to retry a failed write. */
   saving: { intent: Intent; again: Millis | null } | null
   /** The token of the most recently released permit. A late reply to an earlier request may still carry it. */
   givenBack: number | null
@@ -204,8 +205,8 @@ export function setLedger(m: ReplacementState, value: LedgerValue): AppState {
 }
 
 /**
- * Caches the result of a quorum read and returns the app's state in it. The cache is left unchanged if it is newer, or
- * if the host has switched between its local ledger and the group's since the permit was granted.
+ * Caches the result of a quorum read, and returns the app's state from that result. Keeps the old cached value if that
+ * is newer, or if the host has switched between its local ledger and the group's since the permit was granted.
  */
 export function recordRead(m: ReplacementState, read: LedgerValue): AppState {
   const known = m.value ?? read
@@ -257,8 +258,8 @@ export const holdsNothing = (at: Stage['at']): boolean =>
   at === 'removing'
 
 /**
- * Whether the layer neither holds a permit nor is about to request one, so that a late grant can be released. A fetch,
- * a ready hook, a closed window or a backoff can last for hours, and must not use up the budget meanwhile.
+ * Whether the layer neither holds a permit nor is about to request one. If so, a permit that is granted late can be
+ * released, instead of using up budget during a fetch, ready hook, closed window or backoff, which can last for hours.
  */
 export function needsNoPermit({ stage, isLeaving, setback }: ReplacementState): boolean {
   if (stage.at === 'installing') return isLeaving || stage.flips !== true

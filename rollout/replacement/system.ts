@@ -15,8 +15,8 @@ interface Seen {
 }
 
 /**
- * Returns a new system's health. It passes only if every app that was healthy before the update passes too. An app that
- * has since been removed is null in `apps`, and is ignored.
+ * Returns a new system's health, which is passing only if every app that was healthy before the update is passing too.
+ * An app that has since been removed is null in `apps`, and is ignored.
  */
 export function systemHealth(own: Seen, apps: Readonly<Record<string, Seen | null>>, intent: Intent | null): Seen {
   if (own.health !== 'passing' || intent?.act !== 'replace') return own

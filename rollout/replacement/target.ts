@@ -29,7 +29,7 @@ export interface ReplacementTarget {
   /** Whether the image is a required intermediate step (a barrier) on the way to the plan's image. */
   readonly passing: boolean
   readonly kind: 'replace' | 'revert' | 'renew'
-  /** The change happens outside the current plan's roster, so its permit is of kind `renew`. */
+  /** Whether the node changes its image outside the current plan's roster. Such a change uses a `renew` permit. */
   readonly converges: boolean
   /** The layer fails its checks, so the node skips the permit queue. */
   readonly failing: boolean
@@ -40,11 +40,13 @@ export interface ReplacementTarget {
   readonly deadline: number
   /** The last known ledger value would allow a permit. */
   readonly open: boolean
-  /** The node is waiting only for the pre-deploy command, so it may run the command itself. */
+  /**
+   * Whether the node is waiting only for the pre-deploy command. If so, this node may be the one to run the command.
+   */
   readonly awaitsPreDeploy: boolean
   /**
-   * Nodes request permits in roster order, to avoid contention. `before` counts the nodes ahead of this one, and
-   * `behind` how many more permits must be freed before it gets one.
+   * Nodes request permits in roster order, to avoid contention. `before` is the number of nodes ahead of this node.
+   * `behind` is the number of permits that must still be freed before this node's turn.
    */
   readonly before: number
   readonly behind: number
@@ -63,11 +65,14 @@ export type Move =
   | { readonly type: 'replace'; readonly wanted: ReplacementTarget }
 
 export interface TargetInput extends DesiredInput {
-  /** The node's roster entry: itself, or the host that it replaces or stands in for. */
+  /** The id under which the roster lists this node: its own, or that of the host that it replaces or stands in for. */
   readonly seat: NodeId
-  /** Whether the layer runs app releases and so may be emptied. False for layers in the host's configuration. */
+  /** Whether the layer runs app releases and so may be emptied. False for layers declared in fleetd.yaml. */
   readonly removable: boolean
-  /** The group's newest plan. A reinstall uses its timings if the layer's own plans are no longer known. */
+  /**
+   * The group's newest plan. A reinstall falls back to this plan's timings if the layer's own plans are no longer
+   * known.
+   */
   readonly newestPlan?: Statement<Plan> | undefined
   readonly mark: Mark | null
   readonly consent: Consent | null
@@ -142,7 +147,8 @@ function idleReason({ value, plan }: Situation, desired: Desired): string {
 }
 
 /**
- * Whether the roster keeps this node from converging: its plan is still running, or the node failed under that plan.
+ * Whether the node must not converge because it is on the roster of a plan that is still running or that failed on this
+ * node.
  */
 function isBoundByRoster({ seat, value, plan }: Situation, move: Extract<Desired, { type: 'move' }>): boolean {
   const index = plan?.body.roster.indexOf(seat) ?? -1
@@ -164,7 +170,8 @@ function rosterStep(situation: InRollout): Move | undefined {
 }
 
 /**
- * Explains a recorded failure. The ledger tracks roster entries, so either this node or its stand-in may have failed.
+ * Explains a failure that the ledger recorded for this node's roster entry. The host that failed may have been this
+ * node or a stand-in.
  */
 function failedBefore({ value, plan: { body } }: InRollout, index: number): Move {
   const generation = `generation ${value.generation}`
@@ -211,8 +218,8 @@ function converge(situation: Situation, { plan, kind, image }: Extract<Desired, 
 }
 
 /**
- * In a legacy ledger, makes this layer wait for another layer's rollout. A paused rollout always blocks it. A rollback
- * blocks it unless this layer is failing.
+ * In a legacy ledger, makes this layer wait while another layer's rollout is paused or rolling back. If this layer is
+ * failing, it does not wait for a rollback.
  */
 const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | undefined =>
   blockedBy === undefined || (blockedBy.phase === 'reversing' && failing)

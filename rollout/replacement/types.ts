@@ -3,8 +3,8 @@ import type { LedgerValue, Permit, PermitKind, PlanLookup, Refusal } from '../le
 import type { HostLabels } from '../placement/index.ts'
 
 /**
- * A write-ahead record of what the node is about to do. A daemon that is killed during a replacement reads it on
- * restart and continues under the same permit.
+ * A write-ahead record of what the node is about to do. If the daemon is killed during a replacement, it reads this
+ * record on restart and continues under the same permit.
  */
 export type Intent = ReplaceIntent | ReleaseIntent
 
@@ -16,24 +16,29 @@ export interface ReplaceIntent {
   readonly from: Digest | null
   readonly to: Digest
   /**
-   * How long `to` must stay healthy, and the deadline after the flip, in milliseconds. Copied from the permit's plan,
-   * because another plan may start before verification ends.
+   * How long the new image must stay healthy, and the deadline counted from the flip, both in milliseconds. Copied from
+   * the permit's plan, because another plan may start before verification ends.
    */
   readonly minHealthy: number
   readonly deadline: number
   /** Set once the new image has failed. From then on the layer reverts to `from`. */
   readonly failure: string | null
-  /** The time of the rollback. Set with `failure` if the host was offline, so that the image could not be judged. */
+  /** The time of the rollback. Set along with `failure` if the result is inconclusive because the host was offline. */
   readonly inconclusiveAt?: Millis
-  /** Set with `failure` if the image may not be the cause. The host's update fails, but the image is not denied. */
+  /**
+   * Set along with `failure` if the image might not be at fault. The host's update fails, but the image is not denied.
+   */
   readonly unproven?: true
   /** The number of earlier attempts in which the image seemed to break the host's network (see cut-off.ts). */
   readonly strikes?: number
-  /** The change happens outside a plan's roster. Regardless of `kind`, the ledger's permit is of kind `renew`. */
+  /**
+   * Set if the node changes its image outside a plan's roster. The ledger then holds a `renew` permit, whatever this
+   * intent's `kind` is.
+   */
   readonly converges?: true
   /** Set if `to` is a required intermediate image (a barrier). The next step needs a new permit. */
   readonly passing?: true
-  /** `to` is irreversible: the node stays on it even if it fails. */
+  /** Set if the new image (`to`) is irreversible, so the node does not roll back even if the update fails. */
   readonly oneWay?: true
   /** Only the run settings change, and `to` is the current image. A rollback restores the old settings. */
   readonly reconfigures?: true
@@ -45,7 +50,10 @@ export interface ReplaceIntent {
 export interface SystemInit {
   /** Whether the layer can roll back to the host's original operating system. */
   readonly isRestorable: boolean
-  /** The boot loader tries a new system once. Until the `commit` effect, any reset returns to the old one. */
+  /**
+   * Whether the boot loader gives a new system a single trial boot. If so, any reset before the `commit` effect boots
+   * the old system again.
+   */
   readonly hasTrial: boolean
   /** The host has booted a system that is not committed. */
   readonly isOnTrial: boolean
@@ -54,7 +62,10 @@ export interface SystemInit {
   readonly attempts: Attempts | null
 }
 
-/** A host's health and connectivity before a system update. The new system must match them to count as healthy. */
+/**
+ * A host's health and connectivity before a system update: the baseline that the new system must meet to count as
+ * healthy.
+ */
 export interface HostCondition {
   /** The other layers that passed their checks. */
   readonly healthy: readonly string[]
@@ -78,7 +89,7 @@ export interface Attempts {
 
 /** The parts of an image's manifest that constrain a replacement. */
 export interface Conditions {
-  /** The images that the host's other layers must run before this one is activated. */
+  /** The images that the host's other layers must run before this image is activated. */
   readonly requires: Readonly<Record<string, Digest>>
   readonly reversible: boolean
 }
@@ -94,21 +105,21 @@ export interface ReleaseIntent {
   readonly reason: string
   /** The plan and image that the node failed to converge to. Kept here because the ledger does not record them. */
   readonly failedToFollow?: { readonly plan: Digest; readonly image: Digest }
-  /** Set if the host was offline, so that the image could not be judged. The outcome is then `skipped`. */
+  /** Set if the attempt says nothing about the image because the host was offline. The outcome is then `skipped`. */
   readonly inconclusive?: { readonly plan: Digest; readonly at: Millis; readonly strikes: number }
   readonly unproven?: true
-  /** The layer must be emptied before the permit is released, so that its fallback runs again. */
+  /** Set if the layer must be emptied before the permit is released, so that the built-in fallback runs again. */
   readonly fallsBack?: true
   /** The updated count of boot attempts. It is persisted before this intent, and kept after the intent is deleted. */
   readonly attempts?: Attempts
 }
 
-/** The current slot's taint: the reason why it must be reinstalled. */
+/** The current slot's taint, which says why the slot must be reinstalled. */
 export interface Mark {
   readonly reason: string
   /** An operator set the taint, which also counts as consent. */
   readonly ordered: boolean
-  /** False for an unexpired hotfix: a rollout still replaces the slot, but no reinstall is requested. */
+  /** Whether to reinstall the slot now. False during an unexpired hotfix, though a rollout still replaces the slot. */
   readonly due: boolean
   /** The run settings have changed, and the new ones are not applied yet. */
   readonly reconfigures?: true
@@ -161,7 +172,7 @@ export type ReplacementInput =
       /** The roster entry of the host that this node was launched to replace or stands in for, if any. */
       readonly seat?: NodeId | undefined
     }
-  /** The current slot's taint changed; null if it was cleared. */
+  /** The current slot's taint changed. `mark` is null if the taint was cleared. */
   | { readonly type: 'marked'; readonly mark: Mark | null }
   | { readonly type: 'staged'; readonly image: Digest; readonly conditions?: Conditions }
   /** The operators' consent changed. Null means that the group is not protected and needs none. */
@@ -208,7 +219,9 @@ export type ReplacementInput =
   | { readonly type: 'commit-failed'; readonly reason: string }
   /** The ledger has committed the permit's release. */
   | { readonly type: 'released' }
-  /** The release was not committed. `gone`: the ledger no longer holds the permit. Otherwise it is retried. */
+  /**
+   * The permit release was not committed. It is retried unless `gone` says that the ledger no longer holds the permit.
+   */
   | { readonly type: 'not-released'; readonly gone: boolean; readonly reason: string }
   /** The node is about to leave the fleet, so it gives up its permit and asks for no other. */
   | { readonly type: 'leaving' }
@@ -221,23 +234,26 @@ export type ReplacementEffect =
   | { readonly type: 'stage'; readonly image: Digest; readonly plan: Digest | null }
   | { readonly type: 'ask-ready'; readonly image: Digest }
   | { readonly type: 'ask-permit'; readonly converges: boolean; readonly failing: boolean }
-  /** Write the intent to disk and reply `intent-persisted` after fsync. Null deletes the intent and gets no reply. */
+  /**
+   * Write the intent to disk and reply `intent-persisted` after fsync. If `intent` is null, delete the stored one
+   * without replying.
+   */
   | { readonly type: 'persist-intent'; readonly intent: Intent | null }
   | { readonly type: 'drain'; readonly image: Digest }
   /** Read the ledger from a quorum. The reply must echo `asked`. */
   | { readonly type: 'reread'; readonly asked: Millis }
   /**
-   * Return a fully or partly drained layer to service, and reply when done. A surging layer first terminates the new
-   * host, if one may exist.
+   * Return a fully or partly drained layer to service, and reply when done. A surging layer first terminates any new
+   * host that it may have launched.
    */
   | { readonly type: 'undrain' }
   /**
-   * Make this image's slot current and run it, or reply `flip-failed` if `actBy` has passed. A surging layer instead
-   * launches a host with the image, only once even if the effect is repeated. `health` and `confirm` then refer to the
-   * new host.
+   * Make this image's slot current and start its program, or reply `flip-failed` if `actBy` has passed. A surging layer
+   * instead launches a new host with the image (only one, even if the effect is repeated). `health` and `confirm` then
+   * refer to the new host.
    */
   | { readonly type: 'flip'; readonly image: Digest; readonly actBy: Millis | null }
-  /** Withdraw the services, stop the program and leave the layer empty. Its data and logs stay. */
+  /** Withdraw the services, stop the program and leave the layer empty. Keep the app's data and logs. */
   | { readonly type: 'remove'; readonly reason: string }
   | { readonly type: 'confirm' }
   /** Make the system that is on trial the default for future boots. */
@@ -251,7 +267,7 @@ export type ReplacementEffect =
       readonly reason: string
       readonly inconclusive?: true
     }
-  /** Leave the fleet and terminate this host after the handover. The only reply is `retire-failed`. */
+  /** Leave the fleet and terminate this host after the handover. Reply only on failure, with `retire-failed`. */
   | { readonly type: 'retire' }
   /** Report to the ledger that this node already runs the target image. */
   | { readonly type: 'already'; readonly generation: number; readonly image: Digest }

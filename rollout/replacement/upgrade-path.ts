@@ -1,8 +1,9 @@
 import { type Digest, INSTALLED_SYSTEM, type Plan } from '../../protocol/index.ts'
 
 /**
- * The next image on a node's upgrade path: the first barrier after its current image, or else the plan's image. A node
- * on an unknown image passes through every barrier. An empty slot skips them all, as it has no state to migrate.
+ * Returns the next image on a node's upgrade path: the first barrier (required intermediate image) after its current
+ * image, or else the plan's image. A node on an unknown image passes through every barrier. A node with an empty slot
+ * has no state to migrate, and skips all barriers.
  */
 export function nextOnUpgradePath(
   { image, version, lineage }: Pick<Plan, 'image' | 'version' | 'lineage'>,

@@ -7,7 +7,8 @@ import { release } from './release-permit.ts'
 import { POLL_MS, type ReplacementState, type Stage, save, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 
-// After the flip: wait until the layer has stayed healthy and peers confirm it, or revert to the previous image.
+// After the flip, waits until the layer has stayed healthy and peers have confirmed its health. Otherwise reverts to
+// the previous image.
 
 export function verify(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
   m.failures = 0
@@ -175,8 +176,8 @@ function canGoBack(m: ReplacementState, intent: ReplaceIntent): boolean {
 }
 
 /**
- * Whether the layer is back on its previous image. Always false during a trial boot, because a reinstall runs the same
- * image from a different slot.
+ * Whether the layer is back on its previous image. Always false during a trial boot: in a reinstall, the slot on trial
+ * holds the same image as the previous slot.
  */
 const isBack = ({ current, isOnTrial }: ReplacementState, { from }: ReplaceIntent): boolean =>
   current === from && !isOnTrial
@@ -189,16 +190,16 @@ export function revert(m: ReplacementState, intent: ReplaceIntent, failure: stri
     return release(m, failed, 'rolledback', `${failure}${note}`)
   }
   m.stage = { at: 'reverting', intent: failed, again: null }
-  // Reset the health only if the running image changes. Checks do not report an unchanged state again, so the health
-  // would otherwise stay unknown.
+  // Reset the health only if the running image changes. Checks report only changes of state, so after a needless reset
+  // the health would stay unknown.
   if (m.surges || !isBack(m, failed)) m.health = { state: 'unknown', reason: 'no check has run since the rollback' }
   save(m, failed)
   setStatus(m, 'reverting', failure)
 }
 
 /**
- * Flips back to the previous image. A layer that never left it is only undrained, which for a surging layer terminates
- * the new host.
+ * Flips back to the previous image, or only undrains if the layer still runs that image. For a surging layer,
+ * undraining terminates the new host.
  */
 export function goBack(m: ReplacementState, intent: ReplaceIntent): void {
   m.effects.push(

@@ -10,14 +10,14 @@ const SAMPLE_SIZE = 512
 /** A downloader that gains no chunk for this long is not relied on to fetch chunks for others. */
 const IDLE_MS = 3_000
 /**
- * Once at most this many bytes are missing, downloaders take turns requesting each chunk (see `isTurn`). Until then,
- * they rarely pick the same chunk.
+ * Once at most this many bytes are missing, downloaders take turns requesting each chunk (see `isTurn`). Turns are not
+ * needed earlier, because downloaders then rarely pick the same chunk.
  */
 const ENDING_BYTES = 2 * 1024 * 1024
 
 /** The priority of requesting a chunk now, best first. Within a rank, the rarest chunk wins. */
 const RANK = {
-  /** No downloader is known to have or be fetching the chunk, and this node is its owner. */
+  /** This node owns the chunk's segment, and no downloader is known to have the chunk or to be fetching it. */
   ownFirstCopy: 0,
   firstCopy: 1,
   timely: 2,
@@ -29,7 +29,10 @@ const RANK = {
 export interface PickMode {
   /** If false, also request chunks that are better left to other downloaders. */
   readonly patient: boolean
-  /** Whether to leave chunks from other zones to the peer that was elected to fetch them for this zone. */
+  /**
+   * Whether to wait for this zone's elected gateway to fetch chunks from other zones, instead of fetching them
+   * directly.
+   */
   readonly trusting: boolean
   /** Whether the link is fast enough to request whole segments. */
   readonly inBulk: boolean
@@ -43,14 +46,15 @@ export interface ChunkRun {
 }
 
 /**
- * Picks the chunks to request from a peer: rarest first with random ties, as in BitTorrent (Legout et al., IMC 2006). A
- * seed is first asked for chunks that it has not sent yet, so that it sends everything once before anything twice
- * (super-seeding, BEP 16). To avoid duplicates, a rendezvous hash makes one downloader the owner of each segment.
+ * Picks the chunks to request from a peer: rarest first, with ties broken randomly, as in BitTorrent (Legout et al.,
+ * IMC 2006). A seed is first asked for chunks that it has not sent yet, so that it sends every chunk once before
+ * repeating any (super-seeding, BEP 16). To avoid duplicate requests, a rendezvous hash makes one downloader the owner
+ * of each segment.
  *
  * A chunk that is available in this zone is not requested from another zone. For any other chunk, the same hash elects
  * one of the zone's downloaders (the gateway) to fetch it while the rest wait, so each chunk enters the zone only once.
- * Likewise, a host behind NAT prefers public hosts for chunks that they have or are fetching, which spares the uplinks
- * of other sites behind NAT.
+ * Likewise, a host behind NAT prefers to get a chunk from a public host that has it or is fetching it, which spares the
+ * uplinks of other sites behind NAT.
  */
 export interface ChunkPicker {
   /** Recomputes the active downloaders, among which owners and gateways are elected. */
@@ -60,7 +64,7 @@ export interface ChunkPicker {
    * more whole segments. Returns undefined if there is nothing to request from this peer.
    */
   next(peer: SwarmPeer, mode: PickMode, most: number): ChunkRun | undefined
-  /** Whether a peer that is closer than this one has the chunk, or is expected to fetch it. */
+  /** Whether a peer that is closer to this node than `peer` has the chunk, or is expected to fetch it. */
   hasCloserSource(peer: SwarmPeer, index: number): boolean
   /** Records that a peer has sent this chunk to another downloader. */
   given(now: Millis, index: number): void
@@ -82,8 +86,8 @@ export function createChunkPicker(init: {
   const { self, chunks, peers, asked, missing, availability, random } = init
   const { holds, complete } = availability
   /**
-   * For each chunk that was sent to another downloader, the time at which to stop waiting for that downloader to offer
-   * it, in case it is gone. 0 for all other chunks.
+   * For each chunk that was sent to another downloader, the deadline for that downloader to offer the chunk. The wait
+   * is limited because the downloader may be gone. 0 for all other chunks.
    */
   const awaited = new Float64Array(chunks.length)
   let time = 0

@@ -24,7 +24,7 @@ const TARGET_DELAY_MS = 250
 const LATENESS = { samples: 5, factor: 8, mostMs: 2_000 } as const
 /** The minimum credit granted to a sender (one packet), unless the sender asks for less. */
 const QUANTUM_BYTES = 1_400
-/** A sender that leaves its credit unused for this long stops blocking others. */
+/** How long a sender may leave its credit unused before that credit stops blocking grants to other senders. */
 const SILENT_MS = 2_000
 /** The link estimate is reset when nothing has arrived for this long. */
 const IDLE_RESET_MS = 5_000
@@ -36,7 +36,7 @@ const MEASURE_MS = 1_000
 /** A sender that needs more credit. */
 export interface CreditRequest<Id> {
   readonly id: Id
-  /** When the sender began to wait. The earliest is served first. */
+  /** When the sender began to wait for credit. The sender that has waited longest is served first. */
   readonly since: Millis
   readonly bytes: number
 }
@@ -58,7 +58,7 @@ export interface CongestionControl<Id> {
   came(now: Millis, id: Id, bytes: number): void
   /** Forgets a sender that is gone or has no outstanding requests. */
   settled(id: Id): void
-  /** Reports any received bytes. `busy`: more are expected. */
+  /** Records that bytes were received. `busy` says whether more are expected. */
   heard(now: Millis, bytes: number, busy: boolean): void
   /** Reports how late a timer of this node was. */
   woke(lateMs: number): void
@@ -113,7 +113,8 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
     const usuallyLateMs = lateness.toSorted((a, b) => a - b)[LATENESS.samples >> 1]!
     const allowed = baseDelay + TARGET_DELAY_MS + Math.min(LATENESS.mostMs, LATENESS.factor * usuallyLateMs)
     const room = (queue / took) * allowed
-    // The link is FIFO: if a later grant arrived first, the delay was at the sender and not on the link.
+    // The link is FIFO, so if the data for a later grant arrived first, the delay was at the sender and not on the
+    // link.
     const isOvertaken = at < latest
     latest = millis(Math.max(latest, at))
     if (took <= allowed) latestInTime = millis(Math.max(latestInTime, at))
@@ -159,7 +160,7 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
         if (Math.min(bytes, room) < Math.min(bytes, QUANTUM_BYTES)) break
         const own = sender.grants.reduce((sum, { left }) => sum + left, 0)
         const some = Math.min(bytes, room, Math.floor(share - own))
-        // Skip tiny grants, each of which costs a message: TCP's silly window syndrome (RFC 813).
+        // Skip tiny grants, since each grant costs a message. This avoids TCP's silly window syndrome (RFC 813).
         if (some < Math.min(bytes, Math.max(QUANTUM_BYTES, share / 3))) continue
         queue += some
         sender.grants.push({ at: now, queue, bytes: some, left: some })

@@ -4,14 +4,14 @@ import { CHUNK, type ChunkRef, type Digest } from '../../protocol/index.ts'
 const MAX_BASE_BYTES = 2 * CHUNK.max
 
 /**
- * Returns the chunks at the same position in an earlier image version, to delta-encode this chunk against. The position
- * is measured from the nearest shared chunk on each side.
+ * Returns the bases for delta-encoding chunk `index`: the chunks at the same position in an earlier version of the
+ * image. The position is measured from the nearest chunk on each side that both versions share.
  */
 export type DeltaBases = (index: number) => readonly ChunkRef[]
 
 /**
- * Finds delta bases for an image's new chunks. The bases come from whichever image in `others` shares the most bytes
- * with this one. If no image shares any, there are no bases. Pure.
+ * A pure function that finds delta bases for an image's new chunks. The bases come from whichever image in `others`
+ * shares the most bytes with this image. If none shares any bytes, there are no bases.
  */
 export function createDeltaBases(chunks: readonly ChunkRef[], others: readonly (readonly ChunkRef[])[]): DeltaBases {
   const wanted = new Set(chunks.map(({ digest }) => digest))

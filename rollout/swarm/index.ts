@@ -1,5 +1,5 @@
-// The decisions of BitTorrent-style image transfer: chunk selection, request windows, pacing and rate limits.
-// Pure code without clock, socket or disk; daemon/images/transfer runs it. See docs/internals/image-transfer.md.
+// The decision logic of BitTorrent-style image transfer: chunk selection, request windows, pacing and rate limits. This
+// code uses no clock, socket or disk; daemon/images/transfer does the I/O. See docs/internals/image-transfer.md.
 
 export * from './congestion-control.ts'
 export * from './delta-bases.ts'

@@ -3,7 +3,7 @@ import { MIN_WINDOW_BYTES } from './requests.ts'
 import type { RequestScheduler, SwarmState } from './scheduler.ts'
 import type { SwarmEffect, SwarmInit, SwarmInput, SwarmPeer } from './types.ts'
 
-/** A peer that sends nothing for this long while it has requests is dropped (compare spegel#551). */
+/** A peer is dropped if it sends nothing for this long while requests to it are outstanding (compare spegel#551). */
 const STALL_TIMEOUT_MS = 10_000
 
 /** Returns the function that applies one input to the state. It drops stalled peers and bans those that send bad data. */

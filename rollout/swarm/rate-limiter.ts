@@ -17,7 +17,7 @@ export interface ByteBudget {
 export interface BandwidthRequest<Id> {
   readonly id: Id
   readonly zone: string
-  /** Whether its bytes count against the budget. */
+  /** Whether the transfer counts against the byte budget for metered links. */
   readonly metered: boolean
   readonly bytes: number
 }

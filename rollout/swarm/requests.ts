@@ -10,18 +10,18 @@ export const MAX_WINDOW_BYTES = 16 * 1024 * 1024
 /** The smallest request window, also used until a peer's rate is known. */
 export const MIN_WINDOW_BYTES = 96 * 1024
 /**
- * A peer's window holds the data that it can send in one round trip plus this time. Further requests would only queue
- * at that peer while others are idle.
+ * A peer's request window is the amount of data that the peer can send in one round trip plus this time. Any further
+ * requests would only queue at that peer while other peers sit idle.
  */
 const PIPELINE_MS = 150
 
 /** The outstanding requests of one download, by peer and by chunk. */
 export interface Requests {
-  /** The peers that each chunk is requested from. The lists are immutable, and shared by the chunks of a run. */
+  /** For each chunk, the peers that it was requested from. Chunks requested together share one immutable list. */
   readonly asked: ReadonlyMap<number, readonly NodeId[]>
   /** Requests a run of chunks and returns its size. Consecutive requests of the same kind to one peer are merged. */
   request(now: Millis, id: NodeId, peer: SwarmPeer, run: ChunkRun): number
-  /** Ends a request that was served, and fits the peer's window to its rate. */
+  /** Completes a request that was served, and resizes the peer's request window to match the measured transfer rate. */
   answered(now: Millis, id: NodeId, peer: SwarmPeer, index: number): void
   /** Withdraws a request that this peer will not serve. */
   withdraw(id: NodeId, peer: SwarmPeer, index: number): void
@@ -31,7 +31,7 @@ export interface Requests {
   forget(id: NodeId, peer: SwarmPeer): void
 }
 
-/** Creates the request tracker. It appends its effects to `output.effects`, the list of the current step. */
+/** Creates the request tracker, which appends effects to `output.effects`, the current step's effect list. */
 export function createRequests(
   chunks: readonly ChunkRef[],
   peers: ReadonlyMap<NodeId, SwarmPeer>,

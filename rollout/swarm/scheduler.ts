@@ -14,8 +14,8 @@ const SEED_BOOST_WINDOWS = 8
 /** The delay before a seed's window is doubled. Doubling it at once would slow other downloaders' handshakes. */
 const SEED_BOOST_DELAY_MS = 2_000
 /**
- * Total outstanding requests are limited to twice the recently received bytes plus this allowance. On a saturated link,
- * more would only make chunks wait for each other.
+ * The total size of outstanding requests is limited to twice the recently received bytes, plus this allowance. On a
+ * saturated link, requesting more would only make chunks queue behind each other.
  */
 const ALLOWANCE_BYTES = 32 * 1024
 /** Replaces ALLOWANCE_BYTES once the link has proved fast. */
@@ -25,7 +25,7 @@ const MIN_SOURCES = 3
 /** The half-life of the count of recently received bytes. */
 const HALF_LIFE_MS = 1_000
 /**
- * Whole segments are requested once the count of recently received bytes reaches this value (about 12 Mbit/s). That
+ * Whole segments are requested once the count of recently received bytes reaches this value (about 12 Mbit/s), which
  * saves CPU. On a slower link, a segment would take seconds to pass from one peer to the next, and the download would
  * never make up that delay.
  */
@@ -35,7 +35,8 @@ const BULK_TRIAL_MS = 3_000
 /** Requests to a peer that has been silent this long no longer count against the total limit. */
 const SILENT_MS = 2_000
 /**
- * Requests this old no longer count against the total limit. The largest chunk takes this long at LIMITS.lowestRate.
+ * The age at which a request stops counting against the limit on outstanding requests. Chosen as the time to transfer
+ * the largest chunk at LIMITS.lowestRate.
  */
 const OVERDUE_MS = 30_000
 /**
@@ -81,7 +82,8 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
   let idleSince: Millis | null = null
   let eagerUntil: Millis = millis(0)
   /**
-   * When a chunk last arrived, or the download began. The zone's gateways are trusted until GATEWAY_TIMEOUT_MS later.
+   * When the last chunk arrived, or when the download began. This node stops waiting for its zone's gateways
+   * GATEWAY_TIMEOUT_MS after this time.
    */
   let lastChunkAt: Millis | null = null
   let recent = { bytes: 0, at: millis(0) }
@@ -139,7 +141,7 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
 
   /** Endgame: once every missing chunk is requested, also asks idle peers for the chunks that slow peers still owe. */
   const endgame = (now: Millis, trusting: boolean, fast: boolean): void => {
-    // On a slow link, wait longer: the link itself may be the bottleneck, and a duplicate would compete for it.
+    // On a slow link, wait longer: the link itself may be the bottleneck, and a duplicate request would only add load.
     const [silence, longest] = fast ? [DEFER_MS, OVERDUE_MS] : [SILENT_MS, MIN_SOURCES * OVERDUE_MS]
     for (const [id, peer] of peers) {
       if (peer.asked.size > 0) continue

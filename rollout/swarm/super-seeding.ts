@@ -16,15 +16,15 @@ export interface Downloader {
 export interface SuperSeedAnswer {
   readonly granted: readonly number[]
   /**
-   * The requested chunks that were declined. With `firstCopy`, it also lists up to MAX_REPORTED unrequested chunks that
-   * were sent to other peers and not yet reported to this downloader.
+   * The requested chunks that were declined. With `firstCopy`, the list also has up to MAX_REPORTED unrequested chunks
+   * that were sent to other peers and not yet reported to this downloader.
    */
   readonly given: readonly number[]
 }
 
 /**
- * The maximum number of unrequested chunks listed in one answer. The list then takes about 50 kB, a twelfth of what the
- * same chunks take in the image's index.
+ * The maximum number of unrequested chunks listed in one answer. A full list takes about 50 kB, a twelfth of the size
+ * of those chunks' entries in the image's index.
  */
 const MAX_REPORTED = 16_384
 

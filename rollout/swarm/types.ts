@@ -28,14 +28,15 @@ export type SwarmInput =
   | { readonly type: 'gone'; readonly peer: NodeId }
   /** A chunk was verified and stored (`good`), or failed verification. */
   | { readonly type: 'chunk'; readonly peer: NodeId; readonly index: number; readonly good: boolean }
-  /** The peer is not stalled: part of a chunk arrived, or it is waiting for credit. */
+  /** The peer is not stalled: it has sent part of a chunk, or is waiting for credit. */
   | { readonly type: 'heard'; readonly peer: NodeId }
   /** The peer does not have a chunk that it announced. */
   | { readonly type: 'refused'; readonly peer: NodeId; readonly index: number }
 
 export type SwarmEffect =
   /**
-   * `firstCopy`: request only chunks that the peer has sent to no other downloader. It answers `given` for the rest.
+   * With `firstCopy`, the peer sends only the chunks that it has sent to no other downloader, and replies `given` for
+   * the rest.
    */
   | {
       readonly type: 'request'
@@ -44,7 +45,7 @@ export type SwarmEffect =
       readonly indexes: readonly number[]
     }
   | { readonly type: 'cancel'; readonly peer: NodeId; readonly indexes: readonly number[] }
-  /** The peer sent invalid data. It is reported, and not used again for this download. */
+  /** Report a peer that sent invalid data, and do not use that peer again for this download. */
   | { readonly type: 'ban'; readonly peer: NodeId; readonly reason: string }
   /** The peer has stalled. It may be reconnected later. */
   | { readonly type: 'drop'; readonly peer: NodeId; readonly reason: string }
@@ -55,7 +56,10 @@ export type SwarmEffect =
 export interface SwarmPeer extends Bitfield {
   /** Whether this node and the peer are behind different NATs. */
   readonly remote: boolean
-  /** Chunks that a non-seed peer has and this node lacked, unordered. Stale entries are removed lazily. */
+  /**
+   * For a non-seed peer, the chunks that it announced while this node lacked them, in no particular order. Entries for
+   * chunks that have since arrived are removed lazily.
+   */
   offers: number[]
   readonly asked: Map<number, PendingRequest>
   askedBytes: number

@@ -115,7 +115,7 @@ test('resumes and completes a rollout that was paused under fleetd 0.2', async (
 test('rolls back to a release from before the upgrade', async () => {
   expectExit(await ctl.run('rollback', 'shop'), 0)
   expect(running(hosts, 'shop')).toEqual(['v1', 'v1', 'v1'])
-  // v0 is no longer unpacked on any host, so this rollback must find it in the migrated ledger's history.
+  // v0 is no longer unpacked on any host, so this rollback must look up v0 in the migrated ledger's history.
   expectExit(await ctl.run('rollback', 'shop', '--to', 'v0'), 0)
   expect(running(hosts, 'shop')).toEqual(['v0', 'v0', 'v0'])
 })

@@ -136,7 +136,7 @@ test("preserves a newer release's unknown fields and rejects its unknown critica
   })
   await allRun('v2')
 
-  // Once upgraded, a host fetches the policy that it rejected.
+  // After the upgrade, the host fetches the policy that it had rejected earlier.
   await hosts[2]!.restart({ program })
   await expect.poll(() => policyAt(other), POLL).toMatchObject({ version: 4, freeze: 'weekends' })
   await membersThat(ctl, 1, ({ needsUpgrade }) => needsUpgrade !== undefined)

@@ -36,9 +36,7 @@ export const OLD_FLEETD: string = V0_1.fleetd
 export const OLD_FLEETCTL: string = V0_1.fleetctl
 export const buildOldRelease = (): Promise<void> => buildRelease(V0_1)
 
-/**
- * The time limit for building an old release. It includes `npm ci`, which is needed if the dependencies have changed.
- */
+/** The time limit for building an old release, including `npm ci` if its dependencies differ from the current ones. */
 export const BUILD_TIMEOUT_MS = 300_000
 
 const LOCK_POLL_MS = 100
@@ -56,8 +54,8 @@ export async function buildRelease(release: OldRelease): Promise<void> {
 }
 
 /**
- * Acquires the build lock for `root`, because test files run concurrently. The lock is an abstract Unix socket, so the
- * kernel releases it if the holder is killed.
+ * Acquires the lock that keeps concurrent test files from building `root` at the same time. The lock is an abstract
+ * Unix socket, so the kernel releases it if the holder is killed.
  */
 async function lockOf(root: string): Promise<Server> {
   for (;;) {

@@ -19,7 +19,7 @@ interface Command {
   readonly flags?: readonly Flag[]
 }
 
-/** Lists a flag's short and long forms. The value's name is only help text, so it is normalized to `VALUE`. */
+/** Lists a flag's short and long forms. The argument placeholder is only help text, so it is normalized to `VALUE`. */
 const spellings = ({ flags }: Flag): string[] =>
   (flags.match(/(?<=^| )--?[\w-]+/g) ?? []).map(name => (/[<[]/.test(flags) ? `${name} VALUE` : name))
 

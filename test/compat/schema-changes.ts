@@ -23,7 +23,8 @@ export function breakingChanges(old: Schema, next: Schema | undefined, direction
     old.default !== undefined && JSON.stringify(old.default) !== JSON.stringify(next.default)
       ? [`${path} has another default`]
       : []
-  // Each variant of the old union must match a new variant. If none matches, report the differences from the closest.
+  // Each variant of the old union must match a new variant. If none matches, report the differences from the most
+  // similar new variant.
   const changes = alternativesOf(old).flatMap(
     one =>
       alternativesOf(next)

@@ -27,7 +27,7 @@ export function operator(fleetctl: string, box: Sandbox, daemon: Daemon, key: st
     async json<T>(...args: string[]): Promise<T> {
       const { code, stdout, stderr } = await run('--format', 'json', ...args)
       if (code !== 0) throw new Error(`fleetctl ${args.join(' ')} exited with ${code}: ${stderr}${stdout}`)
-      // A streaming command prints a line per update; the last line is its result.
+      // A streaming command prints one line per update, and its final result on the last line.
       return JSON.parse(stdout.startsWith('{\n') ? stdout : stdout.trimEnd().split('\n').at(-1)!) as T
     },
   }
@@ -36,8 +36,8 @@ export function operator(fleetctl: string, box: Sandbox, daemon: Daemon, key: st
 const startsFile = (box: Sandbox, host: string): string => join(box.dir, `${host}.starts`)
 
 /**
- * Returns settings for a test layer. Its program records each start, and its check fails if the image has a file
- * `broken`.
+ * Returns settings for a test layer whose program records each start, and whose health check fails if the image
+ * contains a file named `broken`.
  */
 export const appLayer = (box: Sandbox, host: string): Record<string, unknown> => ({
   app: {

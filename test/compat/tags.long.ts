@@ -31,7 +31,8 @@ test('0.1 accepts members, invites and plans that use tag keys such as k8s.io/ro
 
   await buildApp(own, writeApp(box, 'v1'), 'v1')
   await own.json(...rolloutOf('v1', '--strategy', 'at-once', '--analysis', '200ms', '--select', 'aws:zone=a'))
-  // Ignore the voter. The plan does not select it, but its layer is empty, so it also installs v1 after the rollout.
+  // Ignore the host named `voter`. Although the plan does not select that host, it installs v1 after the rollout
+  // because its layer is empty.
   await membersThat(old, 2, member => member.name !== 'voter' && serves('v1')(member))
   expect(await old.json('rollout', 'status', '--group', 'web')).toMatchObject({ total: 2, failed: 0 })
   expect(voter.log()).not.toContain('document-refused')

@@ -36,8 +36,8 @@ export const answersOf = (ports: readonly number[]): Promise<string[]> =>
   Promise.all(ports.map(port => get(port).catch(() => get(port))))
 
 /**
- * Sends requests round-robin, like a load balancer. A failed request is retried on the next `mayBeDown` hosts in
- * parallel, of which at least one should be up. Also polls every host to measure how many are down at once.
+ * Sends requests round-robin, like a load balancer. A failed request is retried in parallel on the next `mayBeDown`
+ * hosts, since at least one of them should be up. Also polls every host to count how many are down simultaneously.
  */
 export function startClient(
   ports: readonly number[],

@@ -131,7 +131,7 @@ test('every example of deploy.yaml is valid', async () => {
   }
 })
 
-/** Completes an excerpt of fleetd.yaml by adding a layer, or the layer's driver, if it is missing. */
+/** Completes an excerpt of fleetd.yaml: adds a layer if there is none, or a driver if the layer lacks one. */
 function completeConfig(yaml: string): string {
   const layer = 'app:\n    driver: process\n    command: ["true"]\n'
   if (!/^layers:/m.test(yaml)) return `layers:\n  ${layer}${yaml}`

@@ -154,7 +154,10 @@ function isLike(shown: string): (printed: string) => boolean {
   return printed => pattern.test(printed)
 }
 
-/** Matches versions and host counts. These numbers are compared exactly, because the guides demonstrate them. */
+/**
+ * Matches versions and host counts. Unlike other numbers in the output, these must match the guide exactly, because
+ * they are what the guide demonstrates.
+ */
 const EXACT = /\bv\d+\b|\b\d+ of \d+\b|\b\d+\/\d+\b|\b\d+ (?:hosts?|failed|pending)\b/
 const NUMBER = new RegExp(`(${EXACT.source})|\\d+(?:[.:]\\d+)*`, 'g')
 

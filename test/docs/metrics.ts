@@ -21,7 +21,7 @@ export function documentedMetrics(): Map<string, DocumentedMetric> {
   )
 }
 
-/** Every expression of docs/grafana/fleetd.json, with the panel that it is in. */
+/** Returns every query expression in docs/grafana/fleetd.json, each with the name of its panel. */
 export function dashboardExpressions(): { panel: string; expr: string }[] {
   const { panels } = JSON.parse(readFileSync(resolve(DOCS, 'grafana/fleetd.json'), 'utf8')) as {
     panels: { title: string; targets: { expr: string }[] }[]

@@ -60,7 +60,7 @@ const long = ({ flags }: Pick<Flag, 'flags'>): string => /--[\w-]+/.exec(flags)!
 const GLOBAL = [...globalFlags().map(long), '--help', '--version']
 const DAEMON = [...ALL_OPTIONS.map(long), '--config', '--check-config', '--help', '--version']
 
-/** Names the unknown command, flag or script in a command line, if there is one. */
+/** Returns an error message if a command line uses an unknown command, flag or npm script. */
 export function problemIn(command: string, scripts: readonly string[]): string | undefined {
   const [program, ...words] = command
     .replaceAll(/"[^"]*"|'[^']*'/g, 'TEXT')
@@ -81,7 +81,7 @@ const unknown = (flags: readonly string[], known: readonly string[]): string | u
 
 const nameOf = ({ usage }: Spec): string => usage.split(' ')[0]!
 
-/** Finds the command's spec. Returns undefined if only flags are given, and an error text if it is unknown. */
+/** Finds a command's spec. Returns undefined if `words` has only flags, or an error message for an unknown command. */
 function specOf(words: readonly string[]): Spec | string | undefined {
   const named = words.findIndex(
     (word, at) =>

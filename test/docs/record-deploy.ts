@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { office } from '../support/hosts.ts'
 import { setUp } from './setup.ts'
 
-// Makes the README's picture from a real deploy to three hosts: `npm run screenshots`. It needs root.
+// `npm run screenshots` generates the README's screenshot from a real deploy to three hosts. Requires root.
 
 const NAMES = ['web1', 'web2', 'web3']
 const COMMANDS = [

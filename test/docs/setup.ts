@@ -14,8 +14,8 @@ const ROOT = resolve(import.meta.dirname, '../..')
 
 export interface Setup {
   /**
-   * Hosts that start as fleet members. A host's group is its name without the digits. The first host has the operator
-   * key.
+   * The hosts that are already fleet members when the guide starts. Each host's name gives its group, e.g. web1 is in
+   * group web. The first host has the operator key.
    */
   readonly fleet?: readonly string[]
   /** Hosts on which no daemon runs yet. */

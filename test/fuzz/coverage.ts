@@ -75,7 +75,10 @@ export function watchCoverage(ours: (url: string) => boolean): Coverage {
   }
 }
 
-/** Converts coverage ranges to a mask of the bytes that ran. Ranges come outermost first, and inner ones override. */
+/**
+ * Converts coverage ranges to a mask of the source bytes that ran. Ranges are ordered outermost first, so a nested
+ * range overrides the range around it.
+ */
 function paint(ranges: readonly Profiler.CoverageRange[]): Uint8Array {
   const [{ startOffset: from, endOffset: to }] = ranges as [Profiler.CoverageRange]
   const bytes = new Uint8Array(to - from)

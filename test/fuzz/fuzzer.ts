@@ -5,7 +5,7 @@ import { mutate } from './mutate.ts'
 import { check, heapInUse, STALL } from './oracles.ts'
 import { Broken, type Target } from './target.ts'
 
-/** The number of inputs run between coverage samples. Each sample takes a few milliseconds. */
+/** The number of inputs to run between coverage samples. Inputs are batched because a sample takes several ms. */
 const BATCH = 256
 /** The number of inputs run before the first heap measurement, to fill caches and compile the code. */
 const WARM_UP = 5_000
@@ -40,14 +40,20 @@ export interface Report {
 }
 
 export interface Options {
-  /** The run's duration in wall time. On a busy machine it is extended until CPU time reaches half this value. */
+  /**
+   * The wall-clock duration of the run. On a busy machine, the run continues until it has also used `seconds / 2` of
+   * CPU time.
+   */
   readonly seconds: number
   readonly seed: number
   readonly coverage: Coverage
   readonly tell: (line: string) => void
 }
 
-/** Runs mutated inputs for `seconds`, and further mutates inputs that add coverage. `seed` seeds the mutations. */
+/**
+ * Runs mutated inputs for `seconds`. Inputs that add coverage are kept for further mutation. `seed` initializes the
+ * random number generator.
+ */
 export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Options): Promise<Report> {
   const random = seededRandom(seed)
   const findings = new Map<string, Finding>()
@@ -63,7 +69,7 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
   let bar = 1
   let before: number | undefined
 
-  /** Runs one input and records any failure. Returns true if it was rejected with a new kind of message. */
+  /** Runs one input and records any failure. Returns true if the target rejects the input with a new kind of error. */
   const run = async (input: Uint8Array): Promise<boolean> => {
     executions += 1
     try {
@@ -160,7 +166,9 @@ function startProcessorClock(): () => number {
   }
 }
 
-/** Picks the next input to mutate. Usually picks a small one, which runs faster and mutates more effectively. */
+/**
+ * Picks the next input to mutate. Prefers small inputs, because they run faster and mutating them is more effective.
+ */
 function choose(random: Random, pool: readonly Uint8Array[]): Uint8Array {
   const newest = pool.slice(-64)
   const [one, other] = [random.pick(pool)!, random.pick(random.int(2) === 0 ? newest : pool)!]

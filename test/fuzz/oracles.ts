@@ -53,8 +53,8 @@ export async function check(target: Target, input: Uint8Array): Promise<Outcome>
 }
 
 /**
- * Measures event loop stalls, including microtasks. Uses the smaller of wall time and CPU time, because wall time
- * includes other processes and CPU time includes V8's background threads.
+ * Measures event loop stalls, including time spent in microtasks. Uses the smaller of wall time and CPU time, because
+ * other processes inflate wall time and V8's background threads inflate CPU time.
  */
 function startStopwatch() {
   let since = performance.now()
@@ -87,7 +87,7 @@ function startStopwatch() {
 }
 
 let compiled = 0
-/** Counts dynamic code compilation. Ignores zod, which compiles our own schemas on first use. */
+/** Counts how often code is compiled at runtime. Ignores zod, which compiles fleetd's schemas on first use. */
 export function watchCompiling(): void {
   const count = (): void => {
     if (!/[\\/]node_modules[\\/]zod[\\/]/.test(new Error().stack ?? '')) compiled += 1

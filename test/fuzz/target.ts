@@ -2,8 +2,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { type ErrorCode, FleetError } from '../../protocol/index.ts'
 
 /**
- * A decoder of untrusted input. To add one, export a Target from a file in targets/ and list it in targets/index.ts.
- * Its corpus is corpus/NAME, which may start empty.
+ * A fuzz target: a decoder of untrusted input. To add a target, export it from a file in targets/ and list it in
+ * targets/index.ts. The target's corpus is stored in corpus/NAME and may start empty.
  */
 export interface Target {
   readonly name: string
@@ -11,11 +11,14 @@ export interface Target {
   readonly maxBytes: number
   /** The error codes with which the decoder may reject input. Any other exception is reported as a bug. */
   readonly refusals: readonly ErrorCode[]
-  /** Valid starting inputs and known worst cases. Must be deterministic. */
+  /** Returns the initial inputs: valid examples and known worst cases. Must return the same inputs on every call. */
   seeds(): readonly Uint8Array[]
   /** Processes the input as the daemon does and returns the result. */
   run(input: Uint8Array): unknown
-  /** Throws `Broken` if the result violates an invariant, e.g. through `assertSame`. Not timed. */
+  /**
+   * Checks the result of `run`, e.g. with `assertSame`, and throws `Broken` if an invariant is violated. Time spent in
+   * this check does not count as an event loop stall.
+   */
   verify?(value: never, input: Uint8Array): void | Promise<void>
   /** Repairs a mutated input, e.g. by signing it again, so that it gets past the integrity checks. */
   mend?(input: Uint8Array): Uint8Array
@@ -49,7 +52,7 @@ function plain(value: unknown): unknown {
 export const isRefusal = (error: unknown, target: Target): boolean =>
   error instanceof FleetError && target.refusals.includes(error.code)
 
-/** An array of `count` nils. Each takes one byte, which maximises the number of values per byte. */
+/** Returns `count` nulls. Msgpack encodes each in one byte, so this fits the most values into a given input size. */
 export const nils = (count: number): null[] => Array.from({ length: count }, () => null)
 /** A map of `count` entries with minimal keys. */
 export const crowd = (count: number): Record<string, null> =>

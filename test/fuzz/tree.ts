@@ -1,7 +1,10 @@
 import { Packr } from 'msgpackr'
 import { assertPlain } from '../../protocol/msgpack-guard.ts'
 
-/** A msgpack value for mutation. Maps keep keys of any name or type, and large integers keep their precision. */
+/**
+ * A decoded msgpack value that the fuzzer can mutate. Uses Map so that keys of any name or type are preserved, and
+ * bigint so that large integers keep their precision.
+ */
 export type Tree = null | boolean | number | bigint | string | Uint8Array | Tree[] | Map<Tree, Tree>
 
 const packr = new Packr({ useRecords: false, mapsAsObjects: false, int64AsType: 'bigint' } as ConstructorParameters<

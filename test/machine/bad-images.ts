@@ -11,7 +11,9 @@ interface BadImage {
   readonly journal: string
 }
 
-/** Defines a rollback test for each image. The images are split over two test files to keep each under 30 minutes. */
+/**
+ * Defines a rollback test for each image. Two test files share the images, so that each file runs in under 30 minutes.
+ */
 export function testBadImages(images: readonly BadImage[]): void {
   let machine: MachineWithApp
   beforeAll(async () => {

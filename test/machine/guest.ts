@@ -1,5 +1,5 @@
-// Runs shell commands in a VM by talking to its overlay/usr/local/sbin/test-shell over a virtio port, which works
-// without a network.
+// Runs shell commands in a VM by sending them to the guest's test-shell (see overlay/usr/local/sbin/test-shell).
+// Commands travel over a virtio port, so the guest needs no network.
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { createInterface } from 'node:readline'

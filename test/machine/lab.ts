@@ -43,7 +43,7 @@ export interface Lab {
   member(name: string): Promise<Member | undefined>
   /** Boots a new machine, and waits until the operator's daemon lists it as alive. */
   boot(name: string, options?: BootOptions): Promise<Vm>
-  /** Builds the image `os:VERSION` from `system` and returns its name. Any `changes` are applied to a copy. */
+  /** Builds the image `os:VERSION` from `system`, or from a copy with `changes` applied. Returns the image's name. */
   publish(version: string, system: System, changes?: Changes): Promise<string>
   /** Deploys ./app to the machines, and waits until it is healthy. */
   deployApp(): Promise<void>
@@ -129,7 +129,10 @@ export async function openLab(): Promise<Lab> {
   return lab
 }
 
-/** Starts a DHCP server that assigns addresses but no router or DNS server. It stops when the namespace is removed. */
+/**
+ * Starts a DHCP server that assigns addresses but advertises no router or DNS server. Removing the network namespace
+ * stops the DHCP server.
+ */
 function startDhcp(host: Host, dir: string): void {
   const [program = '', ...args] = [
     ...[...host.within, 'dnsmasq', '--no-daemon', '--conf-file=/dev/null', '--port=0', '--interface=br0', '--no-ping'],

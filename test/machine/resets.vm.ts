@@ -59,7 +59,7 @@ test('a reset during the trial boot falls back to the old system and fails the r
 
 test('a reset after the new system is committed boots the new system again', async () => {
   const { vm, start, ends, runs } = machine
-  // The same image can be rolled out again, because the previous test's failure did not put it on the deny list.
+  // The same image can be rolled out again, because the failure in the previous test did not deny-list the image.
   await start(image)
   await resetAt('releasing permit')
   await ends('done')

@@ -21,8 +21,8 @@ export const EXAMPLE = join(ROOT, 'examples/machine')
 const TEST_OVERLAY = join(import.meta.dirname, 'overlay')
 const CACHE = resolve(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'fleetd-test/machine')
 /**
- * How long an unused system image stays cached. This is longer than any test runs, but still short, because each image
- * takes nearly 1 GB and any change to fleetd makes it obsolete.
+ * How long an unused system image stays cached. The period must outlast any test, but is kept short because each image
+ * takes nearly 1 GB and becomes obsolete whenever fleetd changes.
  */
 const KEEP_UNUSED_MS = 60 * 60_000
 
@@ -31,7 +31,7 @@ const run = promisify(execFile)
 export interface System {
   /** The disk that a new machine boots. */
   readonly disk: string
-  /** The directory for `fleetctl image build`. It is shared, so do not change it. */
+  /** The directory to pass to `fleetctl image build`. Tests share this directory and must not modify it. */
   readonly image: string
 }
 
@@ -41,7 +41,7 @@ export interface SystemOptions {
   readonly overlays?: readonly string[]
 }
 
-/** Builds the system that machines start with. It has an outdated libssl3. */
+/** Builds the system image that is initially installed on each VM. The image deliberately has an outdated libssl3. */
 export const installedSystem = (): Promise<System> => buildSystem({ packages: [`libssl3=${libsslVersions().older}`] })
 
 /** Builds the same system as `installedSystem`, but with the newest libssl3. */

@@ -15,13 +15,16 @@ export interface Vm {
   readonly name: string
   /** The VM's directory, which contains disk.img. */
   readonly dir: string
-  /** The serial console of all boots so far: the kernel, systemd and fleetd's log. */
+  /** Returns the serial console output of all boots so far, which includes the kernel, systemd and fleetd logs. */
   console(): string
   /** Waits for `text` to appear on the console, ignoring the first `after` characters of output. */
   prints(text: string | RegExp, options?: { after?: number; seconds?: number }): Promise<void>
   /** Returns the root partition of each boot so far, such as `['root-a', 'root-b']`. */
   boots(): string[]
-  /** Runs a shell command as root, once the guest has booted, and returns its trimmed output. Rejects if it fails. */
+  /**
+   * Waits for the guest to boot, runs a shell command as root, and returns the trimmed output. Rejects if the command
+   * fails.
+   */
   run(command: string, seconds?: number): Promise<string>
   attempt(command: string, seconds?: number): Promise<GuestResult>
   /** Hard-resets the VM. Data that the guest has not written to its disk is lost. */

@@ -29,7 +29,8 @@ import {
 } from '../../protocol/index.ts'
 
 /**
- * The time at which tests start. Statements built here are unsigned, because the state machine checks no signatures.
+ * The start time of each test, and the default timestamp of the statements that this file builds. Those statements are
+ * unsigned, because the state machine does not check signatures.
  */
 export const T0 = 1_750_000_000_000
 
@@ -97,7 +98,7 @@ export interface Bench {
   /** Feeds an input to the state machine at the current time, and returns the effects. */
   give(input: MembershipInput): MembershipEffect[]
   hear(heard: VerifiedStatement): MembershipEffect[]
-  /** Advances time, waking the state machine at each time that it requested. Returns all effects. */
+  /** Advances time, waking the state machine whenever its timer is due. Returns all resulting effects. */
   pass(milliseconds: number): MembershipEffect[]
   status(node: NodeId): string | undefined
 }

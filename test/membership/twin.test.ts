@@ -36,7 +36,8 @@ test('detects a duplicate identity from health reports, counting each epoch once
 test('does not mistake its own earlier records for a duplicate after a backup restore', () => {
   const at = bench()
   at.pass(5_000)
-  // Timestamps must not matter: a host without a clock battery boots in the past, and a fast clock may be set back.
+  // Record timestamps must not affect the result, because a clock can jump backwards: a host without a clock battery
+  // boots with an old date, and a fast clock may be corrected.
   for (const [epoch, clock] of [
     [3, T0 - 60_000],
     [7, T0 + 200_000],

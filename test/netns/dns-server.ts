@@ -1,5 +1,5 @@
-// A name server for tests: `dns-server.ts ADDRESS ZONE_FILE`. The file maps names to IPv4 addresses in JSON, and is
-// read for every query. The server prints "listening", and then each name that it is asked for.
+// A DNS server for tests. Usage: `dns-server.ts ADDRESS ZONE_FILE`. ZONE_FILE is a JSON map from names to IPv4
+// addresses, and is reread for every query. The server prints "listening", and then each queried name.
 import { createSocket } from 'node:dgram'
 import { readFileSync } from 'node:fs'
 import packet from 'dns-packet'

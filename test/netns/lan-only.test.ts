@@ -76,7 +76,7 @@ describe.skipIf(lacks(...NAMESPACES))('--lan-only', () => {
     await passed(lasting(30, 2))
     expect(everything.flatMap(packets => packets())).toEqual([])
 
-    // Control: the captures do detect an outgoing packet.
+    // As a positive control, send a packet to an outside address and check that the captures detect it.
     for (const host of hosts.slice(0, 2)) host.run('bash', '-c', 'echo > /dev/udp/203.0.113.9/9')
     await eventually('both captures to see a datagram that asks for its router', () =>
       everything.every(packets => packets().length > 0),

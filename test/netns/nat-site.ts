@@ -7,8 +7,8 @@ export interface NatSite {
 }
 
 /**
- * Creates a NAT router at 10.77.0.(index + 1), and hosts behind it at 192.168.SUBNET.2 and up, which cannot be dialled
- * from outside.
+ * Creates a NAT router at 10.77.0.(index + 1) with hosts behind it. The hosts' addresses start at 192.168.SUBNET.2 and
+ * cannot be dialled from outside.
  */
 export function natSite(world: World, wan: Lan, index: number, names: readonly string[], subnet = index): NatSite {
   const home = world.lan()

@@ -25,7 +25,7 @@ export function on(host: Host): Pick<DaemonOptions, 'name' | 'within' | 'listen'
   return { name: host.name, within: host.within, listen: ANY, port: PORT }
 }
 
-/** Starts a daemon on each host. All join through the first. */
+/** Starts a daemon on each host. The other daemons join through the first one. */
 export async function fleetOn(
   box: Sandbox,
   hosts: readonly Host[],
@@ -77,7 +77,7 @@ export async function allSee(
 const isOneOf = (status: string | undefined, wanted: string | readonly string[]): boolean =>
   typeof wanted === 'string' ? status === wanted : wanted.some(one => one === status)
 
-/** Names of the members that a daemon has ever seen fail, from its log. */
+/** Returns the names of all members that the daemon has ever logged as failed. */
 export function everFailed(daemon: Daemon): string[] {
   return daemon
     .log()

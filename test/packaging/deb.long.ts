@@ -117,7 +117,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
   test('runs nginx as www-data on port 80 without access to the node key or API socket', () => {
     debian.run('fleetctl', 'init')
     put(debian, 'root/web/nginx.conf', NGINX_CONF)
-    // The file has mode 0600, so nginx can serve it only if fleetd changes its owner to the user that nginx runs as.
+    // The file has mode 0600, so nginx can serve it only if fleetd makes nginx's user the file's owner.
     put(debian, 'root/web/html/index.html', 'served', 0o600)
     const run = {
       command: 'exec /usr/sbin/nginx -p . -c nginx.conf -e stderr',

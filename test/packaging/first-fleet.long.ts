@@ -22,7 +22,7 @@ const NAMES = ['web1', 'web2', 'web3']
 const addressOf = (index: number) => `192.0.2.${11 + index}`
 const NEXT_VERSION = '99.0.0'
 
-/** Requests each URL in turn until its standard input closes, and prints the totals. */
+/** A client script that requests each URL in turn until stdin closes, and then prints the totals. */
 const CLIENT = `
   const totals = { answered: 0, failed: 0 }
   let running = true

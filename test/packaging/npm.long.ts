@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { copyCheckout } from '../support/checkout.ts'
 import { deployHello } from './support.ts'
 
-// Installs fleetd outside the checkout with npm and pnpm. It uses the npm registry.
+// Tests installing fleetd outside the checkout with npm and pnpm. Requires access to the npm registry.
 
 /** pnpm 10 is the last major version that runs on Node 20. */
 const PNPM = 'pnpm@10.34.9'

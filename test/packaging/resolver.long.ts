@@ -73,8 +73,8 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       router.run('ip', 'link', 'add', 'lan', 'type', 'veth', 'peer', 'name', 'eth0', 'netns', debian.pid())
       router.run('sh', '-ec', `ip address add ${ROUTER}/24 dev lan; ip link set lan up`)
       inHost(`ip address add ${HOST}/24 dev eth0; ip link set eth0 up; ip route add default via ${ROUTER}`)
-      // Make network sysctls writable for Docker's and Podman's bridges. They affect only the guest's network
-      // namespace.
+      // Make the network sysctls writable, so that Docker and Podman can set up their bridges. These sysctls affect
+      // only the guest's network namespace.
       debian.run('sh', '-ec', 'mount --bind /proc/sys/net /proc/sys/net; mount -o remount,bind,rw /proc/sys/net')
       const dnsmasq = ['dnsmasq', '-d', '-C', '/dev/null', '-R', '-h', `--host-record=${OTHER_NAME},${OUTSIDE}`]
       spawn(router.within[0]!, [...router.within.slice(1), ...dnsmasq, '--local=/#/'], { stdio: 'ignore' })
@@ -161,7 +161,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
     test('adds .fleet names to systemd-resolved without changing other DNS settings', async () => {
       put(debian, 'etc/systemd/resolved.conf.d/site.conf', `[Resolve]\nDNS=${ROUTER}\nDomains=example.com\n`)
       installFromMirror(debian, 'systemd-resolved')
-      // D-Bus does not know systemd-resolved's user until it is reloaded.
+      // Reload D-Bus first, so that it recognizes the newly created user of systemd-resolved.
       debian.run('sh', '-ec', 'systemctl reload dbus; systemctl restart systemd-resolved; resolvectl')
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
       expect(resolvConf().match(/^nameserver.*/gm)).toEqual(['nameserver 127.0.0.53'])

@@ -54,8 +54,8 @@ const examplesIn = (page: string): string[] => [
   ...[...page.matchAll(/\.yaml <<'(\w+)'\n(.*?)^\1$/gms)].map(([, , body]) => body!),
 ]
 
-// Skip the examples that the parsers reject, which are other kinds of YAML file. The tests in test/docs check that
-// every deploy.yaml and fleetd.yaml example is valid.
+// Examples that the parsers reject are skipped as other kinds of YAML file. This hides no broken example, because the
+// tests in test/docs check that every deploy.yaml and fleetd.yaml example is valid.
 test('the schemas accept every example in the manual that the parsers accept', async () => {
   const examples = ['README.md', ...filesIn('docs', '.md')].map(read).flatMap(examplesIn)
   let accepted = 0

@@ -14,7 +14,7 @@ import { sandbox } from '../support/daemons.ts'
 const CALLS = Number(process.env.API_CALLS ?? 400)
 const SEED = Number(process.env.API_SEED ?? (process.env.API_CALLS === undefined ? 1 : Date.now() % 2 ** 31))
 const STREAM_READ_MS = 20
-/** The response timeout, needed for calls that block by design. Calls that time out are not checked or counted. */
+/** The response timeout, needed because some calls block by design. Timed-out calls are not checked or counted. */
 const ANSWER_TIMEOUT_MS = 10_000
 
 test(`never returns 500 for ${CALLS} valid and invalid requests generated from the API schema`, async () => {

@@ -15,7 +15,7 @@ let site: Daemon
 let neighbour: Daemon
 const bundle = (name: string): string => join(box.dir, `${name}.bundle`)
 
-/** Exports v1 and v2 as bundles, kills the origin, and starts two nodes that never contact it. */
+/** Exports v1 and v2 as bundles, kills the exporting daemon, and starts two nodes that have never contacted it. */
 beforeAll(async () => {
   box = await sandbox()
   ;[origin] = (await box.fleet(1)) as [Daemon]
@@ -55,7 +55,7 @@ test('imports a bundle without contacting its origin, and serves the image to pe
   expect((await neighbour.ctl('image', 'verify', 'disk:v2')).code).toBe(0)
 }, 60_000)
 
-/** Waits until all stored chunks are valid. A corrupt chunk stays on disk until its pack is rewritten. */
+/** Waits until no corrupt chunk is left on disk, which requires rewriting each pack that contains one. */
 const whole = (daemon: Daemon): Promise<unknown> =>
   eventually('what was damaged to be gone from the disk', () => {
     const { good, wrong } = storedChunks(daemon.dir)

@@ -10,7 +10,7 @@ export interface BusyFleet {
   readonly box: Sandbox
   readonly first: Daemon
   readonly daemons: readonly Daemon[]
-  /** The host that holds the rollout's only permit. It stays in its drain hook until `release` is called. */
+  /** The host that holds the rollout's only permit. The host's drain hook blocks until `release` is called. */
   readonly draining: string
   /** A host that has a hotfix and is waiting for its wave of the rollout. */
   readonly fixed: string

@@ -139,7 +139,7 @@ describe("damage to a voter's data directory", () => {
     return id
   }
 
-  /** Stops the victim, calls `harm` and restarts it. Then waits for the state that its peers can restore. */
+  /** Stops the victim, calls `harm`, restarts the victim, and waits until it has recovered its state from peers. */
   async function survives(harm: () => void): Promise<void> {
     const before = await infoOf(victim)
     await stop(victim)
@@ -151,7 +151,8 @@ describe("damage to a voter's data directory", () => {
     expect(after.id).toBe(before.id)
     expect(after.epoch).toBeGreaterThan(before.epoch)
     await until(`${returning} to be back`, () => returning.every(file => existsSync(join(victim.dir, file))))
-    // Fire an event to check that the victim does not reuse sequence numbers: such an event would never be delivered.
+    // Fire an event to check that the victim does not reuse sequence numbers. An event with a reused number would never
+    // be delivered.
     const event = `event-${++events}`
     await until('an event to be fired', async () => (await victim.ctl('event', event)).code === 0)
     await until('the event to be handled', () => ['n0', 'n1'].every(name => handled(name).includes(event)))

@@ -41,8 +41,8 @@ function findingOf(daemon: Daemon, check: string): Promise<string> {
 }
 
 /**
- * Returns options that run a daemon as nobody if the tests run as root. The daemon runs from a copy of fleetd, because
- * the checkout may be in a private home directory.
+ * If the tests run as root, returns options that run a daemon as the user `nobody`. That daemon runs from a copy of
+ * fleetd, because the checkout may be in a home directory that `nobody` cannot read.
  */
 async function unprivileged(name: string): Promise<Partial<DaemonOptions>> {
   if (process.getuid!() !== 0) return {}

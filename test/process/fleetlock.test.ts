@@ -84,7 +84,7 @@ test('grants one reboot lock at a time by default, and holds it until the client
   expect(await held()).toEqual(['n0 reboot'])
   expect(await ask(0, 'steady-state')).toEqual({ status: 200 })
   expect(await held()).toEqual([])
-  // Retry, because n1 refuses the reboot lock until it learns that n0 is up again.
+  // Retry, because n1's request for the reboot lock is refused until n1 learns that n0 is up again.
   await eventually('the second to be let', async () => (await ask(1, 'pre-reboot')).status === 200)
   expect(await ask(1, 'steady-state')).toEqual({ status: 200 })
 }, 60_000)

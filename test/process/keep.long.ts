@@ -48,7 +48,7 @@ const verify = async (...args: string[]): Promise<{ code: number; logs: AuditVer
 const folderOf = (daemon: Daemon): string => join(daemon.dir, 'audit')
 const newest = (daemon: Daemon): string => join(folderOf(daemon), readdirSync(folderOf(daemon)).sort().at(-1)!)
 
-/** Returns the sequence number of the newest signed head (checkpoint) of `node`'s audit log that its peers store. */
+/** Returns the sequence number of the newest signed checkpoint that peers have stored for `node`'s audit log. */
 async function keptHead(node: string): Promise<number> {
   const { stdout } = await daemons[0]!.ctl('audit', 'export', node)
   const { fleet, heads } = JSON.parse(stdout.slice(0, stdout.indexOf('\n'))) as AuditPage

@@ -21,8 +21,8 @@ test('a fleet whose invites have expired forms again after a power cut', async (
   const daemons = [first]
   const tokens = new Map<Daemon, string>()
   for (const name of ['n1', 'n2', 'n3', 'n4']) {
-    // Start the daemon before creating the invite, which expires after 4 s, because startup can take longer than that.
-    // The join can take longer too, so retry it with a new invite.
+    // The invite expires after 4 s. Startup can take longer, so start the daemon before creating the invite. The join
+    // can also take longer, so use a new invite for each attempt.
     const daemon = await box.start({ name })
     await eventually(`${name} to join`, async () => {
       tokens.set(daemon, await invite(first, '4s'))

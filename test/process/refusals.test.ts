@@ -125,7 +125,7 @@ test('rejects expired, foreign, forged and truncated invites with a reason', asy
   const stranger = await daemon.ctl('join', formatToken({ ...foreign, bootstrap: [] }))
   expect(stranger.code).toBe(5)
   expect(sentence(stranger)).toMatch(/fleet/)
-  // Forge an invite with our fleet ID. The token's policy chain shows that its signer is not an operator.
+  // Forge an invite with our fleet ID. The policy chain in the token shows that no operator signed the invite.
   const invite = sign(INVITE, fleet, Date.now() as Millis, foreign.invite.body, [generateKeyPair()])
   const { chain } = await daemon.json<{ chain: string[] }>('policy', 'show')
   const policies = chain.map(text => Uint8Array.from(Buffer.from(text, 'base64url')))

@@ -99,8 +99,8 @@ describe('permanent loss of the founding node', () => {
   afterAll(() => all?.box.close())
 
   /**
-   * Asserts that each named host reads the ledger, with these voters, within 15 s. A host that waited for lost voters
-   * to time out would take most of a minute.
+   * Asserts that each host in `names` can read the ledger within 15 s, and that the ledger lists `voters`. The limit
+   * catches a host that waits for lost voters to time out, which takes most of a minute.
    */
   const answers = async (names: readonly string[], voters: string): Promise<void> => {
     for (const from of names)

@@ -5,7 +5,7 @@ import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 import { expectExit, webFleet, writeFiles } from './deploy/fleet.ts'
 
-// Host n1 shuts down and boots while n0 observes it. Its program and hooks log their steps to a journal file, and the
+// Host n1 shuts down and boots while n0 observes. The program and hooks on n1 log their steps to a journal file. The
 // tests create flag files to make hooks and checks block or fail.
 
 let box: Sandbox

@@ -12,8 +12,8 @@ export interface Served {
 }
 
 /**
- * An open-loop client that sends requests round-robin at a fixed rate, and retries a failure once on the next host. It
- * uses no service discovery.
+ * A client that sends requests round-robin at a fixed rate, without waiting for responses. Retries each failed request
+ * once on the next host. Uses the fixed list `ports` instead of service discovery.
  */
 export function steadyClient(
   ports: readonly number[],

@@ -4,8 +4,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// An outsider runs fleetd on the same LAN. Its most verbose log and its data directory are searched for data that only
-// members may know.
+// A non-member runs fleetd on the same LAN, at the most verbose log level. The tests search that daemon's log and data
+// directory for data that only members may know.
 
 let ours: Sandbox
 let theirs: Sandbox

@@ -164,7 +164,10 @@ function unaligned(lines: readonly string[]): string[] {
 
 /** Matches output that changes between runs, such as durations and sizes. */
 const PASSING = /\d (ms|[KMGT]iB)|for \d|within|\d+ms$|\d[sm]$|signed head|open link|last at|entries/
-/** Strips whitespace and case for comparisons. A column's header is lowercased when the column wraps below its row. */
+/**
+ * Removes whitespace and lowercases the text for comparisons. Case is ignored because a narrow terminal prints the
+ * names of wrapped columns in lowercase.
+ */
 const squeezed = (text: string): string => text.replaceAll(/\s/g, '').toLowerCase()
 /** The parts of the piped output that the terminal does not show in full. */
 const lost = (piped: string, lines: readonly string[]): string[] =>
@@ -177,7 +180,10 @@ const lost = (piped: string, lines: readonly string[]): string[] =>
         .map(part => (/^ {6}[a-z]/.test(line) ? part.replace(COLUMN_NAME, '') : part)),
     )
     .filter(part => part !== '-' && !PASSING.test(part) && !squeezed(lines.join('')).includes(squeezed(part)))
-/** Matches the column name before a value that wraps below its row. A wider terminal shows that name in the header. */
+/**
+ * Matches the column name that a narrow terminal prints before a value wrapped below its row. A wider terminal prints
+ * that name in the table header instead.
+ */
 const COLUMN_NAME = /^(kept by|last broken|extra hosts|[a-z]+) /
 
 function at(value: unknown, path: string): unknown {

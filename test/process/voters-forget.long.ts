@@ -41,8 +41,8 @@ test.each(['deleted', 'restored from a snapshot'])(
     const { epoch } = await ledgerAt(a)
     const [state, snapshot] = [join(b.dir, 'state'), join(box.dir, 'snapshot')]
     cpSync(state, snapshot, { recursive: true })
-    // Block writes so that voter `c` never stores the permit. Stopping `c` instead would use up the budget, and making
-    // it leave would remove it from the voters.
+    // Block writes so that voter `c` never stores the permit. The alternatives do not work: a stopped `c` would use up
+    // the disruption budget, and a `c` that left would no longer be a voter.
     const unblockWrites = blockWrites(c)
     expect(await a.ctl('node', 'drain', 'n0', '--reason', 'new disk')).toMatchObject({ code: 0 })
     await terminate(b, c)

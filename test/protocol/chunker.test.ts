@@ -27,8 +27,8 @@ async function cutUp(content: Buffer, sizes: readonly number[]): Promise<{ lengt
 }
 
 /**
- * The expected chunk lengths of CONTENT in every fleetd release. A change would break deduplication and change image
- * digests.
+ * The chunk lengths that every fleetd release must produce for CONTENT. Different lengths would break deduplication and
+ * change image digests.
  */
 const GOLDEN = [
   97524, 71869, 107719, 84011, 76136, 63241, 90346, 107435, 66269, 34070, 66662, 112670, 50291, 66614, 24728, 71772,

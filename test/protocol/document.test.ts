@@ -26,7 +26,7 @@ test('a document round-trips, and has the same ID as the signed statement inside
 test("extra signatures and non-canonical length encodings do not change a document's ID", () => {
   const cosigned = cosign(REVOCATION, revocation, generateKeyPair())
   expect(documentId(encodeDocument('revocation', cosigned.bytes))).toBe(revocation.id)
-  // Encodes the envelope with a four-byte length where one byte would do.
+  // Encode the envelope non-canonically, with a four-byte length prefix instead of the shortest one.
   const { byteLength } = revocation.bytes
   const length = Buffer.alloc(5, 0xc6)
   length.writeUInt32BE(byteLength, 1)

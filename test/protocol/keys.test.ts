@@ -78,7 +78,8 @@ describe('a signature', () => {
   })
 
   it('rejects a malleated signature with S increased by the group order', () => {
-    // RFC 8032 §5.1.7: S must be below L; S + L would be a second signature of the same message.
+    // RFC 8032 §5.1.7 requires the scalar S to be below the group order L. Otherwise, replacing S with S + L would give
+    // a second valid signature of the same message.
     const order = 2n ** 252n + 27742317777372353535851937790883648493n
     const pair = generateKeyPair()
     const signature = pair.sign(Uint8Array.of(1))

@@ -69,7 +69,7 @@ interface Node {
 export interface Log {
   readonly node: NodeId
   readonly items: readonly JournaledEffect[]
-  /** Events that the node stopped waiting for, so later events may be delivered without them. */
+  /** The missing events that the node gave up waiting for. Events that depend on them may be delivered anyway. */
   readonly excused: ReadonlySet<string>
 }
 
@@ -267,7 +267,7 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
   return { logs, fired, broken: [...broken, ...check(logs, outside)] }
 }
 
-/** Returns the violations in the logs. `outside` holds the original of every event that was sent. */
+/** Returns the violations in the logs. `outside` holds every event as its author originally sent it. */
 export function check(logs: readonly Log[], outside: ReadonlyMap<string, Statement<FleetEvent>>): string[] {
   const broken: string[] = []
   for (const { node, items, excused } of logs) {

@@ -1,8 +1,8 @@
 // Runs many schedules of the ledger simulator:
 // `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--churn | --no-churn | --rogue] [--jobs]
 // [--broken NAME]`.
-// It prints the seed of each violation; `--schedules 1 --seed THAT` replays it exactly.
-// An interrupted run reports on the schedules that it has finished.
+// Prints the seed of each schedule with a violation. To replay one exactly, pass `--schedules 1 --seed SEED`.
+// If interrupted, reports on the schedules finished so far.
 import { setImmediate } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { addTally, type Broken, describeTally, newTally, runSchedule } from './ledger/index.ts'

@@ -38,7 +38,7 @@ test('the same seed gives the same result', () => {
   expect(runSchedule(77)).toEqual(runSchedule(77))
 })
 
-// Each row has an injected bug, the prefix of the violation that it must cause, and a seed that triggers it.
+// Each row lists an injected bug, the start of the expected violation message, and a seed that triggers the bug.
 const CAUGHT: readonly [Broken, string, number][] = [
   ['permits-expire', 'two values are committed', 3],
   ['permits-expire', 'I1: ', 1],

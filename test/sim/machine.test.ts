@@ -45,7 +45,7 @@ test('a machine stays manageable after a reset or daemon crash at any step', () 
   for (const schedule of schedules) {
     const { violations, bootsOfImage } = simulate(schedule)
     expect(violations, JSON.stringify(schedule)).toEqual([])
-    // A bad image boots a second time if a reset hits after the trial boot starts but before it is recorded.
+    // A bad image boots twice if the machine is reset after the trial boot starts but before that boot is recorded.
     if (schedule.behaviour !== 'good') expect(bootsOfImage, JSON.stringify(schedule)).toBeLessThanOrEqual(2)
   }
 })

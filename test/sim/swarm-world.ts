@@ -248,7 +248,10 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
   }
 }
 
-/** Generates random chunks of 16 to 112 KiB, uniformly distributed. The last is cut so that they sum to `total`. */
+/**
+ * Generates random chunks with sizes uniformly distributed from 16 to 112 KiB. The last chunk is truncated so that the
+ * sizes sum to `total`.
+ */
 export function someChunks(seed: number, total: number): ChunkRef[] {
   const random = seededRandom(seed)
   const chunks: ChunkRef[] = []

@@ -1,6 +1,6 @@
 import { createAgenda } from './heap.ts'
 
-/** The wheel's horizon in milliseconds, a power of two. It covers nearly all membership timers. */
+/** How far ahead the wheel can schedule, in milliseconds. A power of two that exceeds nearly all membership timers. */
 const SPAN = 16_384
 
 export interface Wheel {
@@ -10,9 +10,9 @@ export interface Wheel {
 }
 
 /**
- * A timing wheel with one list per virtual millisecond, for constant-time insertion and removal. Events beyond its
- * horizon wait in a heap. Times are rounded up to whole milliseconds. Events of the same millisecond run in insertion
- * order, those from the heap first.
+ * A timing wheel with one list per virtual millisecond, for constant-time insertion and removal. Events too far ahead
+ * for the wheel wait in a heap. Times are rounded up to whole milliseconds. Within one millisecond, the heap's events
+ * run before the wheel's, each in insertion order.
  */
 export function createWheel(start: number): Wheel {
   const slots: (() => void)[][] = Array.from({ length: SPAN }, () => [])

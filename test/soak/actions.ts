@@ -12,7 +12,7 @@ export interface Action {
   run(fleet: Fleet, serial: number): Promise<boolean>
 }
 
-/** Throws if fleetctl failed. A running daemon must accept the soak test's commands even during a partition. */
+/** Throws if fleetctl failed, even during a partition: a running daemon must always accept the soak test's commands. */
 function succeeded({ code, stderr }: CtlResult): true {
   if (code !== 0) throw new Error(`fleetctl exited with ${code}: ${stderr}`)
   return true

@@ -23,7 +23,7 @@ export interface Fleet {
   part(): void
   heal(): void
   parted(): boolean
-  /** Unexpected errors in the daemons' logs, including those of exited processes. */
+  /** Returns the unexpected errors in the logs of all daemon processes, including processes that have exited. */
   complaints(): string[]
   /** The names of the events that a daemon has acknowledged. */
   readonly fired: Set<string>

@@ -5,7 +5,7 @@ const HEAP = 1.1
 /** The allowed growth of each count: enough for ten extra connections, each of which has eleven listeners. */
 const SLACK = { files: 10, resources: 10, listeners: 110 }
 
-/** A process's gauges, read while the faults are paused, and its age in milliseconds. */
+/** One reading of a process's gauges, taken while the faults are paused. `age` is the process's age in milliseconds. */
 export interface Sample {
   readonly age: number
   readonly gauges: Gauges

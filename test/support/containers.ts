@@ -82,8 +82,8 @@ export class Layout {
 }
 
 /**
- * Adds an entry for each parent directory. Docker makes unlisted directories owned by the host's root, so a container
- * with remapped users could not traverse them.
+ * Adds an entry for each parent directory. Without an entry, Docker creates the directory with the host's root user as
+ * owner, and a container with remapped users cannot traverse it.
  */
 function withDirectories(files: Files): Files {
   const parents = Object.keys(files).flatMap(name => [...name.matchAll(/\//g)].map(at => name.slice(0, at.index + 1)))
@@ -137,7 +137,7 @@ tmp_dir = "${dir}/tmp"
   process.env.CONTAINERS_STORAGE_CONF = join(dir, 'storage.conf')
   return async () => {
     await run('podman', 'rm', '--all', '--force', '--time=0')
-    // Wait before deleting the store, because each container's monitor runs a final podman command in it.
+    // Wait before deleting the store, because each container's monitor runs a final podman command that uses the store.
     await eventually('podman to finish', () => spawnSync('pgrep', ['-f', `${dir}/`]).status !== 0)
     delete process.env.CONTAINERS_CONF
     delete process.env.CONTAINERS_STORAGE_CONF

@@ -71,9 +71,9 @@ export interface Daemon {
 
 export interface Sandbox {
   readonly dir: string
-  /** Starts a daemon; resolves once it logged `fleetd ready`. */
+  /** Starts a daemon, and resolves once the daemon has logged `fleetd ready`. */
   start(options: DaemonOptions): Promise<Daemon>
-  /** Starts one daemon that creates a fleet, and `count - 1` that join through it. */
+  /** Starts `count` daemons. The first creates a fleet, and the others join through the first. */
   fleet(count: number, options?: (index: number) => Partial<DaemonOptions>): Promise<Daemon[]>
   readonly operatorKey: string
   close(): Promise<void>
@@ -210,14 +210,14 @@ export function fleetctl(args: readonly string[], env: NodeJS.ProcessEnv = {}): 
   return Object.assign(result, { prints })
 }
 
-/** Kills the processes that run inside `dir`. Apps deliberately outlive a killed daemon, so they would leak. */
+/** Kills the processes that run inside `dir`. By design, apps outlive a killed daemon, so they would otherwise leak. */
 function killOrphans(dir: string): void {
   for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
     try {
       if (
         readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(dir) ||
         readlinkSync(`/proc/${pid}/cwd`).startsWith(dir) ||
-        // Also match the environment, because a working directory loses its path when its file system is unmounted.
+        // Also check the environment, because /proc no longer shows the path of a cwd on an unmounted file system.
         readFileSync(`/proc/${pid}/environ`, 'utf8').includes(`FLEET_DATA=${dir}/`)
       )
         process.kill(pid, 'SIGKILL')

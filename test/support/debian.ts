@@ -16,8 +16,8 @@ import { basename, join, resolve } from 'node:path'
 import type { Need } from './needs.ts'
 import { eventually } from './wait.ts'
 
-// A minimal Debian 12, booted with its own systemd in namespaces of its own, so that packages can be tested without
-// touching this machine. It has systemd and sshd, and no Node. D-Bus and procps are there for the tests' own use.
+// Boots a minimal Debian 12 guest in separate namespaces, so that packages can be tested without touching this machine.
+// The guest has its own systemd and sshd, but no Node. D-Bus and procps are installed only for the tests.
 
 const SUITE = 'bookworm'
 const PACKAGES = 'systemd,openssh-server,dbus,procps'
@@ -45,8 +45,8 @@ export interface Debian {
 }
 
 /**
- * Installs and boots a fresh Debian. The first call on a machine takes minutes to download it; later calls use a cached
- * copy.
+ * Installs and boots a fresh Debian guest. The first call on a machine spends minutes downloading Debian; later calls
+ * use a cached copy.
  */
 export async function bootDebian(): Promise<Debian> {
   const base = installed()

@@ -1,6 +1,8 @@
 import type { Daemon } from './daemons.ts'
 
-/** A voluntary disruption from a daemon's log. It lasts from the drain until the node starts to release its permit. */
+/**
+ * A voluntary disruption, parsed from a daemon's log: the time from a drain until the node starts releasing its permit.
+ */
 export interface Disruption {
   readonly name: string
   readonly token: number

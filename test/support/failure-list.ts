@@ -3,7 +3,10 @@ import type { Reporter } from 'vitest/node'
 
 const MAX_MESSAGE = 400
 
-/** A reporter that appends each failure to a file, so that `.ci/run` can repeat them at the end of its long output. */
+/**
+ * A vitest reporter that appends each failure to a file, so that `.ci/run` can list all failures at the end of its long
+ * output.
+ */
 export function failureList(file: string): Reporter {
   function record(where: string, [error]: readonly { readonly message: string }[] = []): void {
     if (error !== undefined)

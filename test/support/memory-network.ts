@@ -21,11 +21,11 @@ import {
 import { memoryChannel } from './memory-channel.ts'
 
 /**
- * An in-process network for tests that delivers messages one at a time, in order. Nothing is lost: a partition delays
- * deliveries until it heals, as TCP does.
+ * An in-process network for tests. Messages are delivered one at a time and in order, and are never lost: as with TCP,
+ * a partition only delays messages until the partition heals.
  */
 export interface MemoryHub {
-  /** Creates a node that others can dial once it is started. `address` is generated if omitted. */
+  /** Creates a node, which accepts dials once started. If `address` is omitted, an address is generated. */
   createNetwork(options: { key: KeyPair; admission: Admission; address?: Address }): Network
   /** Partitions two nodes in both directions: dials time out, and other traffic is queued. */
   partition(a: NodeId, b: NodeId): void

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-// Uses plain files to simulate a disk with two root partitions and a boot partition, and its boot loaders.
+// Simulates a disk and its boot loaders with plain files. The disk has two root partitions and a boot partition.
 
 export const SLOT_BYTES = 64 * 1024
 export type Slot = 'a' | 'b'
@@ -30,7 +30,7 @@ export function kernelOf(name: string, architecture: string = process.arch): Buf
 
 export const OTHER_ARCHITECTURE = process.arch === 'arm64' ? 'x64' : 'arm64'
 
-/** Writes a directory for `fleetctl image build`. A part that is null is left out. */
+/** Writes a directory for `fleetctl image build`. Entries in `parts` override its files, and null omits a file. */
 export function writeSystem(directory: string, system: System, parts: Record<string, Buffer | null> = {}): string {
   mkdirSync(directory, { recursive: true })
   for (const [name, bytes] of Object.entries({ 'root.img': rootOf(system), vmlinuz: kernelOf(system.name), ...parts }))

@@ -21,7 +21,7 @@ export function bundleScript(source: string): string {
     write: false,
   })
   mkdirSync(dirname(bundle), { recursive: true })
-  // Replace the file atomically, because another test run may be starting it.
+  // Replace the bundle atomically, because a concurrent test run may be about to execute it.
   writeFileSync(`${bundle}.${process.pid}`, outputFiles[0]!.contents)
   renameSync(`${bundle}.${process.pid}`, bundle)
   built.add(bundle)

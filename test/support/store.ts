@@ -3,7 +3,10 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { HEAD, nextRecord, readHead } from '../../rollout/images/packs/format.ts'
 
-/** Scans a daemon's chunks on disk. Returns the total size and digests of valid ones, and the digests of the rest. */
+/**
+ * Scans a daemon's chunks on disk. Returns the total size (`good`) and digests (`names`) of the valid chunks, and the
+ * digests of the corrupt chunks (`wrong`).
+ */
 export function storedChunks(dataDir: string): { good: number; names: Set<string>; wrong: string[] } {
   const lengths = new Map<string, number>()
   const wrong: string[] = []

@@ -1,4 +1,4 @@
-/** A POSIX ustar header with a valid checksum, even if its fields are invalid. `size` is written verbatim. */
+/** Builds a POSIX ustar header whose checksum is valid even if other fields are not. `size` is written verbatim. */
 export function tarHeader(type: string, size: string | Uint8Array, name = 'a'): Buffer {
   const block = Buffer.alloc(512)
   block.write(name, 0)

@@ -1,8 +1,8 @@
 /**
- * Polls `probe` until it returns something other than undefined or false, and returns that. After `seconds` it fails
- * with the condition and the last value seen. The timeout ends a broken run and is not a performance check. Unless
- * `everyMs` is set, the pause between probes grows to the duration of one probe, so that polling with fleetctl does not
- * occupy a whole core.
+ * Polls `probe` until it returns a value other than undefined or false, and returns that value. After `seconds`, throws
+ * an error that includes `what` and the last value seen. The timeout exists to end a broken run, not to check
+ * performance. Unless `everyMs` is set, the pause between probes grows to the duration of one probe, so that polling
+ * with fleetctl does not occupy a whole core.
  */
 export async function eventually<T>(
   what: string,

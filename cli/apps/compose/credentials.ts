@@ -1,9 +1,12 @@
 // Replaces each credential with a marker (a placeholder), so that no later step can write or print its value.
 import { parseBoolean } from '../../../protocol/input/text.ts'
 
-/** Matches a marker: a credential's index between two NULs. Input cannot imitate one, because NULs are rejected. */
+/**
+ * Matches a marker, the placeholder for a credential: its index between two NULs. Input that contains a NUL is
+ * rejected, so input cannot imitate a marker.
+ */
 export const MARKER: RegExp = /\0(\d+)\0/g
-/** The separator that joins a command's arguments into one string for pattern matching. `\s` matches it. */
+/** The separator used to join a command's arguments for pattern matching. Regexes treat it as whitespace (`\s`). */
 export const WORD_BREAK = '\u2028'
 
 const SECRET_WORD = /(PASSWORD|PASSWD|PASSPHRASE|SECRETS?|TOKEN|CREDENTIALS?|(API|ACCESS|SECRET|APP|MASTER)KEY)$/
@@ -22,7 +25,10 @@ const SECRET_VALUES = [
 ]
 
 const VALUE = `(?<value>(?<=${WORD_BREAK})[^${WORD_BREAK}]+|(?<=")[^"]+|(?<=')[^']+|[^\\s;&"']+)`
-/** Patterns for credentials inside longer text. A captured `name` must also look like the name of a credential. */
+/**
+ * Patterns that find credentials inside longer text. If a pattern captures a `name`, the match counts only when that
+ * name looks like a credential's.
+ */
 const EMBEDDED = [
   /(?<=:\/\/[^\s/:@]{0,256}:)(?<value>[^\s/,]{1,1024}|(?!\d+[/,])[^\s@]{1,1024})(?=@)/g,
   /(?<=:\/\/)(?<value>[\w-]{20,})(?=@)/g,

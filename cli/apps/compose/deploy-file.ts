@@ -65,8 +65,8 @@ const shellLine = ({ kind, text }: Command, nameOf: NameOf): string =>
   expandInShell(kind === 'script' ? text : joinWords(text.split(WORD_BREAK)), nameOf)
 
 /**
- * Builds `run.command`. A list replaces the image's CMD. A string replaces its ENTRYPOINT too, and starts with `exec`
- * so that signals reach the program.
+ * Builds `run.command`, as a list or a string. The list form replaces only the image's CMD. The string form also
+ * replaces the ENTRYPOINT, and starts with `exec` so that signals reach the program.
  */
 function commandOf(command: Command, nameOf: NameOf): string | string[] | undefined {
   const { kind, text, field } = command

@@ -52,7 +52,10 @@ async function readEnvFiles(project: Project, service: Field): Promise<[string, 
   return [...values].map(([name, text]) => [name, list!.sibling(`env_file.${name}`, text)])
 }
 
-/** Converts a Compose secret file into a variable. By convention, an image that reads NAME_FILE also accepts NAME. */
+/**
+ * Converts a Compose secret file into an environment variable. This relies on the convention that an image which reads
+ * a secret's path from NAME_FILE also accepts the value in NAME.
+ */
 function readSecret(project: Project, item: Field, env: Map<string, Setting>): void {
   const source = (item.isText ? item : item.get('source'))?.text() ?? ''
   const target = posix.resolve('/run/secrets', (item.isText ? undefined : item.get('target'))?.text() ?? source)

@@ -65,7 +65,10 @@ function localSource(field: Field, name: string): string {
 const registrySource = (name: string, platform: Field | undefined): string =>
   [`docker://${name}`, ...platformsOf([platform])].join('?platform=')
 
-/** Finds the `build` section of the service that builds `image`. Other services often reuse such an image. */
+/**
+ * Finds the `build` section of the service that builds `image`. A service often runs an image that another service
+ * builds.
+ */
 function buildOf({ root }: Project, image: string): Field | undefined {
   const services = root.get('services')!.entries()
   return services.find(([, other]) => other.get('build') && other.get('image')?.text() === image)?.[1].get('build')

@@ -16,7 +16,9 @@ export interface Scope {
   use(name: string, value: string | undefined): string
 }
 
-/** Expands the variables in `text`. Its `bad-input` errors never quote the text, which may contain a password. */
+/**
+ * Expands the variables in `text`. The `bad-input` errors thrown here never quote `text`, which may contain a password.
+ */
 export function interpolate(text: string, scope: Scope, depth = 0): string {
   let result = ''
   let done = 0

@@ -24,7 +24,7 @@ export const dnsName = ({ label }: Service): string => `${label}.service.\${FLEE
 interface Mention {
   readonly from: Service
   readonly to: Service
-  /** The environment variable that contains the name, or undefined if a command contains it. */
+  /** The environment variable whose value mentions the service name, or undefined if the mention is in a command. */
   readonly variable: string | undefined
   readonly before: string
   readonly port: number | undefined
@@ -61,7 +61,7 @@ function readMention({ from, to, variable, before, port, after }: Mention): Read
 const portVariable = (hostVariable: string): string =>
   hostVariable.replace(HOST_VARIABLE, word => (word === word.toLowerCase() ? 'port' : 'PORT'))
 
-/** Maps every host name and alias that `from` can resolve under Compose to its service. */
+/** Returns the services by host name, covering every name and alias that `from` can resolve under Compose. */
 function hostNames(services: readonly Service[], from: Service): Map<string, Service> {
   const names = new Map<string, Service>()
   for (const service of services) {

@@ -1,4 +1,5 @@
-// Assigns a secret name to each credential. A group's apps share their secrets, so each value needs a unique name.
+// Assigns a secret name to each credential. All apps in a group share one set of secrets, so different values need
+// different names.
 import { secretName } from '../../../protocol/index.ts'
 import { type Credential, type Credentials, isMarker } from './credentials.ts'
 import type { Service } from './service.ts'
@@ -14,14 +15,17 @@ export class Secrets {
     private readonly services: readonly Service[],
   ) {
     this.#markCopies()
-    // Assign these names first: a variable whose entire value is a credential becomes a secret of the same name.
+    // First name the credentials that make up a variable's entire value. Each such secret takes its variable's name.
     for (const { env } of services)
       for (const [name, { text }] of env)
         if (isMarker(text) && secretName.safeParse(name).success && !this.byName.has(name))
           this.byName.set(name, credentials.of(text))
   }
 
-  /** Whether the secret `name` equals the variable's entire value, so that listing it in `run.secrets` is enough. */
+  /**
+   * Whether the secret `name` holds the variable's entire value. If so, the variable only needs to be listed in
+   * `run.secrets`.
+   */
   provides(name: string, text: string): boolean {
     return isMarker(text) && this.byName.get(name)?.value === this.credentials.of(text).value
   }

@@ -100,7 +100,7 @@ async function bindSource(project: Project, mount: Mount): Promise<string | unde
   return kept
 }
 
-/** Guesses whether a bind mount stores data that the container writes, instead of supplying files to it. */
+/** Guesses whether a bind mount stores data written by the container, as opposed to providing input files. */
 async function holdsData(path: string, { target, options }: Mount): Promise<boolean> {
   const info = await stat(path).catch(() => undefined)
   if (options.includes('ro') || (info === undefined ? /\.\w+$/.test(target) : !info.isDirectory())) return false

@@ -3,7 +3,10 @@ import type { Field } from './field.ts'
 
 const NO_NETWORKS = 'fleetd has no private networks; every service can reach each published port'
 
-/** The explanations, matched by key path. Paths of a service's keys omit the `services.NAME.` prefix. */
+/**
+ * The reasons why keys are not converted, matched by key path. For a service's keys, the path omits the
+ * `services.NAME.` prefix.
+ */
 const REASONS: readonly (readonly [path: RegExp, reason: string])[] = [
   [/^include$/, 'included projects are not converted; run "fleetctl deploy --init FILE" for each'],
   [/^name$/, 'apps are named after their services, without the name of the project'],

@@ -34,7 +34,9 @@ export class Variables {
     return value === undefined ? this.defined.get(name) : { value, place: 'the shell', unset: [], fromShell: [name] }
   }
 
-  /** Expands the variables in a template. Credentials are replaced by markers instead of their values. */
+  /**
+   * Expands the variables in a template. A variable that holds a credential expands to a marker instead of its value.
+   */
   expand(template: string, place: string): Text {
     if (template.includes('\0')) throw new FleetError('bad-input', `${place}: the value has a NUL character; remove it`)
     const unset: string[] = []

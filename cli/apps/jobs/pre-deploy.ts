@@ -6,8 +6,8 @@ import { printable } from '../logs.ts'
 const OUTPUT_LINES = 20
 
 /**
- * Returns a status listener that prints the start of the pre-deploy command, and its last output lines when it ends.
- * The listener never rejects.
+ * Returns a status listener that reports when the pre-deploy command starts, and prints the last lines of output when
+ * the command ends. The listener never rejects.
  */
 export function followPreDeploy(
   { client }: Context,

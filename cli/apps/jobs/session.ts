@@ -114,8 +114,8 @@ function attachInput(terminal: Terminal, hasTerminal: boolean, socket: TLSSocket
   const onResize = (): void => void send({ type: 'resize', ...sizeOf(terminal) })
   if (hasTerminal) {
     stdin.setRawMode(true)
-    // Stop translating LF to CR LF, which Node does even in raw mode and which breaks full-screen programs. Leaving raw
-    // mode restores the setting.
+    // Turn off the terminal's translation of LF to CR LF, which breaks full-screen programs. Node leaves the
+    // translation on even in raw mode. Leaving raw mode restores the setting.
     spawnSync('stty', ['-opost'], { stdio: ['inherit', 'ignore', 'ignore'] })
     stdout.on('resize', onResize)
   }

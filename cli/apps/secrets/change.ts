@@ -50,7 +50,8 @@ export async function set(context: Context, name: string, options: Options): Pro
       `a secret can allow at most ${LIMITS.secretHosts} extra hosts that were not invited to its group; let the others join with "fleetctl invite --group ${group}"`,
     )
   const payload = Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
-  // The latest timestamp wins, so date this version after the previous one, even if that one is dated in the future.
+  // The version with the latest timestamp wins. Make the new timestamp later than the previous version's, even if that
+  // timestamp is in the future.
   const clock = millis(Math.max(Date.now(), draft.after + 1))
   const secret = { group, name, payload: sha256(payload), hosts, keep: [...draft.keep] }
   const statement = sign(SECRET, authority.fleet, clock, secret, [operator])

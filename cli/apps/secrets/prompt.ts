@@ -1,7 +1,10 @@
 import { FleetError } from '../../../protocol/index.ts'
 import type { Terminal } from '../../context.ts'
 
-/** How long to wait for more pasted lines after a line ending. Unread lines would go to the user's shell. */
+/**
+ * How long to wait for more pasted lines after a line ending. Without the wait, the rest of a pasted secret would go to
+ * the user's shell.
+ */
 const PASTE_GAP_MS = 150
 
 const CTRL_C = '\u0003'

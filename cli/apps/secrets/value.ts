@@ -8,7 +8,9 @@ export interface ValueOptions {
   readonly raw?: true
 }
 
-/** The input size limit. It fits the largest allowed secret in UTF-16, with a byte order mark and a line ending. */
+/**
+ * The input size limit, large enough for the longest allowed secret in UTF-16 plus a byte order mark and a line ending.
+ */
 const MAX_INPUT_BYTES = 2 * LIMITS.secretValue + 6
 
 const FILE_PROBLEMS: Readonly<Record<string, string>> = {

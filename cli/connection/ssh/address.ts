@@ -5,13 +5,14 @@ export interface SshTarget {
   /** A host name, an IP address without brackets, or an alias from the user's ssh configuration. */
   readonly host: string
   readonly port: number | undefined
-  /** The daemon's socket on that host, if it is not the default one. */
+  /** The path of the daemon's socket on the remote host, or undefined for the default path. */
   readonly socket: string | undefined
 }
 
 const SCHEME = 'ssh://'
 const PARTS = /^(?:([^/]*)@)?(\[[^\]]*\]|[^:/]*)(?::([^/]*))?(\/.*)?$/s
-// Restrict user and host names: ssh reads a leading "-" as an option, and a ProxyCommand passes both to a shell.
+// Restrict the characters in user and host names. ssh would read a leading "-" as an option, and a ProxyCommand passes
+// both names to a shell.
 const USER = /^\w[\w.@+-]*$/
 const HOST = /^(?:\w[\w.-]*|\[[\da-f:.]+(?:%\w[\w.-]*)?\])$/i
 

@@ -1,8 +1,12 @@
-// sshd hands a command to the user's login shell, and shells disagree about single quotes: csh allows no line break or
-// "!" in them, and fish reads backslashes. Those characters therefore travel as octal escapes, which sh then decodes.
+// sshd passes the command to the user's login shell, and shells treat single-quoted text differently: csh rejects line
+// breaks and "!", and fish interprets backslashes. These characters are therefore sent as octal escapes, which sh then
+// decodes.
 
 const UNPORTABLE = /[\n\r!'\\]/g
-/** Splits a command into short pieces, as BSD's csh rejects long words. Splitting at spaces keeps `ps` readable. */
+/**
+ * Splits a command into short pieces, because BSD's csh rejects long words. Prefers to split at spaces, so that the
+ * command stays readable in `ps` output.
+ */
 const WORD = /.{1,200}(?:\s|$)|.{1,200}/gsu
 
 const quote = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`

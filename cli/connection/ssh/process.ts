@@ -37,7 +37,8 @@ const LAST_OUTPUT_MS = 200
 const KILL_AFTER_MS = 2_000
 
 const SETTINGS = [
-  // Disable forwardings and RemoteCommand from the user's ssh config. They suit logins, but would break the script.
+  // Ignore port forwarding and RemoteCommand in the user's ssh config. They are meant for interactive logins, and would
+  // break the script.
   'ClearAllForwardings=yes',
   'RemoteCommand=none',
   // Without these, a host that is down or vanishes would hang the command.
@@ -45,7 +46,10 @@ const SETTINGS = [
   'ServerAliveInterval=15',
 ].flatMap(setting => ['-o', setting])
 
-/** Runs `script` with sh on the target, with `args` as $1 and so on. Arguments are visible to all users of both hosts. */
+/**
+ * Runs `script` with sh on the target, with `args` as $1 and so on. The arguments are visible to all users of this
+ * machine and of the target.
+ */
 export function startScript(
   target: SshTarget,
   script: string,

@@ -1,4 +1,5 @@
-// The relay between ssh and the daemon's socket. Its code is sent on each connection, so any fleetd version works.
+// The relay that runs on the remote host, between ssh and the daemon's socket. fleetctl sends the relay's code on each
+// connection, so the host may run any fleetd version.
 import { READY } from './process.ts'
 
 /** The HTTP/2 flow control window. The default would limit a transfer to 64 KiB per round trip. */

@@ -45,7 +45,8 @@ export function createTunnel(target: SshTarget, options: SshOptions): Tunnel {
 }
 
 function sessionOver(script: RemoteScript): ClientHttp2Session {
-  // Keep the session open until ssh exits, even if its pipes close first, so that requests fail with ssh's error.
+  // Keep the HTTP/2 session open until ssh exits, even if ssh's pipes close first. Pending requests then fail with
+  // ssh's own error.
   const readable = script.stdout.pipe(new PassThrough(), { end: false })
   const writable = new PassThrough()
   writable.pipe(script.stdin)
@@ -85,7 +86,7 @@ function openStream(session: ClientHttp2Session, signal: AbortSignal): Promise<D
 
 /**
  * Wraps an HTTP/2 stream to skip empty writes and disable write batching. Node's HTTP client ends a request with an
- * empty write, which corrupts the stream's data when it is batched (seen with Node 20.20).
+ * empty write, and batching that write with others corrupts the stream's data (seen with Node 20.20).
  */
 function socketOver(stream: Duplex): Duplex {
   const socket = new Duplex({

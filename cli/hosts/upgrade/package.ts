@@ -30,7 +30,7 @@ const MACHINES: Readonly<Record<number, string>> = {
   ...{ 183: 'arm64', 243: 'riscv64', 258: 'loong64' },
 }
 
-/** An opened fleetd package. `content` is the directory that contains fleetd.js, and the caller must close it. */
+/** An opened fleetd package. `content` holds the directory with fleetd.js. The caller must close `content`. */
 export interface Package {
   readonly content: Content
   readonly version: string

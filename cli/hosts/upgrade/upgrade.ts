@@ -72,7 +72,9 @@ const manifestOf = ({ version, architecture }: Package, content: ContentFields):
   ...{ provenance: {}, requires: {}, barrier: false, reversible: true },
 })
 
-/** Throws `refused` if a host cannot be upgraded. Only warns about hosts that are down or that --partial skips. */
+/**
+ * Throws `refused` if a host cannot be upgraded. Hosts that are down or are skipped by --partial cause only a warning.
+ */
 function assertUpgradable(context: Context, hosts: readonly Host[], target: Target, options: Options): void {
   const force = options.force === true
   const those = (test: (verdict: Verdict) => boolean): string[] =>

@@ -8,7 +8,7 @@ import {
   type SourceEntry,
 } from '../../../protocol/tree/index.ts'
 
-/** An archive entry that cannot go into an image. The caller adds the archive's name to the message. */
+/** The error for an archive entry that cannot go into an image. The caller adds the archive's name to the message. */
 export class MemberError extends Error {
   constructor(name: string, why: string) {
     super(`${quote(name)} ${why}`)
@@ -47,7 +47,10 @@ export class Listing {
     return this.#select(pathOf(name), false) === 'keep'
   }
 
-  /** Checks a file's size and path before it is unpacked. Excluded files count too, since they are also unpacked. */
+  /**
+   * Checks a file's size and path before it is unpacked. Excluded files are unpacked too, so they count towards the
+   * size limit.
+   */
   expectFile(name: string, size: number): void {
     this.#bytes += size
     assertFits(this.#bytes, 'the content of the archive')

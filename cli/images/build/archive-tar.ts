@@ -82,8 +82,8 @@ async function addMember(
     )
   listing.expectFile(name, header.size ?? 0)
   if (listing.isKept(name)) warnOfAttributes(name, Object.keys(pax), warnings)
-  // Prefer the exact PAX mtime, because some archivers round the mtime in the tar header. Round it down, as Python does
-  // when it checks whether cached bytecode matches its source file.
+  // Prefer the exact PAX mtime, because some archivers round the mtime in the tar header. Drop the fraction of a
+  // second, as Python does when checking whether cached bytecode matches the source file.
   const mtimeSeconds = Math.floor(Number(pax.mtime ?? (header.mtime?.getTime() ?? 0) / 1000)) || 0
   listing.add(name, { type: 'file', mode, mtimeSeconds, ...(await spool.append(content)) })
 }

@@ -20,7 +20,7 @@ const HEAD_BYTES = 512
 /** Magic numbers of unsupported archive formats, so that an executable archive is not mistaken for a program. */
 const UNSUPPORTED: Readonly<Record<string, RegExp>> = { bzip2: /^BZh[1-9]/, '7z': /^7z\xbc\xaf/, rar: /^Rar!/ }
 
-/** Unpacks a tar or zip archive, detected by its content. Undefined for any other file. */
+/** Unpacks a tar or zip archive, detecting the format from the content. Returns undefined for any other file. */
 export async function openArchive(
   location: string,
   file: FileEntry,
@@ -32,7 +32,8 @@ export async function openArchive(
   const unpacking = { listing: new Listing(select), spool: await Spool.open(), warnings: new Warnings(), signal }
   const close = (): Promise<void> => unpacking.spool.close()
   try {
-    // `headOf` throws if the archive changed while it was read. That error replaces any other, as it is the root cause.
+    // `headOf` throws if the archive changed while being read. That error replaces any error from `read`, because the
+    // change is the root cause.
     await read(unpacking).finally(() => headOf(file, 0))
     const entries = await withoutKeys(unpacking.listing.entries(), rules, unpacking.warnings, signal)
     return { kind: 'tree', close, ...openTree(entries, unpacking.warnings) }

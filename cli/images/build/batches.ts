@@ -1,6 +1,9 @@
 import { CHUNK, POSITION_BYTES, UPLOAD_LIMITS } from '../../../protocol/index.ts'
 
-/** The target duration of one request. The batch size adapts to it, so that slow links avoid server timeouts. */
+/**
+ * The target duration of one upload request. Batches are sized to take about this long, so that requests over a slow
+ * link do not hit the server's timeout.
+ */
 const TARGET_MS = 2_000
 const MIN_BATCH_BYTES = CHUNK.target
 const KEEP_ALIVE_MS = UPLOAD_LIMITS.idleMs / 10

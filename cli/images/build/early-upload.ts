@@ -4,7 +4,8 @@ import type { ApiClient } from '../../connection/client.ts'
 import { Batches } from './batches.ts'
 
 /**
- * Upload early only if at least this many bytes must be read. Otherwise the extra requests cost more than they save.
+ * The minimum number of bytes to be read for an early upload, which sends chunks while the source is still being read.
+ * For less data, the extra requests cost more time than they save.
  */
 export const MIN_EARLY_BYTES = 8 * 1024 * 1024
 /** The early upload stops once the time spent waiting for the daemon exceeds the time spent reading by this much. */
@@ -23,7 +24,10 @@ export class EarlyUpload {
   readonly #batches = new Batches(batch => this.#send(batch), ignore)
   readonly #index: ChunkRef[] = []
   #opened: Promise<{ id: string }> | undefined
-  /** The latest chunk index request. The next one waits for it, because the index must arrive in order. */
+  /**
+   * The latest request that sends part of the chunk index. Each request waits for the previous one, because the parts
+   * must arrive in order.
+   */
   #lastListed: Promise<unknown> = Promise.resolve()
   #beganAt: number | undefined
   #waitedMs = 0

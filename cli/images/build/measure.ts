@@ -35,7 +35,10 @@ export type Measured = { readonly fields: ContentFields & Partial<Pick<Manifest,
 const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
 
 export interface MeasureOptions {
-  /** Whether an upload is expected to follow. A large tree is then sent to the daemon while it is read. */
+  /**
+   * Whether the caller expects to upload the content. If so, the upload of a large tree starts while the tree is still
+   * being read.
+   */
   readonly uploadsEarly?: boolean
 }
 
@@ -113,8 +116,8 @@ function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFiel
 /** Like `measure`, for an image that the fleet already stores, such as one pushed to a member's registry. */
 export async function measureStored(context: Context, reference: string): Promise<Measured> {
   const found = await findImage(context, reference).catch((error: unknown) => {
-    // A version is ambiguous if several groups have a release of it. If those releases all have the same files, the
-    // error names one of them, so use that release.
+    // The lookup fails as ambiguous if several groups have a release with this version. If all of those releases have
+    // the same files, the error's `sameFiles` names one to use.
     const { sameFiles } = toFleetError(error).detail
     if (typeof sameFiles !== 'string') throw error
     return findImage(context, sameFiles)
@@ -126,7 +129,10 @@ export async function measureStored(context: Context, reference: string): Promis
   return { fields: { kind, size, chunks, index, ...oci }, stored: found.digest }
 }
 
-/** Finds an image on the daemon or in any member's registry. Daemons without upload support only search locally. */
+/**
+ * Finds an image on the daemon or in any member's registry. A daemon that is too old to support uploads searches only
+ * its own images.
+ */
 export function findImage({ client }: Context, image: string): Promise<{ digest: Digest; manifest: Manifest }> {
   return client
     .stream('GET /v1/uploads/source', { query: { image } }, () => undefined)

@@ -2,10 +2,16 @@ import { FleetError } from '../../../protocol/index.ts'
 import { type FileEntry, headOf, quote } from '../../../protocol/tree/index.ts'
 import { assertZipEnds, isZip, zipMembers } from './archive-zip.ts'
 
-/** Matches Java, Python and PHP package files. Only the extension distinguishes them from a zip to be unpacked. */
+/**
+ * Matches the names of Java, Python and PHP packages. Only the extension distinguishes such a package from an ordinary
+ * zip, which should be unpacked.
+ */
 const PACKAGE_NAME = /\.(jar|war|ear|aar|hpi|jpi|whl|egg|pex|par|pyz|pyzw|phar)$/i
 
-/** Whether a file is a zip that a runtime reads directly. A zip with a prepended launcher counts as a program. */
+/**
+ * Whether a file is a package: a zip that a runtime reads directly, such as a jar. Returns false for a zip with a
+ * launcher prepended, which is treated as an executable.
+ */
 export const isPackageFile = (file: FileEntry): boolean => PACKAGE_NAME.test(file.path) && isZip(headOf(file, 4))
 
 const damaged = (location: string, error: Error): FleetError =>

@@ -19,7 +19,10 @@ export function selectionOf(exclude: readonly string[] = [], include: readonly s
   }
 }
 
-/** Returns a test for whether `patterns` match a file by its own name, not merely by matching its whole directory. */
+/**
+ * Returns a function that tests whether `patterns` match a file by the file's own name. A pattern that matches the
+ * whole parent directory does not count.
+ */
 export function namedBy(patterns: readonly string[]): (path: string) => boolean {
   const matches = matcherOf(patterns)
   const names = patterns.filter(pattern => !pattern.startsWith('!')).map(pattern => posix.basename(pattern))

@@ -18,8 +18,9 @@ function failed(error: Error): never {
 }
 
 /**
- * A temporary file that holds the content of all files in an archive, so that they can be reread in any order. No
- * archive path is used on disk, and the file is unlinked at once, so nothing is left behind if the process dies.
+ * A temporary file that holds the content of all files in an archive, so that they can be reread in any order. Paths
+ * from the archive are never used on disk. The temporary file is unlinked as soon as it is opened, so nothing is left
+ * behind if the process dies.
  */
 export class Spool {
   readonly #file: FileHandle

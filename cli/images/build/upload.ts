@@ -129,7 +129,8 @@ async function sendChunks(context: Context, id: string, { parts }: Local, missin
     }
     await batches.finish()
   } catch (error) {
-    // A chunk digest mismatch means that a file changed but kept its timestamps, as with mmap(2). Drop the stale cache.
+    // A chunk digest mismatch means that a file changed but kept its timestamps, which can happen with writes through
+    // mmap(2). Drop the build cache, which is now stale.
     const [part] = parts
     if (!(error instanceof FleetError && error.code === 'corrupt' && part !== undefined && 'tree' in part)) throw error
     await part.cache?.forget()

@@ -27,8 +27,8 @@ interface Options {
 const RECOVERY_TIMEOUT_MS = 30_000
 
 /**
- * Signs a recovery that drops a ledger's unreachable voters. The operator must name each one, because fleetctl can see
- * that a voter is unreachable but not that it is gone permanently.
+ * Signs a recovery that drops a ledger's unreachable voters. The operator must name each voter to drop, because
+ * fleetctl cannot tell whether an unreachable voter is gone permanently.
  */
 export async function ledgerRecover(
   context: Context,

@@ -70,7 +70,7 @@ export interface PlanContext {
 
 /**
  * Builds the plan for a request. Throws `conflict` while another generation is active, `refused` for a plan that
- * daemons would reject, and `bad-input`.
+ * daemons would reject, and `bad-input` for invalid settings.
  */
 export function composePlan(draft: RolloutDraft, request: PlanRequest, context: PlanContext): Plan {
   assertPossible(draft, request)
@@ -126,7 +126,10 @@ function healthTimes(request: PlanRequest): Pick<Plan, 'minHealthy' | 'deadline'
   )
 }
 
-/** The requested strategy, or the one that the other settings imply. Throws `bad-input` if they conflict. */
+/**
+ * Returns the requested strategy, or else the one that the other settings imply. Throws `bad-input` if the strategy
+ * conflicts with those settings.
+ */
 function strategyOf(request: PlanRequest): Strategy {
   const { canary, waves } = request
   if (request.coordination === 'local') return 'at-once'
@@ -148,8 +151,8 @@ function strategyOf(request: PlanRequest): Strategy {
 }
 
 /**
- * Checks that local coordination is allowed. It enforces no budget, so it is only for intermittent hosts and
- * single-host groups. Throws `bad-input` or `refused`.
+ * Checks that the plan may use local coordination, which enforces no budget. Throws `bad-input` for flags that do not
+ * apply to that mode, and `refused` unless all hosts are intermittent or the group has a single host.
  */
 function assertLocalAllowed(
   { group, roster }: RolloutDraft,

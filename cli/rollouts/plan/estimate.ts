@@ -1,6 +1,9 @@
 import { type Millis, type Plan, windowsAt } from '../../../protocol/index.ts'
 
-/** The assumed time from stopping a program to its successor's first passing check. Printed with the estimate. */
+/**
+ * The assumed time from stopping the old program until the new one first passes a check. The estimate's output states
+ * this assumption.
+ */
 export const ASSUMED_START_MS = 10_000
 
 export interface Estimate {
@@ -9,8 +12,8 @@ export interface Estimate {
   /** The duration in milliseconds if every host uses its whole deadline. */
   readonly atMost: number
   /**
-   * The start time: now, or when the next maintenance window opens, or null if none ever does. The estimate ignores
-   * windows that close mid-rollout.
+   * The rollout's start time: now, or when the next maintenance window opens. Null if no window will ever open. The
+   * estimate does not account for a window closing mid-rollout.
    */
   readonly begins: Millis | null
 }

@@ -42,7 +42,10 @@ export const planFileSchema = z.strictObject({
 })
 export type PlanFile = z.infer<typeof planFileSchema>
 
-/** Reads plan settings, named like the flags. Throws `bad-input` with the file, line and expected value. */
+/**
+ * Reads a file of plan settings, whose keys are named after the flags. For an invalid setting, throws `bad-input` with
+ * the file, line and expected value.
+ */
 export const readPlanFile = (context: Context, file: string): Promise<PlanFile> =>
   readYaml(context, file, planFileSchema, '--file ')
 

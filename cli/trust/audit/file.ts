@@ -12,7 +12,10 @@ import {
   type SignedHead,
 } from '../../../protocol/index.ts'
 
-/** The maximum line length. It far exceeds any entry, even several entries merged by damaged line breaks. */
+/**
+ * The maximum line length. It is far larger than an audit entry, or even several entries on one line after line breaks
+ * were damaged.
+ */
 const MAX_LINE_CHARACTERS = 4 * 1024 * 1024
 
 const headSchema = z.object({
@@ -33,7 +36,7 @@ export async function verifyFile(file: string): Promise<AuditVerified['logs'][nu
   }
 }
 
-/** Yields a file's lines. At a line that is too long, it yields undefined and stops. */
+/** Yields a file's lines. If a line is too long, yields undefined and stops. */
 async function* linesOf(file: string): AsyncGenerator<string | undefined, undefined> {
   let rest = ''
   try {

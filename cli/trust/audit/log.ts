@@ -79,7 +79,7 @@ export async function auditExport(context: Context, node: string | undefined): P
   return
 }
 
-/** Prints what the node runs, followed by the chain of audit entries that caused it. */
+/** Prints what the node runs, followed by the chain of audit entries that explains why. */
 export async function why(context: Context, node: string): Promise<undefined> {
   const why = await context.client.call('GET /v1/why/:node', { params: { node } })
   context.show(why, () =>

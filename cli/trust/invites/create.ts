@@ -100,8 +100,8 @@ function assertEnforced(members: readonly MemberView[]): void {
 }
 
 /**
- * Records the invite for `invites list`. A failure only warns, because the token and its one-use limit work regardless.
- * `not-found` is ignored, since fleetd 0.1 lacks the route.
+ * Records the invite for `invites list`. On failure, only prints a warning, because the token and its one-use limit
+ * work without the record. `not-found` is ignored, since fleetd 0.1 lacks the route.
  */
 async function record(context: Context, invite: Statement<Invite>): Promise<void> {
   try {

@@ -7,7 +7,10 @@ import { keyContentOf, mayBeKey, notAFile } from '../../../protocol/key-material
 /** The placeholder for the key's file name when FLEETCTL_KEY contains the key itself. */
 export const KEY_IN_VARIABLE = '$FLEETCTL_KEY'
 
-/** Returns the key's location in a form that is safe to print. Throws `bad-input` if --key is a key, not a path. */
+/**
+ * Returns the key's location in a form that is safe to print. Throws `bad-input` if --key was given the key itself
+ * instead of a path.
+ */
 export function keyFileOf(flag: string | undefined, { FLEETCTL_KEY: variable = '' }: NodeJS.ProcessEnv): string {
   if (flag !== undefined) {
     if (!isUnprintable(flag)) return flag

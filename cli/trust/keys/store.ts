@@ -20,7 +20,7 @@ import { KEY_IN_VARIABLE } from './source.ts'
 
 const MAX_KEY_FILE_BYTES = 64 * 1024
 
-/** Caches each command's key, so that using it for both API access and signing asks for the passphrase only once. */
+/** Caches the key per command, so that the user enters the passphrase only once for both API access and signing. */
 const loaded = new WeakMap<Context, Promise<KeyPair>>()
 
 /**
@@ -90,7 +90,8 @@ export async function keyExists(path: string): Promise<boolean> {
 async function readKey({ keyFile, terminal }: Context): Promise<string> {
   if (keyFile !== KEY_IN_VARIABLE) return readKeyFile(keyFile)
   const content = keyContentOf(terminal.env.FLEETCTL_KEY ?? '')
-  // Restore line breaks that CI systems or .env files escaped as `\n`. Key files never contain a backslash.
+  // Restore line breaks that CI systems or .env files escaped as `\n`. This is safe because a key file never contains a
+  // backslash.
   if (content !== undefined) return content.replaceAll('\\n', '\n').trim()
   throw new FleetError(
     'not-found',
@@ -140,8 +141,8 @@ async function choosePassphrase(context: Context): Promise<string | undefined> {
 }
 
 /**
- * Returns a function that authenticates a TLS connection with the user's key. Returns undefined if there is no key, and
- * the daemon then asks for a token.
+ * Returns a function that authenticates a TLS connection with the user's key. Returns undefined if the user has no key,
+ * in which case the daemon requires an API token.
  */
 export async function proverOf(context: Context): Promise<Prover | undefined> {
   if (!(await keyExists(context.keyFile))) return undefined

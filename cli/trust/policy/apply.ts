@@ -35,7 +35,8 @@ export interface PolicyApplyOptions {
 export async function applyPolicyFile(context: Context, file: string, options: PolicyApplyOptions): Promise<undefined> {
   const { after } = options
   const authority = await readAuthority(context)
-  // Reject an edit of an outdated policy. It would revert the newer change, such as the removal of a stolen key.
+  // Reject the edit if the policy has changed since editing began. Applying the edit would revert that change, which
+  // might be the removal of a stolen key.
   if (after !== undefined && authority.chain.at(-1)!.id !== after)
     throw new FleetError(
       'conflict',

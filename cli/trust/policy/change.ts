@@ -16,11 +16,12 @@ import type { PolicyFile } from './file.ts'
 import { grantText, reclaimText } from './show.ts'
 import { unknownSettings, withUnknownFields } from './unknown-fields.ts'
 
-/** Builds the next policy from a file. Throws `bad-input` or `refused` for one that daemons would reject. */
+/** Builds the next policy from a file. Throws `bad-input` or `refused` if daemons would reject the policy. */
 export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
   const { groups, pushes, signedOrders, deployers: listed, ...wanted } = file
   const { chain, policy } = authority
-  // Keep the current deployers if the file omits the key, as older files do. An empty `deployers:` removes them.
+  // Keep the current deployers if the file has no `deployers` section, as in older files. An empty `deployers:` removes
+  // all deployers.
   const deployers = (listed === undefined ? policy.deployers : listed) ?? []
   if (wanted.threshold > wanted.operators.length)
     throw new FleetError(
@@ -85,7 +86,7 @@ export function changes(before: Policy, after: Policy): string[] {
         ]),
     ...[...new Set([...Object.keys(before.groups), ...Object.keys(after.groups)])].flatMap(name => {
       const [was, is] = [before.groups[name], after.groups[name]]
-      // Compare the settings in effect, because a group without an entry inherits those of `*`.
+      // Compare the effective settings, because a group without its own entry inherits the settings of the group `*`.
       const reclaimAfter = reclaimAfterOf(after, name)
       const needsConsent = isProtected(after, name)
       return [

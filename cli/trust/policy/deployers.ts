@@ -13,7 +13,10 @@ export interface DeployerFlags {
 export const hasDeployerFlags = ({ addDeployer, removeDeployer, apps, groups, secrets }: DeployerFlags): boolean =>
   (addDeployer ?? removeDeployer ?? apps ?? groups ?? secrets) !== undefined
 
-/** Returns the policy's deployers with the flags applied. Throws `bad-input` or `not-found`. */
+/**
+ * Returns the policy's deployers with the flags applied. Throws `bad-input` for invalid flags, and `not-found` if the
+ * key to remove is not a deployer.
+ */
 export function editedDeployers({ deployers = [] }: Policy, flags: DeployerFlags): Deployer[] {
   const kept = flags.removeDeployer === undefined ? deployers : without(deployers, flags.removeDeployer)
   const added = addedBy(flags)

@@ -25,7 +25,7 @@ export const RCODE = { ok: 0, malformed: 1, failed: 2, unknown: 3, notImplemente
 export interface DnsResult {
   readonly rcode: number
   readonly answers: readonly Answer[]
-  /** `answers` in priority order. A response that is too large keeps only the first ones. */
+  /** The same records as `answers`, in priority order. If a response is too large, records are dropped from the end. */
   readonly ranked?: readonly Answer[]
   readonly additionals: readonly Answer[]
   /** Holds the SOA record in a negative answer (RFC 2308). */

@@ -18,8 +18,8 @@ export interface Response {
 }
 
 /**
- * Encodes a response with compressed record names, which dns-packet cannot do. SRV targets stay uncompressed, as RFC
- * 2782 requires and Go's resolver used to enforce. Later names may still be compressed to pointers to those targets.
+ * Encodes a response with name compression, which dns-packet does not support. SRV targets are written in full, as RFC
+ * 2782 requires and Go's resolver used to enforce. A later name may still be a pointer to an SRV target.
  */
 export function encodeCompressed({ id, flags, question, answers, authorities, additionals }: Response): Buffer {
   const head = encode({ type: 'response', id, flags, questions: [question] })

@@ -1,3 +1,3 @@
-// The DNS server (--dns): answers queries about members and services over UDP and TCP. Pure functions compute the
-// answers from the member list, and server.ts only moves packets. It refuses names outside `fleet.`.
+// The DNS server (--dns): answers queries about members and services over UDP and TCP, and refuses names outside
+// `fleet.`. Pure functions compute the answers from the member list; server.ts only sends and receives packets.
 export { createDns, type Dns } from './server.ts'

@@ -98,7 +98,8 @@ function firstOf({ rcode, answers, ranked = answers, additionals, authorities }:
 
 /**
  * True if the header declares one question, no answers and at most two additional records (EDNS and a signature). The
- * decoder allocates by these counts, so a tiny packet with huge counts could block it for tens of milliseconds.
+ * decoder allocates memory according to these counts, so a tiny packet with huge counts could block the event loop for
+ * tens of milliseconds.
  */
 function hasQueryCounts(packet: Uint8Array): boolean {
   const [questions, answers, authorities, additionals] = [4, 6, 8, 10].map(at => (packet[at]! << 8) | packet[at + 1]!)
@@ -106,9 +107,9 @@ function hasQueryCounts(packet: Uint8Array): boolean {
 }
 
 /**
- * True if the question encodes back to the same bytes, which matters because the response must repeat it exactly. False
- * for a label that contains a dot or invalid UTF-8, which no fleet name does. Also false for a compressed name, which
- * is invalid as a packet's first name.
+ * True if re-encoding the question gives the original bytes, which the response must repeat exactly. This fails for a
+ * label that contains a dot or invalid UTF-8, but no name in the fleet has such a label. It also fails for a compressed
+ * name, but a packet's first name may not be compressed.
  */
 function roundTrips(packet: Uint8Array, question: Question): boolean {
   const written = encode({ type: 'query', questions: [question] }).subarray(HEADER_BYTES)

@@ -24,7 +24,7 @@ export function createRateLimiter({ each, all, maxClients }: DnsRateLimits): {
 
   const bucketOf = (client: string): TokenBucket => {
     const found = buckets.get(client) ?? createTokenBucket(each.perSecond, each.burst)
-    // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
+    // A Map iterates in insertion order. Move this client to the end, so that the first key is the least recently used.
     buckets.delete(client)
     buckets.set(client, found)
     if (buckets.size > maxClients) buckets.delete(buckets.keys().next().value!)

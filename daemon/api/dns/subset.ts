@@ -3,9 +3,9 @@ import type { ServiceInstance } from '../../../protocol/index.ts'
 import { instancesOfService } from '../../host/services/index.ts'
 
 /**
- * Ranks a service's instances by rendezvous hashing, to choose which go into an answer that cannot hold them all. Each
- * host's ranking is stable, so a load balancer keeps its servers. Rankings differ between hosts, so every instance is
- * used.
+ * Ranks a service's instances by rendezvous hashing. If an answer cannot hold all instances, it gets the top-ranked
+ * ones. The ranking is stable on each host, so a load balancer keeps the same backends. It differs between hosts, so
+ * every instance gets traffic.
  */
 export function rankedInstances(
   members: readonly MemberSnapshot[],
@@ -32,7 +32,10 @@ const POSITIONS = 2 ** 20
 /** How many trailing characters of a node id are hashed. Ids are random, so a suffix is enough. */
 const ID_CHARACTERS = 8
 
-/** Sorts instances by the hash of their node id. Numeric keys sort several times faster than a comparator. */
+/**
+ * Sorts instances by the hash of their node id. Sorting a typed array of numeric keys is several times faster than
+ * sorting with a comparator.
+ */
 function rank(instances: readonly ServiceInstance[], seed: number): ServiceInstance[] {
   const keys = new Float64Array(
     instances.map(({ node }, at) => hash(node, seed, ID_CHARACTERS) * POSITIONS + at),

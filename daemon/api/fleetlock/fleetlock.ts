@@ -63,7 +63,8 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
   )
 
   /**
-   * Returns the client's id. Throws `bad-input` if the client names another group, whose budget does not apply here.
+   * Returns the client's id. Throws `bad-input` if the request is for another group, because only this node's own group
+   * budget can be enforced here.
    */
   const holderOf = (body: unknown): string => {
     const checked = check(bodySchema, body)

@@ -9,7 +9,10 @@ export interface Access {
   readonly token: string
   /** The most recently loaded certificate and key. */
   readonly identity: TlsIdentity
-  /** Reloads `identity`, and returns true if it changed. If the files are invalid, throws and keeps the old one. */
+  /**
+   * Reloads the certificate files, and returns true if `identity` changed. If the files are invalid, throws and leaves
+   * `identity` unchanged.
+   */
   renew(): Promise<boolean>
   now(): Millis
 }

@@ -16,7 +16,10 @@ import { isUnix, listen } from './listen.ts'
 import { createTokenCheck } from './token.ts'
 import { type OpenTunnel, serveTunnel } from './tunnel.ts'
 
-/** The maximum number of connections. Only an operator and a few programs use the API, so more indicates a leak. */
+/**
+ * The maximum number of connections. Only an operator and a few programs use the API, so reaching this limit indicates
+ * a connection leak.
+ */
 const MAX_CONNECTIONS = 256
 
 const DESCRIPTORS_TO_LOAD = 16
@@ -27,8 +30,8 @@ const HANDSHAKE_TIMEOUT_MS = 10_000
 
 export interface Api {
   /**
-   * Listens on `unix:PATH` or `HOST:PORT`; call it once per address. Returns the bound address, as `https://HOST:PORT`
-   * if it uses TLS.
+   * Listens on `unix:PATH` or `HOST:PORT`. Call this once per address. Returns the bound address, which has the form
+   * `https://HOST:PORT` for a TLS listener.
    */
   listen(address: string): Promise<string>
   /** Handles a request that another server has received and authorized. `filter` restricts what the caller sees. */

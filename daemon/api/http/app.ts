@@ -74,7 +74,7 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
   })
   const routes: string[] = []
   app.addHook('onRoute', ({ method, url }) => void routes.push(`${method} ${url}`))
-  // A browser can send text/plain cross-origin without a preflight request, so it is not accepted.
+  // Reject text/plain bodies, because a browser can send them cross-origin without a preflight request.
   app.removeContentTypeParser('text/plain')
   app.setErrorHandler((error, _request, reply) => sendProblem(reply, fromFastify(error), log))
   app.setNotFoundHandler((request, reply) =>

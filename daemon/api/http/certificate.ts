@@ -1,5 +1,5 @@
-// Generates self-signed certificates. Bundled separately (see build.mjs), because only daemons that serve the API over
-// TLS need it, and only once.
+// Generates self-signed certificates. This module is bundled separately (see build.mjs), because a daemon needs it only
+// once, and only if the API is served over TLS.
 import { generateKeyPairSync, randomBytes, sign } from 'node:crypto'
 import { isIP } from 'node:net'
 import { AsnConvert, OctetString } from '@peculiar/asn1-schema'

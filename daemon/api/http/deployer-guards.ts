@@ -28,8 +28,8 @@ export const unscoped = (...names: readonly RouteName[]): DeployerRoutes =>
   Object.fromEntries(names.map(name => [name, ({ all }: Delegation) => all[name]]))
 
 /**
- * Wraps a route's handler to run `check` first, which throws to refuse the request. The abort signal is taken from the
- * handler's last argument.
+ * Wraps a route's handler so that `check` runs first and can refuse the request by throwing. `check` receives the
+ * request's abort signal, which is the handler's last argument.
  */
 export function guarded<N extends RouteName>(
   name: N,
@@ -45,8 +45,8 @@ export function guarded<N extends RouteName>(
 }
 
 /**
- * Resolves `ref` to a digest, and throws unless the image belongs to one of the deployer's apps. Use the digest from
- * then on, because the name could point to another image after the check.
+ * Resolves `ref` to a digest, and throws unless the image belongs to one of the deployer's apps. Callers must use the
+ * returned digest, because `ref` could point to another image after the check.
  */
 export async function ownImage(
   { all, scope, deployers }: Delegation,
@@ -76,7 +76,10 @@ export function assertOwnRelease(scope: DeployerScope, bytes: Uint8Array): void 
 export const assertOwnSource = (scope: DeployerScope, manifest: Manifest): void =>
   scope.demandImage({ ...manifest, name: manifest.name.split('/').at(-1)! })
 
-/** Stops a deployer from submitting a statement signed by another key. The handler checks what the signer may do. */
+/**
+ * Stops a deployer from submitting a statement signed by another key. The signer's permissions are checked later, by
+ * the route's handler.
+ */
 export async function assertSigner<T>(
   { all, scope }: Delegation,
   kind: StatementKind<T>,

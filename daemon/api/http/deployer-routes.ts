@@ -79,7 +79,8 @@ const DEPLOYING: DeployerRoutes = {
 }
 
 const UPLOADS: DeployerRoutes = {
-  // These routes need no check: an upload has no app name until it is committed, and only its owner knows its id.
+  // These routes need no check: an upload belongs to no app until it is committed, and only the uploader knows the
+  // upload id.
   ...unscoped('POST /v1/uploads/missing', 'POST /v1/uploads/open', 'POST /v1/uploads/:id/index'),
   ...unscoped('POST /v1/uploads/:id/chunks', 'POST /v1/uploads/:id/cancel'),
   ...guarded('POST /v1/uploads/:id/commit', ({ scope }, { body }) => assertOwnRelease(scope, body.manifest)),
@@ -190,5 +191,5 @@ const APPS: DeployerRoutes = {
       ),
 }
 
-/** The routes that a deployer key may call, each limited to its grants. Any other route is refused. */
+/** The routes that a deployer key may call, within the limits of the key's grants. Any other route is refused. */
 export const DEPLOYER_ROUTES: DeployerRoutes = { ...FLEET, ...IMAGES, ...UPLOADS, ...DEPLOYING, ...ROLLOUTS, ...APPS }

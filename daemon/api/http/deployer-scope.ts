@@ -12,7 +12,10 @@ import type { Deployers } from './deployer.ts'
 
 const HIDDEN = 'hidden from this deployer key'
 
-/** The access checks for one deployer key. Every call rereads the policy, so revoking a grant ends open streams. */
+/**
+ * The access checks for one deployer key. Every check rereads the policy, so revoking a grant also ends streams that
+ * are already open.
+ */
 export interface DeployerScope {
   readonly key: PublicKey
   allows(use: Use): boolean
@@ -21,7 +24,9 @@ export interface DeployerScope {
   /** Throws `unauthorized` for another app's image, without revealing the image's name. */
   demandImage(manifest: Pick<Manifest, 'name' | 'release'>): void
   ownsGeneration(group: string, generation: number): boolean
-  /** Redacts another app's status reason, which may quote the output of its program or health check. */
+  /**
+   * Redacts a status reason unless the app is the deployer's own. A reason may quote program or health check output.
+   */
   reason(reason: string, isOwn: boolean): string
   status(status: RolloutStatusView): RolloutStatusView
   member(member: MemberView): MemberView

@@ -22,7 +22,10 @@ export interface Deployers {
 export const offersKey = ({ headers }: IncomingMessage): boolean =>
   headers.authorization?.toLowerCase().startsWith(`${KEY_SCHEME.toLowerCase()} `) === true
 
-/** Verifies a request's key proof and returns the deployer key. Throws `unauthenticated`. */
+/**
+ * Returns the deployer key that the request proves it holds. Throws `unauthenticated` if the proof is invalid or the
+ * key is not a deployer's.
+ */
 export function deployerOf(request: IncomingMessage, deployers: Deployers | undefined): PublicKey {
   const key = provenKey(request.headers.authorization ?? '', request.socket as TLSSocket)
   if (key === undefined)

@@ -5,8 +5,8 @@ import { toFleetError } from '../../../protocol/index.ts'
 import type { Download } from './handlers.ts'
 
 /**
- * Streams a download with backpressure. An error after the headers cannot be reported, so it closes the connection and
- * the client sees a short body. Never rejects.
+ * Streams a download with backpressure. Never rejects. Once the headers are sent, an error can no longer be reported,
+ * so the connection is closed and the client sees a truncated body.
  */
 export async function sendDownload(
   response: ServerResponse,

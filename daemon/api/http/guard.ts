@@ -37,7 +37,10 @@ export function assertNotFromAPage(request: IncomingMessage, { scheme, names }: 
     throw new FleetError('unauthorized', 'cross-site requests are not allowed')
 }
 
-/** The rule for TLS listeners: allows IP addresses, which cannot be rebound, and the names in the certificate. */
+/**
+ * The rule for TLS listeners. Allows the names in the certificate, and any IP address, since DNS rebinding only works
+ * with names.
+ */
 export const certified = (names: (host: string) => boolean): HostRule => ({
   scheme: 'https',
   names: host => isIP(host.replace(/^\[|\]$/g, '')) !== 0 || names(host),

@@ -20,7 +20,8 @@ export interface Download {
 
 /**
  * Handles one route. `received` is the validated request, and `signal` aborts when the caller disconnects. A stream
- * that must not drop updates awaits `update`, which resolves once the caller has read the earlier ones.
+ * handler that must not lose updates should await `update`, which resolves once the caller has read the earlier
+ * updates.
  */
 export type Handler<N extends RouteName> = N extends StreamName
   ? (received: Received<N>, update: (update: Update<N>) => Promise<void>, signal: AbortSignal) => Promise<Result<N>>

@@ -30,9 +30,9 @@ export function givenIdentity(files: IdentityFiles): Promise<TlsIdentity> {
 }
 
 /**
- * Loads the certificate in `directory`, generating one for `names` if there is none. An intact certificate is kept even
- * if the host is renamed, because clients pin its fingerprint. If the files are damaged, replaces them when `damage` is
- * given, and otherwise throws `corrupt`.
+ * Loads the certificate in `directory`, generating one for `names` if there is none. Renaming the host does not
+ * regenerate the certificate, because clients pin the fingerprint. Damaged files are replaced if `damage` is given, and
+ * otherwise cause a `corrupt` error.
  */
 export async function ownIdentity(
   directory: string,

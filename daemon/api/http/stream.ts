@@ -24,9 +24,9 @@ export interface StreamOptions {
 
 /**
  * Serves one stream of Server-Sent Events: any number of `update`s, then `result` or `problem`. A lossy stream sends a
- * slow reader only the newest update. A lossless stream sends them all, and its `update` resolves once the reader has
- * caught up; if the producer does not wait, a reader that falls too far behind is disconnected. Resolves when the
- * stream ends, and never rejects.
+ * slow reader only the newest update. A lossless stream sends every update, and the `update` callback resolves once the
+ * reader has caught up. If the producer does not await that callback, a reader that falls too far behind is
+ * disconnected. The returned promise resolves when the stream ends, and never rejects.
  */
 export async function serveStream<U>(
   response: ServerResponse,

@@ -12,8 +12,8 @@ const WRONG_TOKEN_RATE = { perSecond: 1 / 8, burst: 10 }
 const MAX_CLIENTS = 1_024
 
 /**
- * Checks the bearer token (RFC 6750). Throws `unauthenticated` if it is missing or wrong. A client that has sent too
- * many wrong tokens gets `too-many` even for the right one; otherwise it could keep guessing.
+ * Creates the check of the bearer token (RFC 6750), which throws `unauthenticated` for a missing or wrong token. To
+ * stop guessing, a client that has sent too many wrong tokens gets `too-many` even for the right token.
  */
 export function createTokenCheck(
   { token, now }: Omit<Access, 'identity'>,
@@ -26,7 +26,7 @@ export function createTokenCheck(
     bucket.take(now(), 1)
     if (bucket.readyAt(now(), 1) > now())
       log.warn({ asker }, `too many wrong API tokens from ${asker}; rate limiting this client`)
-    // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
+    // A Map iterates in insertion order. Move this client to the end, so that the first key is the least recently used.
     wrong.delete(asker)
     wrong.set(asker, bucket)
     if (wrong.size > MAX_CLIENTS) wrong.delete(wrong.keys().next().value!)

@@ -4,7 +4,9 @@ import { type ChunkWriter, chunkOf, type Hold, type VerifiedChunk } from '../../
 import { copyInto, readCarry, writeCarry } from './chunk-window.ts'
 import { ChunkerThread } from './chunker-thread.ts'
 
-/** Uploads are split into chunks one buffer ("window") at a time. This is the amount of new data in each window. */
+/**
+ * The number of new bytes in each window. A window is a buffer of upload data that is split into chunks in one step.
+ */
 const WINDOW_BYTES = 1024 * 1024
 /**
  * The maximum number of windows being chunked or written at once, across all uploads. Allowing several lets the store

@@ -4,7 +4,10 @@ import { CHUNK } from '../../../protocol/chunker.ts'
 export interface ChunkWindow {
   /** The data starts at offset CHUNK.max, which leaves room to prepend the previous window's unfinished chunk. */
   readonly memory: Uint8Array
-  /** Passes the unfinished chunk from one window to the next, so that the thread need not wait for the daemon. */
+  /**
+   * A shared buffer that carries the unfinished chunk from one window to the next, so that the chunker thread can
+   * continue without waiting for the main thread.
+   */
   readonly carry: Uint8Array
 }
 
@@ -12,8 +15,8 @@ const LENGTH_BYTES = 4
 const bufferOf = ({ buffer, byteOffset, byteLength }: Uint8Array): Buffer => Buffer.from(buffer, byteOffset, byteLength)
 
 /**
- * Copies bytes with `fill`, which is a plain memcpy. `set` and `copy` move shared memory byte by byte unless source and
- * target have the same alignment.
+ * Copies bytes using `fill`, which does a plain memcpy. `set` and `copy` are slower on shared memory: they copy byte by
+ * byte unless source and target have the same alignment.
  */
 export function copyInto(target: Uint8Array, at: number, bytes: Uint8Array): void {
   if (bytes.byteLength > 0) bufferOf(target).fill(bytes, at, at + bytes.byteLength)
@@ -24,7 +27,7 @@ export function writeCarry(carry: Uint8Array, bytes: Uint8Array): void {
   copyInto(carry, LENGTH_BYTES, bytes)
 }
 
-/** Returns the carried-over bytes without copying them, so the next `writeCarry` overwrites the result. */
+/** Returns a view of the carried-over bytes, valid only until the next `writeCarry`. */
 export const readCarry = (carry: Uint8Array): Uint8Array =>
   carry.subarray(LENGTH_BYTES, LENGTH_BYTES + bufferOf(carry).readUInt32BE())
 

@@ -2,7 +2,7 @@ import type { VerifiedChunk } from '../../../rollout/index.ts'
 import type { ChunkWindow } from './chunk-window.ts'
 import { run } from './push-chunker.job.ts'
 
-/** How long the idle thread waits for more work before it exits. A push is a series of requests with gaps. */
+/** How long the idle thread waits for more work before exiting. The wait bridges the gaps between a push's requests. */
 const LINGER_MS = 2_000
 /**
  * The maximum number of upload buffers sent to the thread at once. Small batches leave the thread waiting for messages,
@@ -26,7 +26,10 @@ export class ChunkerThread {
 
   constructor(private readonly onIdle: () => void) {}
 
-  /** Resolves to the chunks that end in `window`. Do not use the window's memory until then. Calls resolve in order. */
+  /**
+   * Resolves to the chunks that end in `window`. The caller must not touch the window's memory until the promise
+   * settles. Concurrent calls resolve in call order.
+   */
   chunksOf(window: ChunkWindow): Promise<VerifiedChunk[]> {
     return new Promise((resolve, reject) => {
       this.closing.signal.throwIfAborted()

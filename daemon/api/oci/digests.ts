@@ -6,7 +6,7 @@ import { OciError } from './errors.ts'
 const HEX_DIGITS = { sha256: 64, sha512: 128 } as const
 export type Algorithm = keyof typeof HEX_DIGITS
 
-/** A digest as clients write it. Content is stored by its SHA-256, so a sha512 digest is a second name for it. */
+/** A digest in the form that clients send. Content is always stored under its SHA-256; a sha512 digest is an alias. */
 export type OciDigest = `${Algorithm}:${string}`
 
 export const isAlgorithm = (text: string): text is Algorithm => Object.hasOwn(HEX_DIGITS, text)
@@ -22,7 +22,7 @@ export function isOciDigest(text: string): text is OciDigest {
   return isAlgorithm(algorithm) && hex.length === HEX_DIGITS[algorithm]
 }
 
-/** Parses a digest. Returns undefined for an unsupported algorithm, and throws `DIGEST_INVALID` if it is malformed. */
+/** Parses a digest. Returns undefined for an unsupported algorithm, and throws `DIGEST_INVALID` for malformed text. */
 export function parseOciDigest(text: string): OciDigest | undefined {
   if (isOciDigest(text)) return text
   const [, algorithm] = /^([a-z0-9]+(?:[+._-][a-z0-9]+)*):[a-zA-Z0-9=_-]+$/.exec(text) ?? []

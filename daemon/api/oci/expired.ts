@@ -1,7 +1,10 @@
 import type { Digest, Millis, Pushed } from '../../../protocol/index.ts'
 import { pushedAs, subjectKeyOf } from './digests.ts'
 
-/** How long an untagged manifest is safe from expiry, so that the client has time to push its index or tag. */
+/**
+ * How long a new untagged manifest is protected from expiry. This gives the client time to push the index or tag that
+ * refers to the manifest.
+ */
 export const INDEX_GRACE_MS = 24 * 3_600_000
 
 /** One manifest of a repository. */
@@ -18,8 +21,9 @@ export interface HeldManifest {
 }
 
 /**
- * Selects the manifests of a repository to delete. It keeps those that are needed, plus the `keep` newest of the rest.
- * An index's manifests and a manifest's referrers do not count towards `keep`: they expire with their parent.
+ * Selects which of a repository's manifests to delete. Keeps every manifest marked `isNeeded`, plus the `keep` newest
+ * of the rest. Manifests listed by an index, and referrers such as signatures, do not count towards `keep`: they expire
+ * together with their index or subject.
  */
 export function expiredOf<T extends HeldManifest>(all: readonly T[], keep: number, now: number): T[] {
   const dependants = dependantsOf(all)
@@ -37,7 +41,10 @@ export function expiredOf<T extends HeldManifest>(all: readonly T[], keep: numbe
   return all.filter(each => !kept.has(each))
 }
 
-/** Maps each manifest to the manifests that it lists (as an index) or that name it as their `subject`. */
+/**
+ * Maps each manifest to its dependants: the manifests that it lists (if it is an index), and those that name it as
+ * their `subject`.
+ */
 function dependantsOf<T extends HeldManifest>(all: readonly T[]): Map<T, T[]> {
   const byKey = new Map<Digest | null, T>()
   for (const each of all) byKey.set(each.pushed.manifest, each).set(subjectKeyOf(pushedAs(each.pushed)), each)

@@ -15,8 +15,8 @@ export interface ExpiryPolicy {
   /** The number of untagged manifests to keep in each repository. */
   readonly keep: number
   /**
-   * Returns a predicate for the images that hosts run or that a rollout or rollback may install. Returns undefined
-   * while that is not known.
+   * Returns a predicate that matches images which hosts run, or which a rollout or rollback may install. Returns
+   * undefined if this node does not know those images yet.
    */
   readonly inUse: (signal: AbortSignal) => Promise<((image: Digest) => boolean) | undefined>
   /** Publishes a deletion. */
@@ -34,8 +34,8 @@ export interface ExpiryInit extends ExpiryPolicy {
 }
 
 /**
- * Deletes old untagged manifests that were pushed to this node. Deletion only stops their replication: each node
- * reclaims the disk space on demand, and keeps the images that its own slots need.
+ * Deletes old untagged manifests that were pushed to this node. Deleting a manifest only stops the replication of its
+ * image. Each node frees the disk space when it needs room, but keeps the images that its own slots use.
  */
 export class Expiry {
   private readonly due = new Set<string>()

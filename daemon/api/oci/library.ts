@@ -25,7 +25,7 @@ const SEARCH_TIMEOUT_MS = 5_000
 /** How many chunks are read ahead from disk while a blob is streamed to a client. */
 const READ_AHEAD_CHUNKS = 4
 
-/** The location of a blob in a fleet image. Its chunks may be on other nodes. */
+/** The location of a blob in a fleet image. The blob's chunks may be on other nodes. */
 export interface BlobLocation {
   readonly image: StoredImage
   readonly span: Span
@@ -43,9 +43,12 @@ export interface StoredManifest {
 
 /** Reads content that was pushed to any node of the fleet. Missing chunks are fetched from peers on demand. */
 export interface Library {
-  /** The manifest for a tag or digest, if the repository has it. Throws `unavailable` if no holder is reachable. */
+  /**
+   * Returns the manifest for a tag or digest, or undefined if the repository has none. Throws `unavailable` if no
+   * member that stores the manifest is reachable.
+   */
   manifest(repository: string, reference: string): Promise<StoredManifest | undefined>
-  /** Finds a blob. If no image known here contains it, searches the newest pushes to `repository`. */
+  /** Finds a blob, first in the images that this node knows, and then in the newest pushes to `repository`. */
   find(repository: string, blob: OciDigest): Promise<BlobLocation | undefined>
   /** Finds a blob in the images that are known here. */
   findHere(blob: OciDigest): BlobLocation | undefined

@@ -17,9 +17,10 @@ export type OciResource =
 const MAX_PATH = 1024
 
 /**
- * Parses a path of the distribution-spec ("Endpoints"). It is read from the end, because repository names contain
- * slashes and may contain words such as `blobs`. `ns` is the upstream registry when containerd uses this one as a
- * mirror: `docker.io` turns `library/nginx` into `docker.io/library/nginx`. Throws OciError.
+ * Parses a request path (see "Endpoints" in the distribution-spec), or throws OciError. Parsing starts from the end,
+ * because repository names contain slashes and may contain words such as `blobs`. When containerd uses fleetd as a
+ * mirror, `ns` names the upstream registry and is prefixed to the repository: with `docker.io`, `library/nginx` becomes
+ * `docker.io/library/nginx`.
  */
 export function parseResourcePath(path: string, ns?: string): OciResource {
   if (path === '/v2/' || path === '/v2') return { type: 'base' }
@@ -43,7 +44,10 @@ export const isTag = (text: string): boolean => fields.tag.safeParse(text).succe
 /** True for a tag, or a digest of a supported algorithm. */
 export const isReference = (text: string): boolean => isTag(text) || isOciDigest(text)
 
-/** Builds a repository name from path segments and the upstream registry `ns`. Throws `NAME_INVALID`. */
+/**
+ * Builds a repository name from path segments and the upstream registry `ns`. Throws `NAME_INVALID` if the result is
+ * not a valid name.
+ */
 export function repository(parts: readonly string[], ns?: string): string {
   // Replace the colon before the registry's port with an underscore. That gives a valid repository name, which clients
   // without `ns` support can request too.

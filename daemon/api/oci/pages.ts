@@ -2,7 +2,7 @@ import { OciError } from './errors.ts'
 
 export interface Page<T> {
   readonly items: readonly T[]
-  /** The query of the next page; undefined on the last one. */
+  /** The query string that requests the next page, or undefined on the last page. */
   readonly next: string | undefined
 }
 

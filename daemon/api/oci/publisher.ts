@@ -29,7 +29,10 @@ export interface PublisherInit {
   readonly staging: Staging
   readonly library: Library
   readonly pushes: Pick<Pushes, 'publish' | 'resolve' | 'of'>
-  /** Runs one change at a time, so a blob that two manifests share is always either staged or in an image. */
+  /**
+   * Runs registry changes one at a time, so that a blob shared by two manifests can always be found, either in staging
+   * or in an image.
+   */
   readonly inTurn: SerialQueue
   /** Aborted when the daemon stops. */
   readonly signal: AbortSignal
@@ -48,7 +51,7 @@ export interface ManifestPush {
 export interface Publisher {
   /** Stores a manifest or index under a tag or its digest, and announces it to the fleet. Throws OciError. */
   put(request: ManifestPush): Promise<{ digest: OciDigest; subject: string | undefined }>
-  /** Removes a tag, or a digest with all its tags. Returns false if there was none. */
+  /** Removes a tag, or a digest with all its tags. Returns false if the tag or digest does not exist. */
   remove(repository: string, reference: string): Promise<boolean>
 }
 
@@ -114,9 +117,7 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
     return blobs
   }
 
-  /**
-   * Builds an image from a manifest. The hold protects its chunks from garbage collection until the image is stored.
-   */
+  /** Builds an image from a manifest. `hold` protects the chunks from garbage collection until the image is stored. */
   const storeImage = async (repository: string, version: string, bytes: Uint8Array) => {
     const hold = store.hold()
     try {
@@ -135,8 +136,8 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
   const isWhole = (image: Digest): boolean => store.image(image)?.index.every(ref => store.has(ref.digest)) === true
 
   /**
-   * True if this node has already published the same push. Another node's record does not count, because it is
-   * ignored once that node is revoked.
+   * True if this node has already published the same push. A push record from another node does not count, because that
+   * record would be ignored if the other node were revoked.
    */
   const isPublished = (repository: string, reference: string, pushed: Pushed): boolean => {
     const known = pushes.resolve(repository, reference)?.body
@@ -199,7 +200,10 @@ function distinct(named: ReadonlyMap<OciDigest, OciBlob>): OciBlob[] {
   return all
 }
 
-/** Validates a manifest and returns its subject, if any. Throws `MANIFEST_INVALID`, also for a wrong Content-Type. */
+/**
+ * Validates a manifest and returns its subject, if any. Throws `MANIFEST_INVALID` for an invalid manifest or a wrong
+ * Content-Type.
+ */
 function checked(bytes: Uint8Array, contentType: string | undefined): string | undefined {
   try {
     const { mediaType, subject } = parseDocument(bytes)

@@ -14,7 +14,7 @@ export async function run(_input: undefined, daemon: ChunkerCalls, _signal: Abor
   while (windows.length > 0) windows = await daemon.exchange(windows.map(completeChunks))
 }
 
-/** Splits a window into chunks. If more data could extend the last chunk, it is saved for the next window instead. */
+/** Splits a window into chunks. A last chunk that more data could extend is carried over to the next window. */
 function completeChunks(window: ChunkWindow): VerifiedChunk[] {
   const data = withCarry(window)
   const chunks: VerifiedChunk[] = []

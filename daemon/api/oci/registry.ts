@@ -21,7 +21,7 @@ import { createPush, locationOf } from './push.ts'
 import { openStaging } from './staging.ts'
 import { createUploads, UPLOAD_LIMITS, type UploadLimits } from './uploads.ts'
 
-/** The limit on concurrent connections. Each client opens only a handful. */
+/** The limit on concurrent connections. This is ample, because each client opens only a few. */
 const MAX_CONNECTIONS = 256
 /** Idle connections are closed after this long. It is generous, because a request may wait for the disk or a peer. */
 const IDLE_TIMEOUT_MS = 600_000

@@ -8,8 +8,9 @@ const MIN_SEGMENT_CHUNKS = 64
 const MAX_SEGMENT_CHUNKS = 512
 
 /**
- * Returns the range of chunks to fetch together with `chunk`. A blob's segments have 64 chunks (about 4 MiB), then 128,
- * 256, and 512 from there on. Boundaries are fixed, so concurrent readers of a blob share its transfers.
+ * Returns the segment that contains `chunk`: the range of chunks to fetch together. A blob's first segment has 64
+ * chunks (about 4 MiB), the next two have 128 and 256, and the rest have 512. The boundaries are fixed, so that
+ * concurrent readers of a blob can share the same transfers.
  */
 export function segmentOf({ from, to }: Pick<Span, 'from' | 'to'>, chunk: number): { from: number; to: number } {
   let start = from

@@ -10,14 +10,14 @@ import { algorithmOf, hexOf, type OciDigest } from './digests.ts'
 export const RETENTION_MS = 24 * 3_600_000
 /** A staged blob's record file starts with a checksum, the hex SHA-256 of the chunk index that follows it. */
 const CHECKSUM_BYTES = 64
-/** A record is named by the blob's SHA-256, followed by its SHA-512 if it was uploaded under that digest. */
+/** Matches a record file's name: the blob's SHA-256, followed by the SHA-512 if the blob was uploaded under one. */
 const RECORD_NAME = /^([0-9a-f]{64})(?:-([0-9a-f]{128}))?$/
 const recordNameOf = (name: OciDigest, { digest }: OciBlob): string =>
   algorithmOf(name) === 'sha256' ? digest : `${digest}-${hexOf(name)}`
 
 /**
- * Uploaded blobs that are waiting for their manifest. Their chunks are in the store, and a file for each blob lists
- * them. They survive a restart and expire after a day.
+ * Uploaded blobs that are waiting for their manifest. Each blob's chunks are kept in the store and listed in a record
+ * file. Staged blobs survive a restart and expire after a day.
  */
 export interface Staging {
   /** Returns a staged blob, or undefined if it is not staged or one of its chunks was lost. */
@@ -43,7 +43,10 @@ interface Staged {
 
 export const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
 
-/** Loads the staged blobs. Call it before the store's first garbage collection, which would delete their chunks. */
+/**
+ * Loads the staged blobs. Must run before the store's first garbage collection, which would otherwise delete the blobs'
+ * chunks.
+ */
 export async function openStaging(directory: string, store: ChunkReader & ChunkWriter): Promise<Staging> {
   const folder = join(directory, 'staged')
   if ((await mkdir(folder, { recursive: true, mode: 0o700 })) !== undefined)

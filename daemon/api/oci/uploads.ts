@@ -50,7 +50,10 @@ export interface BlobUploads {
   begin(repository: string): BlobUpload
   /** Looks up an upload in progress. Throws `BLOB_UPLOAD_UNKNOWN` if there is none. */
   find(repository: string, id: string): BlobUpload
-  /** Appends a body, which must start at the upload's end. If the client disconnects, the received part is kept. */
+  /**
+   * Appends a request body, whose range must start where the upload currently ends. If the client disconnects, the
+   * bytes received so far are kept.
+   */
   append(upload: BlobUpload, incoming: UploadBody): Promise<void>
   /**
    * Appends the final body and durably stages the blob. If the content does not match the digest `name`, drops the
@@ -60,7 +63,7 @@ export interface BlobUploads {
   cancel(upload: BlobUpload): Promise<void>
   /** Cancels uploads that have been idle for too long. */
   sweep(now: number): void
-  /** Waits for the requests in progress, then drops all uploads. The caller must close their connections first. */
+  /** Waits for the requests in progress, then drops all uploads. The client connections must be closed first. */
   close(): Promise<void>
 }
 
@@ -94,7 +97,8 @@ export function createUploads(
   }
   /** Allows one request per upload at a time, because concurrent writes would be interleaved. */
   const exclusively = async (upload: BlobUpload, work: (session: Session) => Promise<void>): Promise<void> => {
-    // Wait for the previous request's disk writes: a client may resume an interrupted upload before they finish.
+    // A client may resume an interrupted upload while the previous request is still writing to disk. Wait for those
+    // writes to finish.
     if (!sessionOf(upload).isReceiving) await sessionOf(upload).busy
     const session = sessionOf(upload)
     if (session.busy !== undefined)
@@ -106,7 +110,7 @@ export function createUploads(
     session.busy = done.catch(() => undefined)
     await done
   }
-  /** Awaits a write, and ends the upload if it fails, because a failed write leaves a gap in the blob. */
+  /** Awaits a write. A failed write leaves a gap in the blob, so the upload is then discarded. */
   const orEnd = <T>(session: Session, writing: Promise<T>): Promise<T> =>
     writing.catch(error => {
       end(session)
@@ -176,8 +180,8 @@ export function createUploads(
       })
   }
   /**
-   * Computes an upload's SHA-512 from its stored chunks. It is not computed while streaming, because it is rarely
-   * needed and a client may name the algorithm only in its last request.
+   * Computes an upload's SHA-512 from the stored chunks. Hashing every upload as it arrives would be wasteful: SHA-512
+   * is rarely needed, and a client need not name the algorithm until its last request.
    */
   const sha512Of = async ({ blob, bytes }: Session): Promise<OciDigest> => {
     const hash = createHash('sha512')

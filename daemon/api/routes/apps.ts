@@ -96,8 +96,8 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
   }
 
   /**
-   * Lists the apps of a group, or returns undefined if nothing is known of the group. Without a quorum, a device uses
-   * its local ledgers where they are newer than the cached group ledger.
+   * Lists the apps of a group, or returns undefined if the group is unknown. If no quorum is reachable, an intermittent
+   * device reports from its local ledgers wherever they are newer than the cached group ledger.
    */
   async function appsIn(
     group: string,
@@ -157,8 +157,8 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       const { release, layer } = body
       const isUndeploy = release?.undeploy !== undefined
       const selects = release === undefined || isUndeploy ? undefined : await selectorOf(release)
-      // An undeploy involves every host that may run releases, because a host stops reporting an undeployed layer but
-      // may still have its data.
+      // An undeploy involves every host that may run releases, even one that does not report the layer. A host stops
+      // reporting an undeployed layer, but may still have the app's data.
       const isInvolved = (member: MemberSnapshot): boolean =>
         selects?.(member.tags) ??
         (member.layers.some(each => each.layer === layer) || (isUndeploy && mayRunReleases(member)))
@@ -202,9 +202,9 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
 }
 
 /**
- * Builds the verdict for a host whose preflight request failed. An unreachable host does not block the deploy, because
- * it may have just died while still listed as alive. If `mayLeaveOut` is set, such a host is also excluded from the
- * rollout. That is meant for intermittent hosts, which stay listed as alive for minutes after going offline.
+ * Builds the verdict for a host whose preflight request failed. An unreachable host may have just died while still
+ * listed as alive, so it does not block the deploy. With `mayLeaveOut`, the host is also excluded from the rollout.
+ * That flag is for intermittent hosts, which stay listed as alive for minutes after going offline.
  */
 function withoutAnswer({ code, message }: FleetError, mayLeaveOut: boolean): Omit<Verdict, 'hasLayer'> {
   if (code !== 'unavailable' && code !== 'timeout')
@@ -220,8 +220,8 @@ const mayRunReleases = (member: MemberSnapshot): boolean =>
   canBeAsked(member) && (member.features.includes(RUNS_RELEASES) || !readsAppLedger(member))
 
 /**
- * Samples up to `MAX_ALIKE` members for each combination of group and images. Such hosts nearly always run their apps
- * as the same Unix users, so there is no need to ask them all.
+ * Samples up to `MAX_ALIKE` members for each combination of group and images. A sample is enough, because hosts with
+ * the same group and images nearly always run their apps as the same Unix users.
  */
 function fewOfEachKind(members: readonly MemberSnapshot[]): MemberSnapshot[] {
   const counts = new Map<string, number>()

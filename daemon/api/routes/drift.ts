@@ -22,8 +22,9 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
   const view = (node: NodeId, kept: DriftReport): DriftReportView => ({ node, name: nameOf(node), ...kept })
 
   /**
-   * Compares each layer of a group with its target, or returns undefined if nothing is known of the group. Without a
-   * quorum, a device uses its local ledgers where they are newer than the cached group ledger.
+   * Compares each layer of a group with its target, or returns undefined if the group is unknown. If no quorum is
+   * reachable, an intermittent device reports from its local ledgers wherever they are newer than the cached group
+   * ledger.
    */
   async function layersOf(name: string, signal: AbortSignal): Promise<LayerDivergence[] | undefined> {
     const read = await rollouts.groups.read(name, signal).catch(() => null)

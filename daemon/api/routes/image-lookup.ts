@@ -7,7 +7,10 @@ import type { ImageDeps } from '../deps.ts'
 const LOOKUP_TIMEOUT_MS = 30_000
 /** How long to wait for a member to advertise that it has an image. News of a new image takes a while to spread. */
 const OFFER_TIMEOUT_MS = 30_000
-/** The delay between polls for an offer: a share of the time waited so far, within bounds. */
+/**
+ * The delay between checks for a member that offers the image: the fraction `share` of the time waited so far, clamped
+ * between `minMs` and `maxMs`.
+ */
 const OFFER_POLL = { share: 0.1, minMs: 10, maxMs: 250 } as const
 
 /**

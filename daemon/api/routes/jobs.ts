@@ -29,8 +29,8 @@ export function jobHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
 }
 
 /**
- * Opens tunnels for remote commands. This daemon cannot read the traffic, so the target host verifies each command and
- * its signatures.
+ * Opens tunnels for remote commands. The target host verifies each command and its signatures, because this daemon only
+ * relays the traffic and cannot read it.
  */
 export function runTunnel({ cluster, host }: Deps): OpenTunnel {
   const { find } = memberFinder(cluster)

@@ -29,7 +29,8 @@ export function logHandlers({ cluster, host, rollouts: { groups, plans } }: Deps
           .members()
           .filter(member => member.group === group && member.status !== 'left' && member.id === (only?.id ?? member.id))
       /**
-       * The hosts that a rollout is installing the app on. They report the app only after their update has finished.
+       * Returns the hosts on which a rollout is installing the app. They are read from the ledger, because a host
+       * reports the app only after its update has finished.
        */
       const expected = (): readonly NodeId[] => {
         const value = groups.known(group)

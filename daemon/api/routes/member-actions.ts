@@ -80,7 +80,10 @@ function whyNotReached(error: unknown): string {
   return isStranger ? 'the peer at this address is not a member of this fleet' : (error as Error).message
 }
 
-/** Marks a failed or overdue node as left; `prune` also unlists it. Throws `refused` if it is alive or away. */
+/**
+ * Marks a failed or overdue node as left. With `prune`, also removes the node from the member list. Throws `refused` if
+ * the node is alive or away.
+ */
 export function forceLeave({ cluster }: MemberActionDeps, reference: string, prune: boolean): void {
   const { members, find } = memberFinder(cluster)
   // A rebuilt host reuses its name, so apply the command to every departed member with that name.

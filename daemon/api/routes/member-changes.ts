@@ -3,7 +3,7 @@ import type { MembersChange, MemberView, NodeId } from '../../../protocol/index.
 
 /** How often a watch polls the member list. */
 const POLL_INTERVAL_MS = 1_000
-/** The maximum number of members in one stream update, which keeps it to about 200 KB. */
+/** The maximum number of members in one stream update. This limits an update to about 200 KB. */
 const MEMBERS_PER_UPDATE = 400
 
 /** Yields all members, then every change until the signal aborts. Changes are merged while the caller is busy. */

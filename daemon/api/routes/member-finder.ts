@@ -10,7 +10,7 @@ export interface MemberFinder {
   members(): Members
   /**
    * Finds a member by name, id, or a prefix of either. If members share a name, a live one is preferred. Throws
-   * `not-found`, or `conflict` if several match.
+   * `not-found` if no member matches, and `conflict` if several do.
    */
   find(reference: string): MemberSnapshot
   /** Returns a node's name, or its id if the node is unknown. */

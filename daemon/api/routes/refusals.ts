@@ -1,7 +1,7 @@
 import { type AuditKind, toFleetError } from '../../../protocol/index.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 
-/** Runs `work` on a submitted statement. If it throws, the audit log records the same reason that the caller gets. */
+/** Runs `work` on a submitted statement. If `work` throws, records the reason in the audit log and rethrows. */
 export async function auditRefusal(
   audit: Pick<Audit, 'note'>,
   kind: AuditKind,

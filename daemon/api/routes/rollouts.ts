@@ -22,7 +22,10 @@ import { memberFinder } from './member-finder.ts'
 const POLL_INTERVAL_MS = 25
 /** The minimum time between status updates of a watch, however fast the ledger changes. */
 const MIN_INTERVAL_MS = 200
-/** A watch reads the ledger from the voters when it starts, and again if the cache is unchanged for this long. */
+/**
+ * A rollout watch reads the ledger from the voters at the start, and again whenever the cached ledger has not changed
+ * for this long.
+ */
 const READ_INTERVAL_MS = 5_000
 /** After this long without a quorum, a watch sends the last known status with a note that voters are missing. */
 const QUORUM_TIMEOUT_MS = 15_000
@@ -42,8 +45,8 @@ export function rolloutHandlers(deps: Deps) {
   const { rollouts } = deps.rollouts
   const { find } = memberFinder(deps.cluster)
   /**
-   * Resolves `name:version` to a release in the group's history, since each group builds its own release of a version.
-   * Picks the newest whose rollout completed, or else the newest.
+   * Resolves `name:version` using the group's own rollout history, because each group builds a separate release for the
+   * same version. Among the matching releases, picks the newest that was fully rolled out, or else simply the newest.
    */
   function releaseIn(group: string, layer: string, reference: string): Digest | undefined {
     const value = deps.rollouts.groups.known(group)
@@ -124,8 +127,8 @@ export function rolloutHandlers(deps: Deps) {
 }
 
 /**
- * Yields the current status of a rollout, then every change, until the signal aborts. Without `app` it follows the
- * group's newest rollout to its end, even if another app starts one meanwhile.
+ * Yields the current status of a rollout, then every change, until the signal aborts. Without `app`, picks the group's
+ * newest rollout and follows it to the end, even if another app starts a rollout meanwhile.
  */
 async function* watchRollout(
   { groups, rollouts }: Deps['rollouts'],

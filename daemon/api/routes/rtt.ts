@@ -1,7 +1,10 @@
 import { type MemberSnapshot, rttBetween } from '../../../membership/index.ts'
 import { FleetError, type NodeId, type Rtt } from '../../../protocol/index.ts'
 
-/** Estimates the round-trip time in ms from network coordinates. Null for the same node, or without coordinates. */
+/**
+ * Estimates the round-trip time in ms from network coordinates. Returns null if `a` and `b` are the same node, or if
+ * either has no coordinate.
+ */
 export const estimatedRtt = (a: MemberSnapshot | undefined, b: MemberSnapshot): number | null =>
   a === undefined || a.id === b.id || a.coordinate === null || b.coordinate === null
     ? null

@@ -69,7 +69,8 @@ export function uploadHandlers(deps: Deps): Handlers<keyof typeof UPLOAD_ROUTES>
       return retention.during(body.source, async () => {
         const source = await findInFleet(images, body.source, signal)
         assertSameContent(manifest, source)
-        // This daemon will be the only one to offer the new image, so it needs every chunk.
+        // Fetch any missing chunks of the source image, because at first only this daemon will offer the new image to
+        // peers.
         if (images.heldChunks(source) < source.index.length)
           await images.fetch(source.digest, { signal, onProgress: ({ done, total }) => void update({ done, total }) })
         return builtOf(await images.add(body.manifest, encodeIndex(source.index)), 0)
@@ -100,7 +101,10 @@ async function assertSpareRoom(retention: Retention, bytes: number): Promise<voi
     )
 }
 
-/** Frees space for an upload, or throws `no-space` before any chunk is sent. The store checks each write again. */
+/**
+ * Frees space for an upload, or throws `no-space` before the client sends any chunk. The store still checks for free
+ * space on each write.
+ */
 async function makeRoom(retention: Retention, bytes: number): Promise<void> {
   if (bytes === 0) return
   const { used, quota, free, minFree } = await retention.space()

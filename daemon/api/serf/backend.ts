@@ -57,7 +57,8 @@ export interface SerfBackend {
   changeTags(set: Readonly<Record<string, string>>, remove: readonly string[]): Promise<void>
   fire(event: { name: string; payload: Uint8Array; coalesce: boolean }): Promise<void>
   /**
-   * Runs a query and resolves when it ends. An invalid query must be rejected in the current turn of the event loop.
+   * Runs a query and resolves when it ends. For an invalid query, the promise must reject within the current turn of
+   * the event loop, so that the error can go into the command's reply.
    */
   query(query: SerfQuery, on: (answer: SerfAnswer) => void, signal: AbortSignal): Promise<void>
   /** Looks up a node by name or id. Undefined if it is unknown or has no coordinate yet. */

@@ -2,10 +2,10 @@ import { FleetError } from '../../../protocol/index.ts'
 import { SERF_LIMITS } from './limits.ts'
 
 /**
- * Splits a byte stream into msgpack values (msgpack spec, "Formats"). It reads each tag once, however the input is
- * fragmented, and decodes nothing. `limit` gives the maximum size of the current value. Throws `too-large` as soon as a
- * value declares more, and `corrupt` for an extension type, an unused tag or nesting beyond SERF_LIMITS.depth. The
- * stream is unusable after an error.
+ * Splits a byte stream into msgpack values (msgpack spec, "Formats") without decoding them. Each tag is read only once,
+ * no matter how the input is fragmented. `limit` returns the maximum size of the current value. Throws `too-large` as
+ * soon as a value declares a larger size, and `corrupt` for an extension type, an unused tag or nesting beyond
+ * SERF_LIMITS.depth. The stream is unusable after an error.
  */
 export function createFramer(limit: () => number): (chunk: Uint8Array) => Generator<Uint8Array, void> {
   /** Buffered input. The current value starts at `start` and has been scanned up to `at`; the data ends at `end`. */

@@ -3,7 +3,10 @@ import { TEXTS } from './error-texts.ts'
 
 /** Tracks a client's handshake and authentication, which must come first and in that order. */
 export interface Gate {
-  /** Why a command is refused, and whether the connection closes (`last`). Undefined if it may run. */
+  /**
+   * Returns the reason for refusing a command, or undefined if the command may run. If `last` is true, the connection
+   * is closed after the refusal.
+   */
   refusal(command: string): { readonly text: string; readonly last: boolean } | undefined
   /** Handles `handshake`. Returns the error text, or '' on success. */
   handshake(version: number | bigint): string

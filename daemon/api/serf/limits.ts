@@ -17,9 +17,9 @@ export const SERF_LIMITS = {
   /** The maximum number of running queries per client. */
   queries: 32,
   /**
-   * The delay between a query's last answer and its `done` record. Without it, the `serf` CLI can lose answers: it
-   * reads acks and responses from two channels, and stops when either is closed and empty, even if the other is not.
-   * Serf's own agent needs no delay, because it never ends a query before its timeout.
+   * The delay between a query's last answer and its `done` record. Without the delay, the `serf` CLI can lose answers.
+   * That CLI reads acks and responses from two channels, and stops as soon as one is closed and empty, even if the
+   * other still holds answers. Serf's own agent needs no delay, because it always waits for the query's full timeout.
    */
   doneDelayMs: 100,
   /** The maximum number of queries that await one client's response. Beyond that, the oldest is dropped. */

@@ -7,8 +7,8 @@ import { addressOf, primaryEndpoint } from '../../network/index.ts'
 import { SERF_LIMITS } from './limits.ts'
 
 /**
- * Maps member statuses to Serf's, consistently with the events that clients receive. A suspect node and an intermittent
- * node that is away are still `alive`; an overdue one needs attention, so it is `failed`.
+ * Maps fleetd's member statuses to Serf's, matching the member events that clients receive. Suspect and away nodes
+ * still count as `alive`. An overdue node needs attention, so it counts as `failed`.
  */
 export const SERF_STATUS: Readonly<Record<Status, 'alive' | 'left' | 'failed'>> = {
   alive: 'alive',
@@ -86,8 +86,8 @@ export async function filterOf({ tags, status, name }: MemberFilter): Promise<(m
 }
 
 /**
- * Encodes the members that pass the filter. It omits the old identities of rebuilt hosts, because Serf clients expect
- * unique names, and yields between batches so that a large fleet does not delay probes.
+ * Encodes the members that pass the filter. Omits the old identities of rebuilt hosts, because Serf clients expect
+ * unique names. Yields to the event loop between batches, so that encoding a large fleet does not delay probes.
  */
 export async function recordsOf(
   members: readonly MemberSnapshot[],

@@ -32,7 +32,10 @@ export interface SerfBackendInit {
   eventHandlers(): readonly string[]
 }
 
-/** Loads and starts the Serf RPC server if `--serf-rpc` is set. Throws `unavailable`, or the token file's error. */
+/**
+ * Loads and starts the Serf RPC server if `--serf-rpc` is set. Throws `unavailable` if the server cannot listen, and
+ * passes on any error from reading the token file.
+ */
 export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<SerfRpc | undefined> {
   const { serfRpc, serfRpcAuthFile } = init.node.config
   if (serfRpc === undefined) return undefined

@@ -10,7 +10,7 @@ import { serve } from './session.ts'
 export interface SerfRpc {
   /** `HOST:PORT`, with the bound port. */
   readonly address: string
-  /** Stops listening and closes every connection once its output is read, or after a timeout. */
+  /** Stops listening. Closes each connection once the client has read the pending output, or after a timeout. */
   close(): Promise<void>
 }
 

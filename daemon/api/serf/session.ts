@@ -80,7 +80,8 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
     return last !== true && !gone.signal.aborted
   })
   try {
-    // Keep the socket open after the loop, to drain it: closing it with unread input would lose the last reply.
+    // Keep the socket open after the loop, so that the remaining input can be drained. Closing a socket with unread
+    // input resets the connection, and the client would lose the last reply.
     read: for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
       for (const value of framer(chunk as Uint8Array)) if (!(await conversation(value))) break read
     }
@@ -112,7 +113,10 @@ function createConversation(
   client: SerfClient,
   reply: (seq: Seq, reply: Reply) => Promise<boolean>,
 ): (value: Uint8Array) => Promise<boolean> {
-  /** A request whose body has not arrived yet. If `refused`, it is already answered and its body is skipped. */
+  /**
+   * A request whose body has not arrived yet. If `refused` is set, the refusal was already sent and the body will be
+   * skipped.
+   */
   let waiting: { header: RequestHeader; command: Command; refused: boolean } | undefined
 
   const begin = async (header: RequestHeader): Promise<boolean> => {

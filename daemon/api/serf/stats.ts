@@ -22,7 +22,8 @@ export function statsOf({ node, cluster, eventHandlers }: StatsSources): ReturnT
       arch: GO_ARCH[arch()] ?? arch(),
       version: `node ${process.version}`,
       cpu_count: String(availableParallelism()),
-      // The closest equivalents of Go's figures: one JavaScript thread, and its active sockets, timers and requests.
+      // Serf reports Go runtime statistics here. Use the closest equivalents: one JavaScript thread, and the number of
+      // active sockets, timers and requests.
       max_procs: '1',
       goroutines: String(process.getActiveResourcesInfo().length),
     },

@@ -11,7 +11,10 @@ export interface EventFilter {
 
 const TYPES = ['member-join', 'member-leave', 'member-failed', 'member-update', 'member-reap', 'user', 'query', '*']
 
-/** Parses the comma-separated filters of a `stream` command; '' matches everything. Undefined if any is invalid. */
+/**
+ * Parses the comma-separated filters of a `stream` command. An empty string matches every event. Returns undefined if
+ * any filter is invalid.
+ */
 export function parseFilters(text: string): readonly EventFilter[] | undefined {
   const parts = (text === '' ? '*' : text).split(',')
   if (parts.length > SERF_LIMITS.filters) return undefined

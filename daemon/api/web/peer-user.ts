@@ -7,11 +7,11 @@ import { createInterface } from 'node:readline'
 
 export type Connection = Pick<Socket, 'localAddress' | 'localPort' | 'remoteAddress' | 'remotePort'>
 
-/** The uid at the other end of a local TCP connection, or undefined if that is not certain. Never rejects. */
+/** Returns the uid of the client on a local TCP connection, or undefined if the uid is uncertain. Never rejects. */
 export type PeerUsers = (connection: Connection) => Promise<number | undefined>
 
 const ESTABLISHED = '01'
-/** How many times to look for a socket. A read of /proc/net/tcp is not atomic, and can skip rows as sockets close. */
+/** How many times to search /proc/net/tcp for a socket. One read may miss it if other sockets close meanwhile. */
 const ATTEMPTS = 2
 
 /**

@@ -19,8 +19,8 @@ import type { ResponseFilter } from '../http/index.ts'
 const WITHHELD = { reason: '(reason withheld)', output: '(output withheld)', path: '(name withheld)' }
 
 /**
- * How a route is served to a restricted user: `private` refuses it, and a function redacts each response. The function
- * returns undefined to refuse a response.
+ * How a route is served to a restricted user: either `private`, which denies access, or a function that redacts each
+ * response. If the function returns undefined, access is denied too.
  */
 type View<N extends RouteName> = 'private' | ((value: Sent<N>) => Sent<N> | undefined)
 type Sent<N extends RouteName> = Exclude<Result<N> | Update<N>, undefined>
@@ -36,7 +36,7 @@ const withoutReason = <T extends { readonly reason: string }>(value: T): T => ({
   reason: withhold(value.reason),
 })
 
-/** Redacts a rollout's reason if any host failed. Only then can the reason quote a host's output. */
+/** Redacts a rollout's reason if any host failed, because the reason may then quote that host's output. */
 const generation = <T extends { readonly reason: string; readonly failed: number }>(status: T): T =>
   status.failed === 0 ? status : withoutReason(status)
 
@@ -90,8 +90,8 @@ const drift = ({ layers, drain, drainFailure, ...report }: DriftReportView): Dri
 })
 
 /**
- * The API routes that the web listener forwards. The daemon's log is deliberately absent. The POST routes are open to
- * every user, because they accept only signed statements.
+ * The API routes that the web listener forwards. The route for the daemon's log is deliberately omitted. The POST
+ * routes are open to every user, because they accept only signed statements.
  */
 export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
   'GET /v1/info': unchanged,

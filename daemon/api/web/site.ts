@@ -31,7 +31,7 @@ const READABLE_PATH = new RegExp(
   `^(?:${READABLE.map(name => name.slice('GET '.length).replaceAll(/:\w+/g, SEGMENT)).join('|')})$`,
 )
 
-/** Sent with every response: the page loads nothing from other origins, and cannot be embedded. */
+/** Headers for every response. They stop the page from using other origins' resources or being embedded. */
 const HEADERS = {
   'content-security-policy':
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",

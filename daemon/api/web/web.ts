@@ -28,8 +28,8 @@ export interface WebInit {
 }
 
 /**
- * Serves the web page. Returns undefined if it is off, or if the default address is in use, since a host may run
- * several daemons. Throws `unavailable` if an explicitly configured address is in use.
+ * Starts the web server. Returns undefined if the page is disabled or the default address is in use, which is normal on
+ * a host with several daemons. Throws `unavailable` if an explicitly configured address is in use.
  */
 export async function serveWeb(init: WebInit): Promise<Web | undefined> {
   const { address, access = 'owner', api, directory = join(import.meta.dirname, 'page'), log } = init

@@ -42,7 +42,7 @@ export interface DaemonContext {
   readonly auditor: Auditor
   readonly eventBus: EventBus
   readonly health: HealthReporter
-  /** Set if another host launched this one as its successor. */
+  /** The launch token, present if this host was launched to replace another host. */
   readonly launched: LaunchToken | undefined
 }
 

@@ -138,7 +138,7 @@ export async function viewDataDir(dir: string): Promise<DataDirView> {
 /** Refuses to run as root in a service user's directory, as that user would be unable to read root's new files. */
 async function assertOwn(path: string): Promise<void> {
   const key = await stat(join(path, 'node.key')).catch(() => undefined)
-  // Only refuse a manual start. Under systemd the unit sets the user, so running as root is intentional.
+  // Refuse only if root started fleetd by hand. Under systemd the unit sets the user, so root is intentional.
   const isByHand = process.geteuid?.() === 0 && process.env.INVOCATION_ID === undefined
   if (key === undefined || key.uid === 0 || !isByHand) return
   throw new FleetError(

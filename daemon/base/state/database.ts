@@ -7,8 +7,8 @@ import type { DamageLog } from './damage.ts'
 import { diskError } from './disk-error.ts'
 
 /**
- * A key-value store in LevelDB, only for data that peers can restore (manifests, chunk indexes): after a damaged
- * record, LevelDB silently drops the rest of its log. Writes resolve once they are synced to disk.
+ * A key-value store in LevelDB. Use it only for data that peers can restore (manifests, chunk indexes), because LevelDB
+ * silently drops everything in its log after a damaged record. Writes resolve once they are synced to disk.
  */
 export interface Database {
   get(name: string): Promise<Uint8Array | undefined>
@@ -44,7 +44,7 @@ async function openLevel(folder: string): Promise<Store | undefined> {
 async function openOrReplace(folder: string, damage: DamageLog): Promise<Store | undefined> {
   try {
     const level = await openLevel(folder)
-    // LevelDB reports the records that it skipped only in its text log.
+    // Search the LOG file, which is the only place where LevelDB reports that it skipped damaged records.
     const logText = level === undefined ? '' : await readFile(join(folder, 'LOG'), 'latin1').catch(() => '')
     if (/dropping \d+ bytes/.test(logText)) await damage.note(folder, 'damaged')
     return level

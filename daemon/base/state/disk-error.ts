@@ -5,7 +5,7 @@ import { FleetError } from '../../../protocol/index.ts'
  */
 export function diskError(error: unknown, path: string): FleetError {
   if (error instanceof FleetError) return error
-  // File errors have an errno code; LevelDB errors have only the system's message, in their cause.
+  // File errors have an errno code. LevelDB errors have only the operating system's message, in `error.cause`.
   const causes = [error, (error as { cause?: unknown }).cause].filter(part => part instanceof Error)
   const code = (error as NodeJS.ErrnoException).code
   const text = causes.map(part => part.message).join(': ')

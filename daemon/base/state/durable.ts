@@ -26,7 +26,10 @@ export async function writeDurably(path: string, content: string | Uint8Array, m
   }
 }
 
-/** The suffix of temporary files, which a crash may leave incomplete. No group or layer name can contain `~`. */
+/**
+ * The suffix of temporary files, which a crash may leave incomplete. It cannot clash with a group or layer name,
+ * because those cannot contain `~`.
+ */
 export const TEMPORARY_SUFFIX = '~new'
 
 /** Syncs a directory, which is needed to make a rename in it durable (fsync(2)). */

@@ -13,16 +13,17 @@ import { PLAIN_FILES, type Spares } from './spares.ts'
  */
 export interface Files {
   /**
-   * Returns undefined if the file does not exist. A damaged file is restored from its spare copy. Without a copy, it is
-   * set aside and treated as missing, except for `fleet`, `handovers` and `ledger/*`, which throw `corrupt`.
+   * Reads a file, or returns undefined if it is missing. A damaged file is restored from its spare copy. If there is no
+   * copy, the file is set aside and treated as missing, except for `fleet`, `handovers` and `ledger/*`, which throw
+   * `corrupt`.
    */
   readFile(name: string): Promise<Uint8Array | undefined>
-  /** Verifies a file as `readFile` does, and gives it a spare copy if it lacks one. */
+  /** Verifies a file as `readFile` does, and creates its spare copy if that is missing. */
   check(name: string): Promise<void>
   /** Replaces a file atomically. If the disk is full, throws `no-space` and leaves the old content intact. */
   writeDurably(name: string, bytes: Uint8Array): Promise<void>
   remove(name: string): Promise<void>
-  /** The sorted names in a folder such as `ledger`, without the folder. Pass '' for the top level. */
+  /** Returns the sorted file names in a folder such as `ledger` ('' for the top level), without the folder prefix. */
   names(folder: string): Promise<string[]>
   /** Waits for pending writes and refuses later ones. Idempotent. */
   close(): Promise<void>
@@ -126,7 +127,7 @@ export async function openFiles(
   }
 }
 
-/** Reads a file of a data directory that is not open. Undefined if it is absent or damaged. Writes nothing. */
+/** Reads a file without opening or changing the data directory. Returns undefined if the file is missing or damaged. */
 export async function peekFile(root: string, name: string): Promise<Uint8Array | undefined> {
   const content = await readIfThere(join(root, name))
   return content && verified(name, content)

@@ -9,7 +9,10 @@ import { removeInventory, type Shortfall } from './inventory.ts'
 import type { Spares } from './spares.ts'
 import { FOLDERS } from './stores.ts'
 
-/** Restores damaged files from their spare copies, and sets aside the rest. Runs before anything reads the state. */
+/**
+ * Restores damaged files from their spare copies, and sets aside those that have no copy. Runs before anything reads
+ * the state.
+ */
 export async function heal(root: string, files: Files, spares: Spares, hasStoppedCleanly: boolean): Promise<void> {
   if (await hasOtherVersionRun(root, spares)) await spares.clear()
   await spares.restoreAll(hasStoppedCleanly)
@@ -24,8 +27,8 @@ export async function heal(root: string, files: Files, spares: Spares, hasStoppe
 }
 
 /**
- * True if the last run was by a fleetd version that does not maintain spare copies, so they may be stale. Such a run
- * increments the epoch file without updating its copy.
+ * Whether the last run was by a fleetd version that does not update spare copies, which may therefore be stale. Such a
+ * run is detectable because it increments the epoch file but not that file's copy.
  */
 async function hasOtherVersionRun(root: string, spares: Spares): Promise<boolean> {
   const path = join(root, 'state/epoch')

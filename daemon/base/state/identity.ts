@@ -11,8 +11,8 @@ import { FOLDERS } from './stores.ts'
 /** The format version of a newly created data directory. */
 export const FORMAT = 1
 /**
- * The format version for a directory with state that fleetd 0.1 and 0.2 would ignore. Its only effect is that they
- * refuse to open the directory; the layout is the same as in version 1.
+ * The format version for a directory with state that fleetd 0.1 and 0.2 would ignore. It exists only to make those
+ * older daemons refuse to open the directory; the layout is the same as in format 1.
  */
 const NEWEST_FORMAT = 2
 
@@ -31,7 +31,10 @@ const MAX_STARTS_BETWEEN_LOSSES = 100_000
 const MAX_EPOCH_BYTES = 1024
 const epochSchema = z.tuple([z.string(), z.number().int().nonnegative()])
 
-/** Reads the directory's format version, if it has a readable one. Throws `refused` if it is too new. Writes nothing. */
+/**
+ * Returns the directory's format version, or undefined if it cannot be read. Throws `refused` if the version is too
+ * new. Writes nothing.
+ */
 export async function readFormat(path: string): Promise<number | undefined> {
   const file = join(path, 'format')
   const text = await readIfThere(file)
@@ -48,8 +51,8 @@ export async function readFormat(path: string): Promise<number | undefined> {
 }
 
 /**
- * Loads or creates the node's key, and increments the node's epoch. Creation writes the `format` file last, so a
- * directory with neither that file nor any state is treated as new.
+ * Loads or creates the node's key, and increments the node's epoch. A directory counts as new if it has no state and no
+ * `format` file, which is the last file written when a directory is initialized.
  */
 export async function openIdentity(
   path: string,
@@ -66,7 +69,10 @@ export async function openIdentity(
   return { key, epoch }
 }
 
-/** Whether the directory accepts releases by default. The marker file has no checksum, so `state/` keeps a copy. */
+/**
+ * Whether the host accepts releases by default. The answer is also stored in `state/`, because the marker file has no
+ * checksum.
+ */
 export async function openAcceptsReleases(path: string, files: Files, damage: DamageLog): Promise<boolean> {
   const file = join(path, ACCEPTS_RELEASES)
   const isRemembered = (await files.readFile(ACCEPTS_RELEASES)) !== undefined
@@ -82,9 +88,10 @@ async function rebuild(file: string, content: string, damage: DamageLog): Promis
 }
 
 /**
- * Picks a new epoch after the epoch file was lost. It uses the current time in milliseconds, which exceeds both a
- * normal epoch (a count of starts) and any epoch picked here before. File modification times are a lower bound, in case
- * the clock was reset. If peers still know a higher epoch, the membership protocol raises this node's epoch above it.
+ * Picks a new epoch after the epoch file was lost: the current time in milliseconds, which exceeds both a normal epoch
+ * (a count of starts) and any epoch picked here before. In case the clock was reset, the result is never earlier than
+ * the files' modification times. If peers still know a higher epoch, the membership protocol raises this node's epoch
+ * above that one.
  */
 async function epochAfterLoss(path: string, files: Files, damage: DamageLog): Promise<number> {
   if (!damage.hasLost('state/epoch')) await damage.note(join(path, 'state/epoch'), 'missing')

@@ -41,7 +41,10 @@ export async function saveInventory(root: string, epoch: number): Promise<void> 
   await writeFile(join(root, FILE), withChecksum(FILE, encode([epoch, sizes])), { mode: 0o600 }).catch(() => undefined)
 }
 
-/** The files that have vanished or shrunk since the last clean stop. Undefined after a crash. Writes nothing. */
+/**
+ * Lists the files that have vanished or shrunk since the last clean stop. Returns undefined if the previous run
+ * crashed. Writes nothing.
+ */
 export async function compareWithInventory(root: string): Promise<Shortfall | undefined> {
   const content = await readIfThere(join(root, FILE))
   const bytes = content && verified(FILE, content)

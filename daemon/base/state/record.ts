@@ -3,8 +3,9 @@ import { FleetError } from '../../../protocol/index.ts'
 import type { SparedFiles } from './spares.ts'
 
 /**
- * Reads and validates a JSON file. Returns undefined if it is missing, or was damaged and has been set aside. If
- * `files` cannot set it aside, throws `corrupt`, with `advice` on what to do before deleting the file.
+ * Reads and validates a JSON file. Returns undefined if the file is missing, or was damaged and has been set aside.
+ * Throws `corrupt` if a damaged file cannot be set aside; the error message includes `advice`, which tells the operator
+ * what to do before deleting the file.
  */
 export async function readRecord<T>(
   files: SparedFiles,

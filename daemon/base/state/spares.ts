@@ -8,7 +8,7 @@ import { readIfThere, syncDirectory, writeDurably } from './durable.ts'
 
 export const SPARE = 'spare'
 
-/** Small files that no peer can restore. Paths are absolute, and the caller serializes the calls for one path. */
+/** Stores small files that no peer can restore. Paths are absolute. Calls for the same path must not overlap. */
 export interface SparedFiles {
   /** Undefined if the file does not exist. */
   read(path: string): Promise<Buffer | undefined>

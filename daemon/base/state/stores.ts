@@ -53,18 +53,18 @@ export interface Stores {
     add(id: Digest, document: Uint8Array): Promise<void>
     remove(id: Digest): Promise<void>
   }
-  /** This node's voter state, by group. It cannot be deleted. */
+  /** This node's voter state, by group. There is no method to delete it. */
   readonly ledger: {
     load(group: string): Promise<Uint8Array | undefined>
     groups(): Promise<readonly string[]>
     save(group: string, state: Uint8Array): Promise<void>
   }
-  /** This node's local ledger, by group. It cannot be deleted. */
+  /** This node's local ledger, by group. There is no method to delete it. */
   readonly local: {
     load(group: string): Promise<Uint8Array | undefined>
     save(group: string, ledger: Uint8Array): Promise<void>
   }
-  /** The in-progress image replacement of each layer, stored so that it can resume after a crash. */
+  /** Each layer's in-progress image replacement, stored so that the replacement can resume after a crash. */
   readonly intent: {
     load(layer: string): Promise<Uint8Array | undefined>
     /** Null removes the intent. */
@@ -86,7 +86,7 @@ const parsePeers = (bytes: Uint8Array) => mapInTurns(decodeList(bytes), peer => 
 
 /** Creates typed accessors for the state files. `root` is used only in error messages. */
 export function createStores(files: Omit<Files, 'check' | 'close'>, root: string): Stores {
-  /** Reads and validates a file. Throws `corrupt`. */
+  /** Reads and validates a file. Throws `corrupt` if the content is invalid. */
   const read = async <T>(name: string, parse: (bytes: Uint8Array) => T | Promise<T>): Promise<T | undefined> => {
     const bytes = await files.readFile(name)
     if (bytes === undefined) return undefined

@@ -36,9 +36,9 @@ export interface NewAuditEntry
 
 /** This node's audit log: a hash chain of what it did, refused and was ordered to do. */
 export interface Audit {
-  /** Queues an entry and returns at once. Await `flushed` if it must be on disk before continuing. */
+  /** Queues an entry and returns at once. To wait until the entry is on disk, await `flushed`. */
   note(note: NewAuditEntry): void
-  /** Resolves once all queued entries are on disk. Rejects with the disk error. */
+  /** Resolves once all queued entries are on disk. Rejects if the write fails. */
   flushed(): Promise<void>
   tail(): AuditTail
   read: AuditSegments['read']
@@ -156,7 +156,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
     detail: { version: init.version, epoch: `${init.epoch}` },
   })
 
-  /** Deletes entries past the retention limits. It first logs the hash that the remaining chain starts from. */
+  /** Deletes entries past the retention limits, after logging the hash that the remaining chain starts from. */
   const trim = async (): Promise<void> => {
     const old = await segments.old(millis(wall() - RETENTION.time), RETENTION.bytes)
     if (old === undefined) return

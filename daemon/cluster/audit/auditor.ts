@@ -32,8 +32,8 @@ import {
 import type { Witness } from './witness.ts'
 
 /**
- * How many members are asked for the signed checkpoints (heads) that they hold of an audit log. To hide a rewrite, a
- * node would need all of them to collude.
+ * How many members are asked for their copies of an audit log's signed checkpoints (heads). A node that rewrote its log
+ * could hide that only if all of these members colluded.
  */
 const MAX_WITNESSES = 8
 /** The maximum number of logs that are verified at once. */
@@ -46,7 +46,7 @@ const BEGINNING: AuditPosition = { entry: 1, line: 0 }
 const isAfter = (a: AuditPosition, b: AuditPosition): boolean =>
   a.entry > b.entry || (a.entry === b.entry && a.line > b.line)
 
-/** The result of verifying one log. `error` is set if it could not be read to the end. */
+/** The result of verifying one log. `error` is set if the log could not be read to the end. */
 export interface VerifiedLog {
   readonly node: NodeId
   readonly first: number

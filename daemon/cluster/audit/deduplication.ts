@@ -3,7 +3,7 @@ import type { Audit } from './audit.ts'
 
 /** How many entries at the end of the log are searched. */
 const SEARCH_ENTRIES = 2_000
-/** How many refused documents are remembered, so that one that keeps arriving is logged once. */
+/** How many refused documents are remembered, to avoid logging the same document each time it arrives. */
 const MAX_REMEMBERED = 256
 
 /** Returns each plan's most recently logged rollout phase, by searching the end of the audit log. */
@@ -26,8 +26,8 @@ const REFUSED = {
 } as const
 
 /**
- * Returns a handler that writes an audit entry for each malformed or unauthorized document from a peer. It leaves plans
- * to `onPlan`, because a refused plan can also reach this node by other routes.
+ * Returns a handler that writes an audit entry for each malformed or unauthorized document from a peer. Plans are
+ * passed to `onPlan` instead, because the same refused plan can also reach this node by other routes.
  */
 export function auditRefusals(
   note: Audit['note'],

@@ -34,8 +34,8 @@ export const storedHeadOf = ({ body: { seq, hash, epoch }, clock, bytes }: Opene
 })
 
 /**
- * Stores the signed checkpoints (heads) of each node's audit log. The database could have been tampered with, so stored
- * signatures are verified again. That happens lazily, because a large fleet has tens of thousands.
+ * Stores the signed checkpoints (heads) of each node's audit log. Signatures read from the database are verified again,
+ * in case of tampering. Verification is lazy, because a large fleet has tens of thousands of heads.
  */
 export interface HeadStore {
   nodes(): NodeId[]

@@ -16,8 +16,8 @@ export const SEGMENT_BYTES = 1024 * 1024
 /** Damage found at the end of the log on opening it. */
 export interface TailDamage {
   /**
-   * Bytes after the last newline: an entry that was being written when the daemon died. It was never acknowledged, and
-   * is truncated.
+   * The bytes after the last newline: a partial entry that was being written when the daemon died. The entry was never
+   * acknowledged, so it is removed from the file.
    */
   readonly torn: Uint8Array | undefined
   /** The seq of the last entry, if it is a complete line but unreadable. It is left in place. */
@@ -35,8 +35,8 @@ export interface AuditPosition {
 }
 
 /**
- * An audit log as append-only files, `audit/SEQ.log`, each named after its first entry. It parses the hash chain only
- * as far as needed to continue it.
+ * Stores an audit log as append-only files, `audit/SEQ.log`, where SEQ is the number of the file's first entry. Entries
+ * are parsed only as far as needed to continue the hash chain.
  */
 export interface AuditSegments {
   readonly found: TailDamage
@@ -75,7 +75,7 @@ async function openFolder(folder: string, node: NodeId): Promise<AuditSegments> 
   const pathOf = (start: number): string => join(folder, nameOf(start))
 
   let { tail, torn, damaged, length } = { ...NOTHING, tail: { seq: 0, hash: auditGenesis(node) } }
-  // The chain continues from the newest segment with a complete entry. A segment just created may have none.
+  // Continue the hash chain from the last complete entry, looking in older segments if the newest has none yet.
   for (const [back, start] of starts.toReversed().entries()) {
     const end = endOf(await readFile(pathOf(start)), start)
     if (back === 0) ({ torn, length } = end)
@@ -174,7 +174,10 @@ async function openFolder(folder: string, node: NodeId): Promise<AuditSegments> 
   }
 }
 
-/** Reads a segment. If retention has just deleted it, it reads as empty, and a `log-trimmed` entry explains the gap. */
+/**
+ * Reads a segment. Returns an empty buffer if the segment has just been deleted under the retention limits; readers
+ * learn of the gap from a `log-trimmed` entry.
+ */
 async function contentOf(path: string): Promise<Buffer> {
   try {
     return await readFile(path)

@@ -4,7 +4,8 @@ import { messageParser } from '../incoming.ts'
 import type { AuditPosition, AuditSegments } from './segments.ts'
 
 /**
- * RPC services: `log` returns a page of the callee's own log, and `heads` the heads that it holds of any node's log.
+ * RPC service names. `log` returns a page of the callee's own audit log. `heads` returns the signed checkpoints that
+ * the callee has stored for a given node's log.
  */
 export const SERVICE = { log: 'audit-log', heads: 'audit-heads' } as const
 

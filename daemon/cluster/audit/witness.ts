@@ -26,16 +26,19 @@ const PUBLISH_MS = { every: 30_000, after: 2_000, each: 50 }
 /** The minimum interval at which this node republishes its audit log head for new neighbours. */
 const REPUBLISH_MS = 60_000
 /**
- * The kinds of entry that every host logs during a rollout. To limit gossip, the new log head is attached to the host's
- * next health report. If no report is sent within ROUTINE_MS.each times the number of known nodes, the head is
- * published separately.
+ * The kinds of entry that every host logs during a rollout. To limit gossip, the log head after such an entry is sent
+ * with the host's next health report. The head is published separately only if no report is sent within ROUTINE_MS.each
+ * times the number of known nodes.
  */
 const ROUTINE_KINDS: ReadonlySet<string> = new Set<AuditKind>([
   ...(['plan-accepted', 'rollout-phase', 'image-added', 'image-removed', 'evidence'] as const),
   ...(['staged', 'permit-taken', 'activated', 'healthy', 'permit-returned'] as const),
 ])
 const ROUTINE_MS = { each: 10_000, most: 3_600_000 }
-/** The maximum number of nodes whose audit log heads are stored. A fleet that replaces hosts daily will reach it. */
+/**
+ * The maximum number of nodes whose audit log heads are stored. A fleet that replaces hosts daily eventually reaches
+ * this limit.
+ */
 const MAX_NODES = 8_192
 
 /** Publishes the signed head of this node's audit log, and stores the heads that other nodes publish. */

@@ -161,7 +161,10 @@ async function unlessAborted<T>(work: () => Promise<T>, signal: AbortSignal): Pr
 
 const NOBODY = { uid: 65_534, gid: 65_534 }
 
-/** Checks the host features that a root daemon needs to keep apps away from its files. Undefined if not root. */
+/**
+ * Checks the host features that stop apps from accessing a root daemon's files. Returns undefined if the daemon does
+ * not run as root.
+ */
 async function hostProtections(): Promise<CheckupResult['protections']> {
   if (process.geteuid!() !== 0) return undefined
   // Assume that the sysctl is on if a container hides it, because distributions enable it by default.

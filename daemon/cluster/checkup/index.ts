@@ -1,4 +1,4 @@
-// Collects the facts for `fleetctl doctor`: clock offsets, port reachability in both directions, and disk space.
-// It runs only on request, and answers the same checks from other members. The CLI interprets the results.
+// Collects the facts for `fleetctl doctor`: clock offsets, port reachability in both directions, and disk space. The
+// checks run only on request, and the CLI interprets the results. Also answers other members' checkup requests.
 export { type CheckupRunner, createCheckup } from './checkup.ts'
 export { CHECKUP, serveCheckup } from './peer.ts'

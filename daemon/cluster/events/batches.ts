@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 
 // A journal segment is a sequence of batches. Each batch records how much of the segment had been fsynced so far. An
-// invalid batch counts as corruption if a later valid batch shows that it had been fsynced. Otherwise it counts as a
-// torn write.
+// invalid batch counts as corruption if it lies within the fsynced range recorded by a later valid batch, and as a torn
+// write otherwise.
 
 const MAGIC = Buffer.from([0xf1, 0x45, 0x76, 0x31])
 const LENGTH = MAGIC.length

@@ -39,9 +39,9 @@ export interface Events {
    */
   fire(event: NewEvent): Promise<UserEvent>
   /**
-   * Yields the events after `cursor` in order, or all buffered events if it is undefined. With `follow`, it then waits
-   * for new ones. Events are not queued for a slow reader: if the next one has been evicted from the buffer, this
-   * throws `not-found` instead of skipping it.
+   * Yields the events after `cursor` in order, or all buffered events if there is no cursor. With `follow`, keeps
+   * yielding new events. Events are not queued for a slow reader: if the reader's next event has been evicted from the
+   * buffer, this throws `not-found` instead of skipping the event.
    */
   since(cursor: number | undefined, options: ReplayOptions, signal: AbortSignal): AsyncIterable<UserEvent>
   /** Yields the buffered events from before this node joined, after waiting until peers have supplied them. */
@@ -75,8 +75,8 @@ export interface EventsInit {
 }
 
 /**
- * Connects the events state machine to the network and the disk. Events are journaled before they are announced, so
- * that a crash neither repeats nor loses one. This node's own events are fsynced before they are published.
+ * Connects the events state machine to the network and the disk. Events are journaled before local delivery, so that a
+ * crash neither repeats nor loses an event. This node's own events are also fsynced before they are sent to peers.
  */
 export async function createEvents(init: EventsInit): Promise<Events> {
   const { network, trust, now, log } = init

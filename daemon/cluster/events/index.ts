@@ -1,5 +1,4 @@
-// Connects the user event state machine (membership/events) to the network and the disk.
-// Events are journaled before they are announced, so a restart neither repeats nor loses one.
-// The state machine decides their order.
+// Connects the user event state machine (membership/events), which orders the events, to the network and the disk.
+// Events are journaled before they are delivered, so a restart neither repeats nor loses an event.
 export { createEvents, type Events } from './events.ts'
 export type { NewEvent } from './outbox.ts'

@@ -53,7 +53,7 @@ export function createJournalWriter(init: JournalWriterInit): JournalWriter {
     await Promise.resolve()
     while (unwritten.length > 0) {
       const batch = unwritten
-      // Snapshot in the same tick as the batch is taken, so that it is exactly the state after this batch.
+      // Take the snapshot and the batch in the same tick, so that the snapshot is exactly the state after this batch.
       const state = journal.full() ? machine.state() : undefined
       unwritten = []
       try {
@@ -76,8 +76,8 @@ export function createJournalWriter(init: JournalWriterInit): JournalWriter {
     }
   }
   /**
-   * True for records that need an immediate fsync. This node must never reuse a sequence number that it has published,
-   * whereas other nodes' events can be fetched again.
+   * True for records about this node's own events. They need an immediate fsync, because the node must never reuse a
+   * published sequence number. Other nodes' events can wait, because they can be fetched again.
    */
   const isOwn = (item: JournaledEffect): boolean =>
     item.type === 'settled' || (item.type === 'deliver' && item.event.statement.body.node === init.self)

@@ -21,8 +21,8 @@ const SLOW_WRITE_MS = 100
 const ASYNC_WRITES_MS = 60_000
 
 /**
- * The on-disk state of user events: segments of batches, each segment starting with a snapshot. A batch is one write
- * however many events it holds, so an event storm costs little more than a single event.
+ * Stores user events on disk, in segment files that each hold a snapshot followed by batches of records. A batch takes
+ * one write regardless of its size, so an event storm costs little more than a single event.
  */
 export interface Journal {
   /** True if the newest segment was lost, so that this node does not know which sequence numbers it has used. */
@@ -105,7 +105,7 @@ async function openSegments(
     const content = await readFile(path)
     const segment = readBatches(content)
     if (segment.damaged || (!last && segment.length < content.length)) throw damaged(path, folder)
-    // The daemon crashed before this segment's first batch was written, so nothing depends on it.
+    // Delete an empty segment, left by a crash before its first batch was written. Nothing depends on the file.
     if (segment.bodies.length === 0) {
       await rm(path)
       continue
@@ -136,13 +136,13 @@ async function openSegments(
     } catch (error) {
       if (file === of) throw diskError(error, path)
     }
-    // Skip the update if `roll` has switched segments meanwhile. `roll` syncs the old segment itself.
+    // Leave `synced` alone if `roll` has switched segments meanwhile; `roll` has then synced the old segment.
     if (file === of) synced = Math.max(synced, end)
   }
   let avoidUntil = Number.NEGATIVE_INFINITY
   /**
-   * Writes synchronously: a few kilobytes go straight to the page cache, whereas the thread pool would add two context
-   * switches to every event's latency.
+   * Writes synchronously, unless a recent write was slow. A few kilobytes go straight to the page cache, whereas the
+   * thread pool would add two context switches to every event's latency.
    */
   const put = async (of: FileHandle, bytes: Uint8Array, at: number): Promise<number> => {
     const began = performance.now()

@@ -5,7 +5,7 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { UserEvent } from '../event-bus.ts'
 import type { JournalWriter } from './journal-writer.ts'
 
-/** The fraction of the per-author rate limit that this node uses, to stay below what its peers accept. */
+/** The fraction of the per-node event rate limit that this node uses, to stay below what its peers accept. */
 const OWN_SHARE = 0.9
 /** The maximum number of events waiting to be fired. */
 const MAX_QUEUED = 4_096
@@ -54,7 +54,7 @@ export function createEventOutbox(init: EventOutboxInit): EventOutbox {
         'too-large',
         `the payload of event ${name} is ${payload.byteLength} bytes, over the limit of ${LIMITS.eventPayload}; publish the data as an image, or send a reference to it`,
       )
-    // Refuse rather than guess the sequence number: peers would drop an event that reuses one.
+    // If the sequence number was lost, refuse to fire. A guess could reuse a number, and peers would drop the event.
     if (init.hasLostSequence())
       throw new FleetError(
         'unavailable',
@@ -66,7 +66,7 @@ export function createEventOutbox(init: EventOutboxInit): EventOutbox {
         `cannot fire the event: ${queued} events are already queued by this node's rate limit; fire events more slowly`,
       )
   }
-  /** Waits for the rate limit, then assigns a seq and fires. `written` settles with the journal write. */
+  /** Waits for the rate limit, then numbers and fires the event. `written` resolves once the event is journaled. */
   const submit = async (event: NewEvent): Promise<{ written: Promise<UserEvent> }> => {
     for (;;) {
       if (signal.aborted) throw stopped()

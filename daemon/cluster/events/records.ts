@@ -2,7 +2,7 @@ import * as z from 'zod'
 import type { EventsState, JournaledEffect } from '../../../membership/index.ts'
 import { decode, EVENT, encode, FleetError, type FleetId, type NodeId, open } from '../../../protocol/index.ts'
 
-/** A journal record: the snapshot that starts each segment, or a change to it. */
+/** A journal record: either the state snapshot that starts a segment, or a change to that state. */
 export type JournalRecord = { readonly type: 'state'; readonly state: EventsState } | JournaledEffect
 
 const counter = z.number().int().nonnegative()

@@ -23,8 +23,8 @@ export interface ReplayOptions {
 }
 
 /**
- * Yields the events after a cursor, straight from the event buffer. A reader that falls behind the buffer gets an
- * error.
+ * Yields the events after a cursor, straight from the event buffer. Throws if the reader is so slow that its next event
+ * has been evicted.
  */
 export async function* replay(
   source: ReplaySource,

@@ -31,7 +31,7 @@ export interface Invites {
   list(): Promise<InviteView[]>
   /** Records an operator's statement and sends it to the other members. Resolves once it is on disk. */
   submit(kind: 'invite' | 'revocation', statement: Uint8Array): Promise<void>
-  /** Records that a node was admitted with an invite. The use takes effect immediately, before it is on disk. */
+  /** Records that a node was admitted with an invite. The invite counts as used at once, before the disk write. */
   admitted(use: InviteFact): void
   linkUp(peer: NodeId): void
   membersChanged(): void
@@ -51,7 +51,10 @@ export interface InvitesInit {
   readonly log: Logger
 }
 
-/** Loads the registry, and keeps it on disk and in step with the other members. Call it before the network starts. */
+/**
+ * Loads the invite registry, then keeps it saved to disk and synced with the other members. Must be called before the
+ * network starts.
+ */
 export async function createInvites(init: InvitesInit): Promise<Invites> {
   const { registry, files, trust, directory, network, audit, now, log } = init
   const peers = (): NodeId[] => invitePeers(trust.self, network.links(), directory.all())
@@ -85,7 +88,8 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
   }
 
   /**
-   * Hashes of the statements already recorded. Every neighbour sends the same ones, and verifying them is expensive.
+   * Hashes of the statements already recorded, used to skip the expensive verification when every neighbour sends the
+   * same statements.
    */
   const recorded = new Set<Digest>()
   function receive(items: readonly Item[], from: NodeId): void {

@@ -24,7 +24,7 @@ export const toItem = ({ kind, statement }: InviteFact): Item => [kind, statemen
 
 export type InviteFiles = Pick<Files, 'readFile' | 'writeDurably'>
 
-/** Passes each stored statement to `restore`. Damage does not stop the daemon, because every peer has a copy. */
+/** Passes each stored statement to `restore`. A damaged file is not fatal, because every peer has the statements. */
 export async function loadItems(files: InviteFiles, restore: (item: Item) => boolean, log: Logger): Promise<void> {
   let cause = 'it is damaged'
   try {

@@ -22,8 +22,8 @@ const MAX_PAGES = 2_048
 const REQUEST_TIMEOUT_MS = 15_000
 const RETRY_MS = 5_000
 /**
- * Uses of a reusable invite are batched and pushed at most this often. Every push crosses every link, so one push per
- * joining host would make the total traffic quadratic in the fleet size.
+ * The minimum interval between pushes that report uses of a reusable invite. These are batched because every push
+ * crosses every link, so one push per joining host would make the total traffic quadratic in the fleet size.
  */
 const USE_INTERVAL_MS = 30_000
 
@@ -46,7 +46,7 @@ export interface InviteSyncInit {
 export interface InviteSync {
   /** Fetches what the peer has and this node lacks. */
   pull(peer: NodeId): void
-  /** Sends new statements to all peers but the one that they came from. Uses of a reusable invite may wait. */
+  /** Sends new statements to all peers except `from`. Those that record a use of a reusable invite may be delayed. */
   push(facts: readonly InviteFact[], from?: NodeId): void
 }
 
@@ -131,7 +131,9 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
   }
 }
 
-/** True for a use of a reusable invite. Sending it can be delayed, because it denies access to no host. */
+/**
+ * True if the statement records a use of a reusable invite. Such a statement blocks no host, so it can be sent late.
+ */
 const canWait = ({ kind, invite }: InviteFact): boolean => kind === 'use' && invite.body.once !== true
 
 function serve({ registry, network, receive, now }: InviteSyncInit): void {

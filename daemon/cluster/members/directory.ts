@@ -18,8 +18,8 @@ export interface MemberDirectory
   /** Undefined while the daemon belongs to no fleet. */
   members(): Members | undefined
   /**
-   * Attaches the running membership on joining a fleet; undefined detaches it after a failed join. Without `index`, as
-   * in the simulator, each lookup indexes the list anew.
+   * Attaches the membership service when the node joins a fleet. Pass undefined to detach it after a failed join. If
+   * `index` is omitted, as in the simulator, the member index is rebuilt for each lookup.
    */
   attach(members: Members | undefined, index?: () => MemberIndex): void
   all(): readonly MemberSnapshot[]
@@ -29,13 +29,13 @@ export interface MemberDirectory
   alivePeers(): NodeId[]
   /** Whether a member is a spare: a replacement host whose predecessor is still up. A spare may yet be terminated. */
   isSpare(member: MemberSnapshot): boolean
-  /** The group's failed members. They count against its budget whether or not a plan names them. */
+  /** The group's failed members, which count against the disruption budget even if they are in no plan's roster. */
   down(group: string): readonly UnavailableMember[]
   /**
    * Lists the members that count against the disruption budget when `asker` wants to go down: failed or drained
    * members, and those with a failing layer. A layer that also fails on `asker` is ignored, because taking `asker` down
-   * costs that layer no capacity. With `app`, only that layer counts, because replacing an app leaves the host's other
-   * layers running.
+   * costs that layer no capacity. If `app` is given, failures of other layers are ignored too, because replacing an app
+   * leaves the host's other layers running.
    */
   notServing(group: string, asker: NodeId, app?: string): readonly UnavailableMember[]
   /**

@@ -3,8 +3,8 @@ import { type NodeRecord, RECORD, type Statement, type StatementKind, toFleetErr
 type Signer = <T>(kind: StatementKind<T>, body: T) => Statement<T>
 
 /**
- * Wraps a signer to drop addresses from the end of a member record until it fits the size limit. Otherwise a host with
- * large tags could fail when it gains an address, or when an upgrade adds a field.
+ * Wraps a signer so that it drops a member record's last addresses until the record fits the size limit. Otherwise
+ * signing could fail when a host with large tags gains an address, or when an upgrade adds a field.
  */
 export function fittingSigner(sign: Signer, onTrimmed: (kept: readonly string[]) => void): Signer {
   const signRecord = (record: NodeRecord): Statement<NodeRecord> => {

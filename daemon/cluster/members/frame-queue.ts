@@ -58,7 +58,8 @@ export function createFrameQueue({ decode, deliver, onError }: FrameQueueInit): 
       if (bytes.byteLength <= SMALL_BYTES) {
         const frame = decode(peer, bytes)
         if (frame === undefined) return
-        // Queue a response's last frame behind its earlier ones, or the sync would be marked complete too early.
+        // Deliver a small frame at once, unless it ends a response whose earlier frames are still queued: that would
+        // mark the sync complete too early.
         if (queue === undefined || frame.type !== 'items' || !frame.last) return deliver(peer, frame)
       }
       if (queue === undefined) {
@@ -74,12 +75,12 @@ export function createFrameQueue({ decode, deliver, onError }: FrameQueueInit): 
   }
 }
 
-/** A frame's cost against the queue limit. The minimum cost also bounds the number of small frames. */
+/** The size that a frame counts for in the queue limit: at least SMALL_BYTES, to also bound the number of frames. */
 const sizeOf = ({ byteLength }: Uint8Array): number => Math.max(SMALL_BYTES, byteLength)
 
 /**
- * Splits a frame into small pieces. It splits only before a member record, because a member's status is derived from
- * the record together with the statements that follow it.
+ * Splits a frame into small pieces. A member record stays in the same piece as the statements that follow it, because
+ * the member's status is derived from all of them together.
  */
 function* piecesOf(frame: Frame): Generator<Frame> {
   if (frame.type !== 'items') return yield frame

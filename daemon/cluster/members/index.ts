@@ -1,6 +1,6 @@
-// Connects the membership state machine to the network and the disk.
-// Every statement is verified here before the machine sees it.
-// Member status is decided by the machine. Documents are checked here only for authorized signatures.
+// Connects the membership state machine, which decides each member's status, to the network and the disk. Every
+// statement is verified here before the machine sees it. For documents, the only check here is that their signatures
+// are authorized.
 
 export type { MemberLookup } from './lookup.ts'
 export {

@@ -16,8 +16,8 @@ const SAMPLING_MS = 10_000
  */
 export interface LoopDelay {
   /**
-   * Returns the longest stall since the last one reported, in milliseconds, or 0 if none reached MIN_STALL_MS. Call it
-   * from a timer, and pass how late the timer fired.
+   * Returns the longest event loop stall since the last reported stall, in milliseconds, or 0 if none reached
+   * MIN_STALL_MS. Call this from a timer, with `lateMs` set to how late that timer fired.
    */
   worst(lateMs: number): number
   stop(): void
@@ -40,7 +40,7 @@ export function watchLoopDelay(): LoopDelay {
     if (activeMs - before >= BUSY_MS) busyAt = now
     if (isStopped || now - busyAt > SAMPLING_MS) stopSampling()
     else if (histogram === undefined) {
-      // Create a new histogram, because a re-enabled one would record the time that it was disabled as a delay.
+      // Create a new histogram, because re-enabling the old one would record the whole disabled period as a delay.
       histogram = monitorEventLoopDelay({ resolution: SAMPLE_MS })
       histogram.enable()
     }

@@ -112,7 +112,10 @@ export class MemberIndex {
     this.#byName.set(name, this.named(name).concat(member))
   }
 
-  /** Removes a member from the name and group indexes. With `staysInGroup`, it keeps its place in the group's lists. */
+  /**
+   * Removes a member from the name and group indexes. With `staysInGroup`, the member keeps its position in the group's
+   * lists.
+   */
   #unfile(member: MemberSnapshot, staysInGroup: boolean): void {
     const namesakes = this.named(member.name).filter(other => other !== member)
     if (namesakes.length > 0) this.#byName.set(member.name, namesakes)

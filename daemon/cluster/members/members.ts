@@ -60,7 +60,7 @@ export interface MemberReader {
   stats(): ReturnType<Membership['stats']>
 }
 
-/** This node as a member: what it publishes about itself, and joining and leaving. */
+/** Controls this node's own membership: publishing its state, joining and leaving. */
 export interface LocalMember {
   record(): SelfRecord
   changeRecord(change: Partial<SelfRecord>): void
@@ -68,7 +68,7 @@ export interface LocalMember {
   /** Null unless a duplicate of this node's identity was detected in this run. */
   duplicate(): DuplicateIdentity | null
   join(addresses: readonly Address[], peer?: NodeId): void
-  /** Announces a graceful leave. Resolves once the neighbours have had time to receive it. */
+  /** Announces a graceful leave. Resolves once the announcement has had time to reach the neighbours. */
   leave(): Promise<void>
 }
 
@@ -137,8 +137,8 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   const changeRecord = (change: Partial<SelfRecord>): void => {
     const next = { ...own, ...change }
     if (change.tags !== undefined) assertHostTags(change.tags)
-    // Validate the new record first. Peers reject one that is too large or has tags that the invite forbids, and this
-    // node could then no longer refute suspicions.
+    // Validate the new record first. If it were too large or had tags that the invite forbids, peers would reject it,
+    // and this node could no longer refute suspicions.
     if (change.tags !== undefined || change.needsUpgrade !== undefined) {
       const record = { ...next, node: network.self, epoch: init.epoch, seq: 1, presence: 'here' as const }
       openRecord(trust.demand(), trust.sign(RECORD, record).bytes, now())
@@ -279,8 +279,8 @@ export async function createMembers(init: MembersInit): Promise<Members> {
 }
 
 /**
- * Stores and applies a document, retrying until that succeeds. Peers will not offer it again, and a revocation must
- * not be lost to a full disk.
+ * Stores and applies a document, retrying until that succeeds, because peers will not offer the document again. Without
+ * retries, a full disk could make this node miss a revocation.
  */
 async function applyDocument(
   init: MembersInit,

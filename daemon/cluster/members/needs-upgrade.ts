@@ -44,9 +44,9 @@ export function upgradeNeededFor(
 }
 
 /**
- * Returns a function that publishes in this node's record why it needs an upgrade, for `doctor` and `explain`. The
- * first reason is kept, unless a later one concerns a policy. Nothing is persisted, because peers offer the refused
- * documents again after a restart.
+ * Returns a function that publishes, in this node's record, the reason why the node needs an upgrade. `doctor` and
+ * `explain` show the reason. The first reason is kept, unless a later one concerns a policy. Nothing is saved to disk,
+ * because after a restart peers offer the unsupported documents again.
  */
 export function createUpgradeReporter(
   publish: (need: NeedsUpgrade) => void,

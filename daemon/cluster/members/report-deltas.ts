@@ -55,7 +55,7 @@ export interface ReportDeltasInit {
   readonly heads: HeadCarrier | undefined
   /** Handles a full (not delta-encoded) message on the `members` topic. */
   gossip(message: Uint8Array): GossipVerdict
-  /** Asks a neighbour for its statements about a member. */
+  /** Asks the neighbour `peer` for the statements that it has stored about `node`. */
   fetch(peer: NodeId, node: NodeId): void
 }
 

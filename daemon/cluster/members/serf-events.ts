@@ -26,7 +26,7 @@ export function createSerfEventMapper(
       case 'join':
       case 'suspect':
       case 'away':
-        // A member may already be suspect or away when it is first seen. That is still a join.
+        // Report a join even if the member is already suspect or away when first seen.
         if (present.has(id)) return undefined
         absent.delete(id)
         present.set(id, labelsOf(member))

@@ -26,8 +26,8 @@ export interface VerifierInit {
   /** Whether this is the current plan of a ledger that this node knows. */
   isCurrentPlan(plan: Statement<Plan>): boolean
   /**
-   * Called for a malformed or unauthorized document from a peer. It is not stored, so the same one may arrive
-   * repeatedly.
+   * Called for a malformed or unauthorized document from a peer. Refused documents are not stored, so this may be
+   * called repeatedly for the same document.
    */
   onRefused(document: Uint8Array, reason: FleetError): void
 }

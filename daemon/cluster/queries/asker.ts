@@ -20,10 +20,13 @@ import type { Trust } from '../trust/index.ts'
 const MAX_RUNNING = 64
 
 export interface OutgoingQuery {
-  /** A name starting with `_` marks an internal query. It gets only acks, and ends once every live member has acked. */
+  /**
+   * The query's name. A leading `_` marks an internal query, which collects only acks and ends once every live member
+   * has acked.
+   */
   readonly name: string
   readonly payload: Uint8Array
-  /** Node names or ids. Like every filter, it matches all nodes if empty. */
+  /** The names or ids of the nodes to query. As with the other filters, an empty list matches all nodes. */
   readonly nodes: readonly string[]
   /** RE2 regular expressions, each matched against the whole tag value. */
   readonly tags: Readonly<Record<string, string>>
@@ -52,7 +55,7 @@ export interface Asker {
     on: (answer: QueryAnswer) => void,
     signal: AbortSignal,
   ): Promise<{ acks: number; responses: number }>
-  /** True if the answer counts towards one of this node's queries. */
+  /** Passes an answer to the query that this node is running. Returns false if the answer was ignored. */
   takeAnswer(answer: Statement<Answer>): boolean
 }
 
@@ -62,7 +65,7 @@ interface AskerInit {
   readonly trust: Pick<Trust, 'sign'>
   readonly inbox: Inbox
   readonly members: () => Pick<MemberReader, 'members' | 'find'>
-  /** Delivers a query to every member, this one included. */
+  /** Delivers a query to every member, including this node. */
   readonly send: (query: Statement<Query>) => void
   readonly now: () => Millis
   readonly stopping: AbortSignal

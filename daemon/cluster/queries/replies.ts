@@ -21,7 +21,10 @@ import type { Trust } from '../trust/index.ts'
 import { createReturnPath } from './return-path.ts'
 import { ANSWERS, BATCHES, type Batch, encodeBatch } from './wire.ts'
 
-/** Timeout for one delivery attempt. It is also capped at half the remaining time, to leave room for a fallback. */
+/**
+ * Timeout for one delivery attempt. An attempt also gets at most half of the query's remaining time, to leave time for
+ * a fallback route.
+ */
 const ATTEMPT_TIMEOUT_MS = 4_000
 /**
  * If at most this many members answer a query, each dials the querying node directly. The value is a quarter of a
@@ -37,7 +40,7 @@ export interface Replies {
    * `timeout`.
    */
   respond(query: Statement<Query>, payload: Uint8Array): Promise<void>
-  /** Forwards other nodes' answers towards the asker. Throws `not-found` or `unavailable` if it cannot. */
+  /** Forwards other nodes' answers towards the querying node. Throws `not-found` or `unavailable` on failure. */
   pass(from: NodeId, batch: Batch): void
 }
 
@@ -58,7 +61,7 @@ export interface RepliesInit {
   readonly log: Logger
 }
 
-/** Delivers this node's answers to the asker: directly, along the return path, or by gossip. */
+/** Delivers this node's answers to the querying node: directly, back along the query's path, or by gossip. */
 export function createReplies(init: RepliesInit): Replies {
   const { network, trust, inbox, now, stopping, log } = init
 
@@ -104,7 +107,10 @@ export function createReplies(init: RepliesInit): Replies {
     if (delay > 0) await sleep(delay, undefined, { signal: stopping, ref: false })
     if (!(await handOver(asker, ANSWERS, answer.bytes, deadline))) gossip(answer)
   }
-  /** Throws synchronously if the answer is late or a duplicate. Resolves once it is sent or abandoned. */
+  /**
+   * Sends an answer, and resolves once delivery has succeeded or been abandoned. Throws synchronously if the answer is
+   * late or a duplicate.
+   */
   const sendAnswer = (query: Statement<Query>, type: Answer['type'], payload: Uint8Array): Promise<void> => {
     const deadline = inbox.origin(now(), query.id)?.deadline
     const may = inbox.claimAnswer(now(), query.id, type)
@@ -131,7 +137,7 @@ export function createReplies(init: RepliesInit): Replies {
           'too-large',
           `query response is too large: ${payload.byteLength} bytes, at most ${LIMITS.queryResponse} allowed`,
         )
-      // Not awaited: the caller need not wait for the delivery delay.
+      // Send in the background, because delivery may be delayed and the caller need not wait for it.
       sendAnswer(query, 'response', payload).catch(error => {
         if (!stopping.aborted) log.debug({ query: query.body.name, err: error }, 'failed to deliver query response')
       })

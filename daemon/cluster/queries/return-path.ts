@@ -3,7 +3,7 @@ import type { Inbox, QueryOrigin } from '../../../membership/index.ts'
 import { type Digest, FleetError, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { type Batch, MAX_BATCH } from './wire.ts'
 
-/** The size limit of a batch of answers, so that it does not delay probes on the same connection. */
+/** The maximum size of a batch of answers. A larger batch could delay probes on the same connection. */
 const BATCH_BYTES = 128 * 1024
 /**
  * The maximum size of the queued answers across all queries, enough for the acks of 20,000 members. Each answer counts
@@ -20,8 +20,8 @@ const RETRY_MS = 250
 type Queues = Map<NodeId, Uint8Array[]>
 
 /**
- * Routes answers back along the path that their query took. Each node forwards in batches, so that the asker is not
- * dialled by every member of a large fleet.
+ * Routes answers back along the path that their query took, in batches at each hop. This keeps the querying node from
+ * being dialled by every member of a large fleet.
  */
 export interface ReturnPath {
   /**
@@ -35,7 +35,7 @@ export interface ReturnPath {
 export interface ReturnPathInit {
   readonly inbox: Pick<Inbox, 'origin'>
   readonly now: () => Millis
-  /** True if the node accepted the batch. Never rejects. */
+  /** Sends a batch to the node `to`, and returns whether that node accepted it. Never rejects. */
   handOver(to: NodeId, batch: Batch, deadline: Millis): Promise<boolean>
   /** Called when neither the neighbour nor the asker accepted the batch. */
   stranded(batch: Batch): void
@@ -46,7 +46,7 @@ export function createReturnPath({ inbox, now, handOver, stranded }: ReturnPathI
   let held = 0
   const hasRoom = (answers: readonly Uint8Array[]): boolean => held + weightOf(answers) <= MAX_QUEUED_BYTES
 
-  /** Sends one batch at a time. Answers that arrive meanwhile form the next. */
+  /** Sends the queued answers, one batch at a time. Answers that arrive during a send go into the next batch. */
   const drain = async (query: Digest, queues: Queues, { via, asker, deadline }: QueryOrigin): Promise<void> => {
     let isViaGood = via !== asker
     const deliver = async (batch: Batch): Promise<void> => {

@@ -11,7 +11,7 @@ import {
   LIMITS,
 } from '../../../protocol/index.ts'
 
-/** The RPC service on which an asker receives one answer directly from its author. */
+/** The RPC service on which a querying node receives a single answer directly from the responding node. */
 export const ANSWERS = 'query-answer'
 /** The RPC service on which the asker, or a node on the return path, receives a batch of answers. */
 export const BATCHES = 'query-answers'

@@ -30,7 +30,10 @@ export function assertRoomForRevocation({ revoked }: Pick<Authority, 'revoked'>,
   )
 }
 
-/** Throws `refused` if the policy chain would exceed MAX_CHAIN. Removing a key is urgent, so it is always allowed. */
+/**
+ * Throws `refused` if the policy chain would exceed MAX_CHAIN. A policy that removes a key is exempt, because removing
+ * a key is urgent.
+ */
 export async function assertRoomForPolicy(
   { chain, policy }: Pick<Authority, 'chain' | 'policy'>,
   next: Statement<Policy>,

@@ -1,6 +1,6 @@
-// This node's fleet credentials, and the admission of peers.
-// It is the only owner of the Authority: the policy, revocations and this node's certificate change nowhere else.
-// It uses no socket or file, and persists through the store that it is given.
+// Holds this node's fleet credentials and admits peers. Only this folder changes the `Authority` (the policy and
+// revocations) and this node's certificate. It opens no sockets or files, and saves its state through an injected
+// store.
 
 export { assertRoomForPolicy, assertRoomForRevocation } from './capacity.ts'
 export {

@@ -11,7 +11,7 @@ import { BUCKETS, type Roll, rollSchema } from './roll.ts'
 const SERVICE = 'roll'
 const parse = messageParser('message about past members')
 const summarySchema = z.array(z.number().int().min(0)).length(BUCKETS)
-/** The maximum number of node ids in a reply, which keeps it within LIMITS.rpcMessage. */
+/** The maximum number of node ids in a reply, chosen so that the reply fits within LIMITS.rpcMessage. */
 const IDS_PER_REPLY = 16_000
 const MAX_REQUESTS_PER_PEER = 16
 /**
@@ -29,11 +29,11 @@ export interface RollSyncInit {
 }
 
 /**
- * Syncs the list of past members (the roll) from neighbours, so that it survives member turnover. Returns a function
- * that requests a sync. Registers an RPC service, so call it before the network starts.
+ * Syncs the list of past members (the roll) from neighbours, so that the list survives member turnover. Returns a
+ * function that requests a sync. `createRollSync` registers an RPC service, so it must run before the network starts.
  */
 export function createRollSync({ roll, network, random, log }: RollSyncInit): () => void {
-  /** The neighbours already asked in the current cycle. It is reset once all have been asked. */
+  /** The neighbours already asked for their roll. The set is cleared once every neighbour has been asked. */
   let asked = new Set<NodeId>()
 
   network.serve(SERVICE, (_from, body) => {

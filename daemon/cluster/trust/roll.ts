@@ -6,10 +6,14 @@ import { mapInTurns } from '../../base/turns.ts'
 
 const FILE = 'roll'
 export const BUCKETS = 256
-/** Validates only the format of node ids. That is enough, since admission also needs the node's key and certificate. */
+/**
+ * Validates only the format of node ids. A made-up id is harmless, because admission also requires that node's key and
+ * certificate.
+ */
 export const rollSchema = z.array(z.string().regex(/^[1-9A-HJ-NP-Za-km-z]{52}$/)).max(LIMITS.roll)
 /**
- * The minimum pause between saves, extended by 1 ms per node to keep writes rare. The first change is saved at once.
+ * The base delay between saves. To keep large writes rare, 1 ms is added for each node in the list. The first change is
+ * saved at once.
  */
 const SAVE_PAUSE_MS = 50
 const SAVE_RETRY_MS = 10_000
@@ -23,11 +27,11 @@ export interface Roll {
   size(): number
   /** Adds a node that this daemon lists as a member. If the roll is full, the oldest entry is evicted. */
   add(node: NodeId): void
-  /** Adds ids from a peer's roll while there is room, never evicting any. Returns how many were added. */
+  /** Adds a peer's past members while there is room, without evicting existing ones. Returns the number added. */
   merge(nodes: readonly NodeId[]): number
   /** One checksum for each bucket of ids. */
   summary(): readonly number[]
-  /** The ids in the buckets whose checksum differs from the one in `summary`, by bucket. */
+  /** Returns one list of node ids for each bucket whose checksum differs from the one in `summary`. */
   differing(summary: readonly number[]): NodeId[][]
 }
 
@@ -82,7 +86,9 @@ function checksumOf(node: NodeId): number {
 }
 const bucketOf = (node: NodeId): number => checksumOf(node) % BUCKETS
 
-/** Loads the list of past members. A damaged file reads as empty, because every peer has a copy. */
+/**
+ * Loads the list of past members. A damaged file is treated as empty, because the list can be restored from any peer.
+ */
 async function load(store: Pick<Files, 'readFile'>, log: Logger): Promise<readonly NodeId[]> {
   try {
     const bytes = await store.readFile(FILE)
@@ -96,7 +102,7 @@ async function load(store: Pick<Files, 'readFile'>, log: Logger): Promise<readon
   return []
 }
 
-/** Returns a function that schedules saving `nodes` to disk. Call it after each change. */
+/** Returns a function to call after each change to `nodes`, which schedules saving them to disk. */
 function createSaver(store: Pick<Files, 'writeDurably'>, nodes: ReadonlySet<NodeId>, log: Logger): () => void {
   let isDirty = false
   let isBusy = false

@@ -30,7 +30,7 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { ExplainedAdmission } from '../../network/index.ts'
 import type { InviteRegistry } from '../invites/registry.ts'
 
-/** The stored proof that a node belongs to a fleet: the policy chain and its certificate. */
+/** The stored proof that a node belongs to a fleet: the policy chain and the node's certificate. */
 export interface StoredMembership {
   readonly chain: readonly Uint8Array[]
   readonly certificate: Uint8Array
@@ -46,8 +46,8 @@ export interface TrustStore {
 export type NodeLabels = Pick<NodeRecord, 'class' | 'group' | 'zone' | 'tags'>
 
 /**
- * Holds this node's credentials, admits peers, and owns the `Authority`. A node is unclaimed until it is given an
- * invite token, and never changes fleets after that.
+ * Holds this node's credentials, admits peers, and owns the `Authority`. A node belongs to no fleet (is unclaimed)
+ * until it receives an invite token, and can never move to another fleet afterwards.
  */
 export interface Trust extends ExplainedAdmission {
   readonly self: NodeId
@@ -66,9 +66,9 @@ export interface Trust extends ExplainedAdmission {
   bound(configured: NodeLabels, defaults: NodeLabels): NodeLabels
   /** Applies a policy. True if it was new. */
   acceptPolicy(bytes: Uint8Array): Promise<boolean>
-  /** Applies a revocation. Returns the revoked node if it was new. */
+  /** Applies a revocation. Returns the revoked node's id, or undefined if the revocation was already known. */
   acceptRevocation(bytes: Uint8Array): Promise<NodeId | undefined>
-  /** Records that a node is a member, so that it is admitted after its invite has expired. */
+  /** Records that a node is a member, so that it is still admitted after its invite expires. */
   remember(node: NodeId): void
   /** Reports that this host was given an invite token that has expired according to the host's clock. */
   tokenExpired(): void
@@ -82,14 +82,14 @@ export interface TrustInit {
   readonly membership: StoredMembership | undefined
   readonly revocations: readonly Uint8Array[]
   readonly now: () => Millis
-  /** True for a node that was admitted before. Its certificate stays valid after its invite expires. */
+  /** Whether the node was admitted before. If so, its certificate stays valid even after the invite expires. */
   readonly known: (node: NodeId) => boolean
   /** True if this node has not met any member since the daemon started. */
   readonly alone: () => boolean
   /** True if this node has never met a member, even before the daemon last started. */
   readonly isNewcomer?: () => boolean
   readonly inviteStatus?: InviteRegistry['status']
-  /** Called when a node is admitted with an invite. `inviteStatus` must reflect the use immediately. */
+  /** Called when a node is admitted with an invite. On return, `inviteStatus` must already report the invite's use. */
   readonly onUse?: (use: InviteFact) => void
   readonly remember?: (node: NodeId) => void
   readonly onChange: () => void
@@ -148,7 +148,7 @@ export function createTrust(init: TrustInit): Trust {
     return fresh || (dialled && alone()) ? undefined : 'expired'
   }
 
-  /** Whether `offered` should replace this node's certificate. Throws if its invite is known to be unusable. */
+  /** Whether `offered` should replace this node's certificate. Throws if the offered invite is revoked or used up. */
   function isRenewal(offered: Admitted): boolean {
     const { fresh, invite } = own()
     const isNeeded = !fresh || wasRefused || init.isNewcomer?.() === true
@@ -194,7 +194,7 @@ export function createTrust(init: TrustInit): Trust {
       const rejection = reason === 'expired' && clock !== undefined ? explainExpiry(invite, now(), clock) : { reason }
       // Connections also break for other reasons, so report an unexplained close only if this node has met no member.
       if (reason === 'unexplained' && !alone()) return rejection
-      // Ignore the refusal if this node is the invite's recorded user: the peer is a latecomer with the same token.
+      // Ignore `invite-used` if this node is the invite's recorded user: the peer must have used the same token later.
       if (reason === 'invite-used' && inviteStatus(invite.id, self) === 'holder') return rejection
       wasRefused = true
       init.onRefused?.(peer, rejection)

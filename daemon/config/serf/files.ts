@@ -13,7 +13,7 @@ export function readPath(path: string, { problems }: Report): Setting[] {
   })
 }
 
-/** Reads the file in which Serf saves its tags. It need not exist. */
+/** Reads the file in which Serf saves its tags. A missing file yields no tags. */
 export function readTagsFile(path: string, { problems }: Report): Setting[] {
   if (!existsSync(path)) return []
   return tagsOf(readJson(path, problems)?.values ?? {}, path, problems)

@@ -18,7 +18,10 @@ const MAX_FILE_BYTES = 1024 * 1024
 const TOKEN =
   /"(?:[^"\\\n]|\\.)*"?|\/\*.*?\*\/|(?:\/\/|#)[^\n]*|['\u2018\u201c][^'\u2019\u201d\n]*['\u2019\u201d]|[{}[\],:]|[^ \t\n{}[\],:"]+/gs
 
-/** Reads a JSON object. On failure, appends to `problems`, without quoting the file, and returns undefined. */
+/**
+ * Reads a JSON object from a file. On failure, returns undefined and adds messages to `problems`. The messages never
+ * quote the file's content.
+ */
 export function readJson(path: string, problems: string[]): JsonFile | undefined {
   const text = readText(path, problems)
   if (text === undefined) return undefined

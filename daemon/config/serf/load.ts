@@ -18,8 +18,8 @@ export interface AgentConfig extends LoadedConfig {
 const MAX_PROBLEMS_SHOWN = 50
 
 /**
- * Like `loadConfig`, for the arguments after `fleetd agent`. Serf's flags override its files, and fleetd's own sources
- * override both. Throws `bad-input` with one line for each problem. Returns undefined after printing help.
+ * Like `loadConfig`, for the arguments after `fleetd agent`. Serf's flags override Serf's config files, and fleetd's
+ * own settings override both. Throws `bad-input` with one line for each problem. Returns undefined after printing help.
  */
 export async function loadAgentConfig(
   argv: readonly string[],

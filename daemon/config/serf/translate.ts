@@ -62,7 +62,7 @@ function isValid(name: Name, value: unknown, setting: Setting, { problems }: Rep
   return false
 }
 
-/** Completes an address as Go does: no host means every interface. */
+/** Adds the default host and port to an address. As in Go, an omitted host means every interface. */
 const withPort = (text: string, port: number): string => completeAddress(text, { host: EVERY_INTERFACE, port })
 
 /** Parses Serf's `bind` setting, with defaults. Returns undefined if it is not a valid address. */

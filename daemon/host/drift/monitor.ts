@@ -21,9 +21,9 @@ const MAX_DELAY_MS = 60 * 60_000
 /** An operating system image that failed, and that the host has rolled back from. */
 type LeftImage = Pick<Evidence, 'image' | 'version'>
 
-/** Taints slots that have drifted, are too old or are named by an operator. It does not replace them. */
+/** Taints slots that have drifted or are too old, or on an operator's order. It does not reinstall them. */
 export interface DriftMonitor {
-  /** Starts watching a slot, or applies its new settings. */
+  /** Starts watching a layer, or updates the settings of a layer that is already watched. */
   watch(slot: MonitoredLayer): void
   /** Taints a layer's current slot, so that it is reinstalled. Throws `not-found` if nothing is installed. */
   mark(layer: string, mark: Omit<SlotMark, 'at'>): Promise<void>

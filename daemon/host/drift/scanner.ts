@@ -79,7 +79,7 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
   return { diff, scan, lastResult: layer => compared.get(layer) ?? null, idle: () => scans(async () => undefined) }
 }
 
-/** Limits reads to `rate` bytes a second. It sleeps once per batch, so that timers cost little. */
+/** Limits reads to `rate` bytes a second. To reduce timer overhead, it sleeps only after every BATCH_BYTES. */
 function createReadPace(rate: number, signal: AbortSignal): (bytes: number) => Promise<void> {
   let read = 0
   return async bytes => {

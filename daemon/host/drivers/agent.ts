@@ -40,7 +40,7 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
             { slot, before },
             `layer ${init.layer}: fleetd now runs from slot ${slot ?? '(none)'} (previously ${before ?? '(none)'})`,
           )
-        // The launcher's link decides what runs, so it overrides the stored slot state.
+        // Correct the stored slot state to match the launcher's symlink, which determines the slot that actually runs.
         await slots.correct(slot)
         refused = await launcher.refused()
         if (refused !== undefined)

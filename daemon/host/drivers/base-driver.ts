@@ -39,7 +39,7 @@ export interface DriverInit {
   readonly files?: SparedFiles
   /** A monotonic clock in milliseconds. Defaults to `performance.now`. */
   readonly now?: () => number
-  /** Exits the daemon so that the launcher starts another. Supervised programs keep running. */
+  /** Exits the daemon so that the launcher starts a new fleetd process. Supervised programs keep running. */
   readonly restart?: () => void
   /** Only for the `instance` driver. */
   readonly succession?: Succession
@@ -51,7 +51,7 @@ export interface DriverInit {
 export interface Succession {
   /** This host's name for the launch and terminate commands (FLEET_HOST). */
   readonly name: string
-  /** The launch that created this host. Undefined if fleetd did not launch it. */
+  /** Details of this host's launch by the host that it replaces. Undefined if fleetd did not launch this host. */
   readonly launched: Pick<Launch, 'image' | 'previous'> | undefined
   /** Creates the token (`FLEET_REPLACES`) with which the new host proves that it is the successor. */
   createToken(launch: Pick<Launch, 'host' | 'image' | 'previous'>): string
@@ -61,7 +61,7 @@ export interface Succession {
   forget(host: string): void
   /** Downloads an image to this host. */
   fetch(image: Digest, signal: AbortSignal): Promise<void>
-  /** The end of this host's audit log, which will be lost with its disks. */
+  /** Returns the last entries of this host's audit log, which would otherwise be lost with the host's disks. */
   auditTail(): Promise<string>
 }
 
@@ -73,21 +73,21 @@ export interface SuccessorMember {
   readonly layers: readonly LayerStatus[]
 }
 
-/** The part that differs between drivers. Its steps are serialized, and must be idempotent. */
+/** The operations that each kind of driver implements itself. They run one at a time, and must be idempotent. */
 export interface DriverRunner {
-  /** Adopts or starts the current slot's program. Stops leftovers if nothing should run. */
+  /** Adopts or starts the current slot's program. If no program should run, stops any leftover processes. */
   start(): Promise<void>
   /** Shuts the runner down. It is not used afterwards. */
   stop(leaveRunning: boolean): Promise<void>
-  /** Stops the program because the host shuts down. Absent if there is no program that fleetd could stop. */
+  /** Stops the program for a host shutdown. Omitted by drivers that have no program for fleetd to stop. */
   halt?(): Promise<void>
   /** Restarts the current slot's program. */
   restart(): Promise<void>
-  /** Makes the image's slot current, with `slots.use`, and runs it. The image is already staged. */
+  /** Makes the already staged image's slot current by calling `slots.use`, then runs the image. */
   flip(image: Digest, signal: AbortSignal, options: FlipOptions): Promise<void>
   /** Calls `drain`, then stops the program and empties the slots. */
   remove?(drain: () => Promise<void>, signal: AbortSignal): Promise<void>
-  /** For a runner whose settings depend on the image. Without it, the layer's configuration always applies. */
+  /** Provided by runners whose settings vary by image. Other runners always use the layer's configuration. */
   readonly perImage?: PerImageSettings
   settle?(failed: boolean): Promise<void>
   readonly system?: SystemSteps
@@ -109,7 +109,7 @@ export interface PerImageSettings {
   shell(image: Digest): Shell | undefined
   /** Rejects if this host cannot run the image. Called before a slot is emptied to make room for the image. */
   verify(image: Digest, signal: AbortSignal): Promise<void>
-  /** Describes how the image's slot can share files with the current slot. Undefined if it must not share any. */
+  /** Describes how the image's slot can share files with the current slot. Undefined if sharing is not allowed. */
   sharing(image: Digest): Promise<Sharing | undefined>
   /** Returns an error message if a check passed because a process other than the program answered. Never rejects. */
   foreignAnswer(check: CheckConfig): Promise<string | undefined>

@@ -4,11 +4,11 @@ import { fields, settings } from '../../../protocol/index.ts'
 const { digest } = fields
 const { command, commandLine, containerFields, duration, layerFields, programFields, relativePath, text } = settings
 
-/** fleetd runs the program in the slot and supervises it. */
+/** Settings for the `process` driver, which runs and supervises the slot's program. */
 const processSchema = z.strictObject({ driver: z.literal('process'), command, ...programFields })
 export type ProcessConfig = z.infer<typeof processSchema>
 
-/** fleetd runs the container image in the slot with the host's podman or docker, and supervises it. */
+/** Settings for the `container` driver, which runs and supervises the slot's image with the host's podman or docker. */
 const containerSchema = z.strictObject({
   driver: z.literal('container'),
   command: command.optional(),
@@ -39,10 +39,13 @@ const stepOf = (timeout: number) =>
 
 export type InstallCommandConfig = z.infer<ReturnType<typeof stepOf>>
 
-/** The operator's commands install the image. Exit 0 means done, 75 busy (retry later), anything else failed. */
+/**
+ * Settings for the `exec` driver, which installs an image by running the operator's commands. Exit code 0 means done,
+ * 75 means busy (retry later), and any other code means failure.
+ */
 const execSchema = z.strictObject({
   driver: z.literal('exec'),
-  /** Runs in the slot after unpacking, while the host is still in service, so it may be slow. */
+  /** Runs in the slot after unpacking. The host is still in service, so a slow command causes no downtime. */
   prepare: stepOf(3_600_000).optional(),
   /** Runs in the slot that becomes current, under a permit and after the drain. Must be idempotent. */
   switch: stepOf(300_000),
@@ -76,7 +79,7 @@ const partition = z
   .string()
   .regex(/^(PARTLABEL=|PARTUUID=|\/)[^\s"]+$/, 'expected PARTLABEL=NAME, PARTUUID=ID or the path of a device')
 
-/** The layer is the operating system, in one of two root partitions. */
+/** Settings for the `machine` driver, which installs the operating system in one of two root partitions. */
 const machineSchema = z.strictObject({
   driver: z.literal('machine'),
   slots: z
@@ -94,8 +97,8 @@ const machineSchema = z.strictObject({
   reboot: stepOf(300_000).prefault('reboot'),
   ...layerFields,
   /**
-   * How long after the plan's `deadline` an uncommitted trial boot resets the machine. The margin covers the time that
-   * the system takes to boot before fleetd starts.
+   * How long after the plan's `deadline` the machine resets if its trial boot is still uncommitted. This margin covers
+   * the time that the system takes to boot before fleetd starts.
    */
   patience: duration.default(180_000),
 })
@@ -115,12 +118,15 @@ const serviceSchema = z.strictObject({
 })
 export type ServiceConfig = z.infer<typeof serviceSchema>
 
-/** The layer is the host itself: a successor is launched, and this host is terminated once the successor takes over. */
+/**
+ * Settings for the `instance` driver, which replaces the whole host: it launches a successor, and terminates this host
+ * once the successor takes over.
+ */
 const instanceSchema = z.strictObject({
   driver: z.literal('instance'),
   /**
-   * Runs in the new image's slot. It boots a host whose fleetd gets an invite and `--replaces "$FLEET_REPLACES"`. Must
-   * be idempotent: at most one host for each FLEET_HOST.
+   * The command that boots the successor host, run in the new image's slot. It must give the successor's fleetd an
+   * invite and `--replaces "$FLEET_REPLACES"`, and be idempotent: at most one host for each FLEET_HOST.
    */
   launch: stepOf(600_000),
   /** Destroys the host FLEET_HOST, which is this host or its successor. Must succeed if the host is already gone. */

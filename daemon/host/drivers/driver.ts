@@ -81,24 +81,27 @@ export const fixedSettings = ({
 export interface DriverLifecycle {
   /** Loads the stored state, then adopts or starts the current slot's program. Throws `corrupt` for damaged state. */
   start(): Promise<void>
-  /** Stops staging and supervision, and the program too unless `leaveRunning`. The driver cannot be used afterwards. */
+  /**
+   * Stops staging and supervision. Also stops the program, unless `leaveRunning` is set. The driver cannot be used
+   * afterwards.
+   */
   stop(options: { leaveRunning: boolean }): Promise<void>
 }
 
 /** The steps before and after a reboot or halt of the host. They do not affect a replacement in progress. */
 export interface DriverShutdown {
-  /** Runs the drain hook of the current image. `ok` if there is none. */
+  /** Runs the current image's drain hook. Returns `ok` if there is no hook. */
   drainHost(signal: AbortSignal): Promise<HookAnswer>
   /** Stops the program, if fleetd runs one. It stays stopped until the daemon next starts. */
   halt(): Promise<void>
   /**
-   * Undoes `drainHost` by running the undrain hook. Without a hook, restarts the program unless `isRestarted`. Throws
-   * `unavailable`.
+   * Undoes `drainHost` by running the undrain hook. Without a hook, restarts the program, unless it has already been
+   * restarted (`isRestarted`). Throws `unavailable` on failure.
    */
   undrainHost(options: { isRestarted: boolean }, signal: AbortSignal): Promise<void>
 }
 
-/** The steps of a replacement. All are idempotent, because a daemon that was killed during one repeats it. */
+/** The steps of a replacement. All are idempotent, because an interrupted step is repeated when the daemon restarts. */
 export interface DriverSteps {
   /**
    * Unpacks an image into a slot. It never overwrites the current slot, and avoids the previous slot if possible. On
@@ -112,25 +115,32 @@ export interface DriverSteps {
     signal: AbortSignal,
     onProgress?: (fraction: number) => void,
   ): Promise<void>
-  /** Asks whether the layer may go out of service for `image` now. `ok` if there is no hook or nothing is installed. */
+  /**
+   * Runs the ready hook, which decides whether the layer may now go out of service to switch to `image`. Returns `ok`
+   * if there is no hook or nothing is installed.
+   */
   ready(image: Digest, signal: AbortSignal): Promise<HookAnswer>
   /**
    * Takes the program out of service, so that stopping it affects no client. Returns `ok` if there is no hook or
    * nothing is installed.
    */
   drain(image: Digest, signal: AbortSignal): Promise<HookAnswer>
-  /** Returns a drained program to service, by its hook or else by a restart. Throws `unavailable` on failure. */
+  /**
+   * Returns a drained program to service by running the undrain hook, or by restarting the program if there is no hook.
+   * Throws `unavailable` on failure.
+   */
   undrain(signal: AbortSignal): Promise<void>
   /**
-   * Makes the image's slot current and starts its program, without waiting for it to be healthy. Does nothing if it is
-   * already current and running. A flip that has begun is not cancelled, and if it fails the old program is restarted.
-   * Throws `not-found` if no slot holds the image, `refused` if a retry cannot help, and `busy()` to be retried later.
+   * Makes the image's slot current and starts its program, without waiting for health checks. Does nothing if the image
+   * is already current and running. A flip cannot be cancelled once begun, and a failed flip restarts the old program.
+   * Throws `not-found` if no slot holds the image, `refused` if a retry cannot help, and `busy()` if the caller should
+   * retry later.
    */
   flip(image: Digest, signal: AbortSignal, options?: FlipOptions): Promise<void>
   /**
-   * Runs the drain hook, stops the program whatever the hook answers, and empties the slots. Data and logs stay. The
-   * next daemon completes an interrupted removal. Throws `refused` unless fleetd runs the program itself. The `agent`
-   * driver exits instead, so that the packaged fleetd starts.
+   * Runs the drain hook, stops the program regardless of the hook's result, and empties the slots. Data and logs are
+   * kept. An interrupted removal is completed at the next daemon start. Throws `refused` unless fleetd runs the program
+   * itself. For the `agent` driver, removal instead exits the daemon, so that the packaged fleetd starts.
    */
   remove(signal: AbortSignal): Promise<void>
   /** Undoes a flip that changed only the run settings. */
@@ -144,8 +154,8 @@ export interface DriverSteps {
   /** The id of the last restart plan that was carried out. */
   restartedFor(): Digest | undefined
   /**
-   * Present only if the layer is the host itself. Then `flip` launches one successor with the image, however often it
-   * is called, and `undrain` terminates that successor. Only `retire` changes this host.
+   * Present only if the layer is the host itself. In that case `flip` launches a successor host with the image (only
+   * one, even if repeated), and `undrain` terminates that successor. Only `retire` changes this host.
    */
   readonly surge?: Surge
   /**
@@ -216,7 +226,10 @@ export type Driver = DriverLifecycle & DriverShutdown & DriverSteps & DriverSlot
 
 /** Replacement of the whole host by a successor that is launched beside it. */
 export interface Surge {
-  /** The successor's health, if one was launched. `passing`: it has joined, runs the expected image and is healthy. */
+  /**
+   * The successor's health, or undefined if no successor was launched. `passing` means that the successor has joined,
+   * runs the expected image and is healthy.
+   */
   successor(): { readonly node: NodeId | undefined; readonly health: Health; readonly reason: string } | undefined
   /** Terminates this host permanently. */
   retire(signal: AbortSignal): Promise<void>

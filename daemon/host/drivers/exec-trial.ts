@@ -36,7 +36,7 @@ export interface StartFacts {
    * does not change when a host that is itself a container reboots.
    */
   readonly wasKilled: boolean
-  /** The image reported by the layer's `booted` command, if it has one. */
+  /** The image reported by the layer's `booted` command, or undefined if the layer has no such command. */
   readonly booted: Digest | undefined
 }
 
@@ -113,7 +113,8 @@ export class ExecTrial {
 }
 
 function failureOf({ image, reboots, starts, isRollback }: Trial, booted: Digest | undefined): string | undefined {
-  // Booting the wrong image does not fail a rollback: it may be due to a power cut, and retrying is the only option.
+  // Booting the wrong image counts as a failure, except during a rollback: a power cut may have been the cause, and a
+  // rollback can only be retried.
   if (booted !== undefined && booted !== image && !isRollback)
     return `the boot loader fell back: the host booted ${shortNameOf(booted)}`
   if (reboots > MAX_REBOOTS[isRollback ? 'rollback' : 'forward'])

@@ -11,14 +11,17 @@ import { createProgramRecord } from './process/program-record.ts'
 
 const HEALTH = { interval: 1_000, failures: 3, successes: 1 }
 /**
- * The maximum number of attempts to restore the originally installed system. They are limited because an `undo` command
- * written for fleetd 0.1 or 0.2 may be unable to restore it.
+ * The maximum number of attempts to restore the originally installed system. The limit is needed because an `undo`
+ * command written for fleetd 0.1 or 0.2 may never succeed at this.
  */
 const RESTORE_ATTEMPTS = 5
 /** Maps each command to its opposite. */
 const STEPS = { switch: 'undo', undo: 'switch' } as const
 
-/** A command that started and has not succeeded. It may have done part of its work, or all of it before a reboot. */
+/**
+ * A command that was started but has not reported success. Its work may be partly done, or even complete if the host
+ * rebooted before the command returned.
+ */
 const pendingSchema = z.object({
   step: z.enum(['switch', 'undo']),
   image: fields.digest,
@@ -35,8 +38,8 @@ type PendingCommand = z.infer<typeof pendingSchema>
 
 /**
  * The `exec` driver: the operator's commands install the image, for example by switching partitions, setting a
- * bootloader variable or calling an API. fleetd unpacks the image, decides when to switch and records which is current.
- * The commands must be idempotent, because they run again after a crash or reboot.
+ * bootloader variable or calling an API. fleetd unpacks the image, decides when to switch and records which image is
+ * current. The commands must be idempotent, because they run again after a crash or reboot.
  */
 export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
   const { health, ...rest } = config
@@ -60,7 +63,7 @@ class ExecRunner implements DriverRunner {
   private failedRestores = 0
   /** An error message, set if the booted image differs from the recorded one and the record could not be updated. */
   private unrecorded: string | undefined
-  /** A rollback that an earlier daemon started and this one resumes. */
+  /** The background task that resumes a rollback interrupted by a daemon restart. */
   private unfinished: Promise<void> = Promise.resolve()
   private fellBackFrom: Digest | undefined
 
@@ -94,13 +97,13 @@ class ExecRunner implements DriverRunner {
     if (this.pending === undefined && booted !== undefined && booted !== this.current()) await this.follow(booted)
     this.context.changed()
     if (this.pending?.image !== this.current()) return
-    // Resume the interrupted rollback, because nothing else retries it. It may be slow, so startup does not wait.
+    // Resume the interrupted rollback, which nothing else retries. Run it in the background, as it may be slow.
     this.unfinished = this.goTo(this.current()).catch(error =>
       log.error({ err: error }, `layer ${layer}: failed to resume the rollback that a restart interrupted`),
     )
   }
 
-  // Nothing to stop: what the commands installed outlives fleetd.
+  // There is nothing to stop, because the installed software runs independently of fleetd.
   async stop(): Promise<void> {}
   async restart(): Promise<void> {}
 
@@ -159,7 +162,10 @@ class ExecRunner implements DriverRunner {
     return slots.find(image) ?? this.pending?.slot ?? slots.current().slot
   }
 
-  /** Runs the `booted` command. Output that matches no slot's image means the originally installed system. */
+  /**
+   * Runs the `booted` command. If the output matches no slot's image, the host is assumed to run its originally
+   * installed system.
+   */
   private async booted(): Promise<Digest | undefined> {
     const { slots } = this.context
     const held = slots.list().flatMap(({ digest }) => digest ?? [])

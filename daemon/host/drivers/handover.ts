@@ -15,7 +15,7 @@ export interface Handover {
   /** Launches a successor from the image unpacked in `cwd`. A repeated call uses the same host name. */
   launch(image: Digest, cwd: string): Promise<void>
   status(): SuccessorStatus | undefined
-  /** Polls the successor's health, if there is one. */
+  /** Polls the successor's health, if a successor was launched. */
   watch(): void
   /** Terminates the successor. */
   abandon(host: string): Promise<void>

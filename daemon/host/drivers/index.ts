@@ -1,9 +1,9 @@
 // Drivers replace a layer of this host: they unpack an image into a slot, stop the old program, make the slot current,
-// then run and check the new program. The replacement state machine decides when; every step is idempotent.
+// then run and check the new program. Each step is idempotent, and is triggered by the replacement state machine.
 // Drivers do not use the fleet's network or the ledger.
 //
-// The drivers are at the top level. They share slots/, checks/, process/ (supervision), container/, logs/, tasks/ and
-// variables/.
+// The drivers are in this folder. Their shared code is in slots/, checks/, process/ (supervision), container/, logs/,
+// tasks/ and variables/.
 import { createAgentDriver } from './agent.ts'
 import type { LayerConfig } from './config.ts'
 import type { Driver } from './driver.ts'

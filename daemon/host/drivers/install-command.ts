@@ -10,11 +10,14 @@ import { describeCommandEnd, type HookRun, runHook } from './hooks.ts'
 import { signalGroup } from './process/process-group.ts'
 import { type ProgramRecord, RUN_VARIABLE } from './process/program-record.ts'
 
-/** How often a command that an earlier daemon started is polled until it exits. */
+/** How often to check whether a command started before the last daemon restart has exited. */
 const POLL_INTERVAL_MS = 250
 const MAX_ANSWER_CHARS = 1024
 
-/** The files of a command that outlives the daemon. The record keeps the next daemon from running a second copy. */
+/**
+ * The files that track a command across daemon restarts. `record` stops a restarted daemon from starting a second copy
+ * of the command.
+ */
 export interface DetachedFiles {
   readonly record: ProgramRecord
   readonly outputFile: string

@@ -9,7 +9,7 @@ import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 /** The period in which a new fleetd must become healthy, or the launcher rolls it back. */
 export interface Trial {
   readonly seconds: number
-  /** The slot to roll back to. Null: the packaged fleetd. */
+  /** The slot to roll back to, or null for the fleetd installed by the system package. */
   readonly back: string | null
 }
 
@@ -20,11 +20,11 @@ export interface LauncherRollback {
 }
 
 export interface LauncherFiles {
-  /** The slot that the launcher starts. Null: the packaged fleetd. */
+  /** The slot that the launcher starts, or null for the fleetd installed by the system package. */
   current(): Promise<string | null>
   trial(): Promise<Trial | undefined>
   refused(): Promise<LauncherRollback | undefined>
-  /** Puts the next fleetd on trial. Call it before `point`. */
+  /** Sets a trial period for the next fleetd that the launcher starts. Must be called before `point`. */
   beginTrial(trial: Trial): Promise<void>
   /** Makes the launcher start this slot's fleetd from now on. Throws `refused` if the slot has no such executable. */
   point(slot: string): Promise<void>

@@ -12,7 +12,10 @@ export type { Variables }
 export interface ProgramHost {
   /** The FLEET_ variables that describe the host. */
   variables(): Promise<Record<string, string>>
-  /** The addresses at which other hosts can reach this one. If there are none, programs keep their current address. */
+  /**
+   * The addresses at which other hosts can reach this host. If the list is empty, programs keep the host address that
+   * they were last given.
+   */
   usableAddresses?(): readonly string[]
   /** Returns a layer's data directory (FLEET_DATA). */
   dataDirectory(layer: string): string
@@ -49,8 +52,8 @@ export interface RuntimeInit {
 /** A command that runs to completion in a release's environment, without disturbing the release's running program. */
 export interface OneOff {
   /**
-   * Builds the invocation of `instance.run.command`, even in a slot that is not current. `stopCommand`, if returned,
-   * replaces the stop signal.
+   * Builds the invocation of `instance.run.command`, even in a slot that is not current. If the result includes a
+   * `stopCommand`, the caller runs that instead of sending the stop signal.
    */
   invocation(
     instance: ProgramInstance,
@@ -62,7 +65,7 @@ export interface OneOff {
   remove(): Promise<void>
 }
 
-/** Turns the content of a slot into a process: directly, or through a container engine. Every step may be repeated. */
+/** Runs a slot's content as a process, either directly or through a container engine. Every step is safe to repeat. */
 export interface Runtime {
   /**
    * Throws `refused`, with the remedy, if this host cannot or may not run the workload. Changes nothing. The variables
@@ -73,7 +76,10 @@ export interface Runtime {
   isConfined(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<boolean>
   /** Does any slow preparation of a newly unpacked slot, while the old program is still serving. */
   load(image: Digest, slot: string, signal: AbortSignal): Promise<void>
-  /** Prepares a sealed slot for these settings. Called once before it becomes current, while nothing runs in it. */
+  /**
+   * Prepares a sealed slot for the instance's run settings. Called once before the slot becomes current, while no
+   * program runs in it.
+   */
   activate(instance: ProgramInstance, slot?: { readonly mayHavePrivateFiles: boolean }): Promise<void>
   /** Builds the program's command and environment. Called before each start, while none of its processes run. */
   invocation(instance: ProgramInstance): Promise<Invocation>
@@ -90,9 +96,9 @@ export interface Runtime {
    */
   checks?(instance: ProgramInstance): Promise<RunSettings['checks']>
   /**
-   * Stops the program, even an adopted one, without signalling the supervised process. Resolves when the program has
-   * exited or `run.stopTimeout` has passed. Called repeatedly until the process exits. If a call rejects, the
-   * supervisor falls back to the stop signal.
+   * Stops the program, even an adopted one, through the runtime instead of by signalling the supervised process.
+   * Resolves when the program has exited or `run.stopTimeout` has passed. The supervisor repeats the call until the
+   * process exits, and falls back to the stop signal if a call rejects.
    */
   stop?(run: RunSettings): Promise<void>
   /** Returns the cause of an unexpected exit, if known. Called before the program is restarted. */

@@ -45,8 +45,8 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
           `the release uses \${${missing}}, but this host has no such tag; set the tag with "fleetctl tags"`,
         )
       if (runtime === 'process') {
-        // Validate the templates with blanks for values that are not known yet. A container's templates need its image,
-        // so they are validated later, before the flip.
+        // Validate the templates, using empty strings for values that are not known yet. Templates for a container
+        // depend on the container image, so those are validated later, before the flip.
         const later = [...settings.HOST_VARIABLES, ...Object.keys(secrets)].map(name => [name, ''])
         fillTemplates(run, { ...inheritedByProgram(''), ...variables, ...Object.fromEntries(later) })
       }

@@ -99,8 +99,8 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
       },
       async halt() {
         if (slots.current().directory === undefined) return
-        // During a system shutdown, leave stopping the unit to systemd. A unit ordered before fleetd stops only after
-        // fleetd has exited, so waiting for it here would deadlock.
+        // During a system shutdown, let systemd stop the unit. A unit that is ordered to start before fleetd stops only
+        // after fleetd has exited, so waiting for that unit here would deadlock.
         if (!(await isSystemStopping())) await unit.stop()
       },
       async restart() {
@@ -129,7 +129,7 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
         await restarted()
         await poll()
         if (refused === undefined) return
-        // If systemctl failed to restart the unit, it may briefly fail to report its state too.
+        // Retry the poll: after a failed restart, systemctl may briefly be unable to report the unit's state too.
         while (unanswered > 0 && unanswered <= MAX_UNANSWERED) {
           await pause(POLL_INTERVAL_MS / 4, life.signal)
           await poll()

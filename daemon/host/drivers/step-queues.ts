@@ -1,12 +1,12 @@
 import { FleetError } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 
-/** Orders the steps of one driver, and refuses new ones once it stops. */
+/** Serializes a driver's steps, and refuses new steps once the driver stops. */
 export interface StepQueues {
   readonly stopping: AbortSignal
   /** Serializes the steps that affect the running program. */
   inTurn<T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T>
-  /** Serializes staging. The signal of `work` also aborts when the driver stops. */
+  /** Queues staging work. The signal passed to `work` aborts when `signal` does or when the driver stops. */
   stage(signal: AbortSignal, work: (signal: AbortSignal) => Promise<void>): Promise<void>
   /** Runs `last` after the steps in progress. */
   stop(last: () => Promise<void>): Promise<void>
@@ -14,7 +14,7 @@ export interface StepQueues {
 
 export function createStepQueues(layer: string): StepQueues {
   const life = new AbortController()
-  // Staging has its own queue: it may take an hour, and a rollback must not wait for it.
+  // Staging can take an hour, so it has a separate queue to avoid blocking a rollback.
   const staging = createSerialQueue()
   const steps = createSerialQueue()
   return {

@@ -39,8 +39,8 @@ export interface SupervisedInit extends DriverInit {
 }
 
 /**
- * Creates the driver for programs that fleetd runs itself, as processes or containers. `configured` holds the layer's
- * settings from the host's configuration. If it is undefined, each image is a release with its own settings.
+ * Creates the driver for programs that fleetd runs itself, as processes or containers. `configured` holds the settings
+ * of a layer declared in fleetd.yaml. Without `configured`, each image is a release with its own settings.
  */
 export const createSupervisedDriver = (configured: Workload | undefined, init: SupervisedInit): Driver =>
   createBaseDriver(configured?.run ?? DEFAULT_RUN, init, context => new SupervisedRunner(configured, init, context))
@@ -207,8 +207,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   /**
-   * Marks the run settings as proven once the program stays healthy. If it fails with unproven settings and the
-   * configuration has changed, applies the new settings at once: the operator has probably corrected a mistake, and
+   * Marks the run settings as proven once the program stays healthy. If the program fails before then, and the host's
+   * configuration now has different settings, applies those at once. The operator has probably corrected a mistake, and
    * restarting a program that is down needs no permit.
    */
   healthChanged(health: Health): void {
@@ -264,7 +264,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
 
   state(): ReturnType<DriverRunner['state']> {
     const state = this.program.state()
-    // An undeployed app counts as running, so that it is healthy.
+    // Report an undeployed app as running, so that its layer counts as healthy.
     return this.current()?.runtime === 'nothing' ? { ...state, state: 'running', reason: 'it is undeployed' } : state
   }
 
@@ -334,8 +334,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   /**
-   * Records the run settings of the current and previous slots if they are missing. That happens with slots from an
-   * older fleetd, or when a layer switches between host configuration and releases.
+   * Saves the run settings of the current and previous slots if none are saved yet. Settings can be missing if an older
+   * fleetd filled the slot, or if the layer was added to or removed from fleetd.yaml.
    */
   private async pinMissing(): Promise<void> {
     const { digest, previous } = this.context.slots.current()

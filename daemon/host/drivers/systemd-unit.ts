@@ -34,7 +34,9 @@ export function createUnit(name: string, scope: 'system' | 'user', timeout: numb
   const job = async (verb: 'start' | 'restart' | 'stop'): Promise<void> => {
     await run('systemctl', [`--${scope}`, verb, name], timeout)
   }
-  /** Clears the unit's failed state and restarts it. Otherwise StartLimitBurst= could block even a rollback. */
+  /**
+   * Restarts the unit. Clears its failed state first, or StartLimitBurst= could block the restart, even in a rollback.
+   */
   const restart = async (): Promise<void> => {
     await run('systemctl', [`--${scope}`, 'reset-failed', name], timeout).catch(() => undefined)
     await job('restart')
@@ -57,7 +59,10 @@ export function createUnit(name: string, scope: 'system' | 'user', timeout: numb
   }
 }
 
-/** Whether systemd is shutting the system down. Also true if it does not answer, since D-Bus may have stopped. */
+/**
+ * Whether the system is shutting down. Also true if systemd does not answer, because a shutdown may already have
+ * stopped D-Bus.
+ */
 export const isSystemStopping = (): Promise<boolean> =>
   run('systemctl', ['--system', 'show', '--property', 'SystemState'], QUERY_TIMEOUT_MS).then(
     shown => shown.trim() === 'SystemState=stopping',

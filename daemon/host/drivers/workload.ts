@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/index.ts'
 import type { ContainerConfig, ProcessConfig } from './config.ts'
 
-/** How one image is run: by a release's own settings, or by those of a layer in the host's configuration. */
+/** The settings for running one image, taken either from its release or from a layer declared in fleetd.yaml. */
 export interface Workload {
   /** How the image is run. `nothing` means that the app was undeployed. */
   readonly runtime: 'process' | 'container' | 'nothing'
@@ -36,8 +36,9 @@ export function configuredWorkload({ driver, ...run }: ProcessConfig | Container
 }
 
 /**
- * Selects the settings of a configured layer that apply at daemon start, without a rollout. They do not change how the
- * program runs. Hooks are included because a broken hook would block the rollout that fixes it.
+ * For a layer declared in fleetd.yaml, selects the settings that take effect at daemon start, without a rollout. These
+ * settings do not change how the program runs. Hooks are among them, because a broken hook would otherwise block the
+ * rollout needed to fix it.
  */
 const immediate = ({ hooks, drift, keep, maxAge }: RunSettings): Partial<RunSettings> => ({
   hooks,
@@ -46,7 +47,7 @@ const immediate = ({ hooks, drift, keep, maxAge }: RunSettings): Partial<RunSett
   maxAge,
 })
 
-/** Overlays an image's pinned settings with the configured settings that apply without a rollout. */
+/** Overrides an image's saved settings with the settings from fleetd.yaml that take effect without a rollout. */
 export const withImmediate = (pinned: Workload, configured: Workload): Workload =>
   pinned.runtime === 'nothing' ? pinned : { ...pinned, run: { ...pinned.run, ...immediate(configured.run) } }
 

@@ -4,7 +4,10 @@ import type { Logger } from 'pino'
 import { type Digest, type Evidence, type NodeId, openEvidence, sha256 } from '../../../protocol/index.ts'
 import { diskError, writeDurably } from '../../base/state/index.ts'
 
-/** Retention limits: bundles per node, and total bytes. The node with the most bundles loses its oldest one first. */
+/**
+ * Retention limits: the number of bundles per node, and the total size. Eviction starts with the oldest bundle of the
+ * node that has the most.
+ */
 const RETENTION = { ofNode: 64, bytes: 64 * 1024 * 1024 }
 
 export interface EvidenceBundle {
@@ -17,7 +20,7 @@ export interface EvidenceBundle {
 export interface EvidenceBundles {
   list(): readonly EvidenceBundle[]
   has(digest: Digest): boolean
-  /** Stores a bundle durably, and returns those that were evicted for it. Idempotent. */
+  /** Stores a bundle durably, and returns the bundles that were evicted to make room. Idempotent. */
   put(digest: Digest, bytes: Uint8Array, evidence: Evidence): Promise<readonly EvidenceBundle[]>
   /** Reads a bundle. Returns undefined if it is missing or damaged. */
   get(digest: Digest): Promise<Uint8Array | undefined>

@@ -25,7 +25,10 @@ export async function withContent(drift: Drift, directory: string): Promise<NonN
   return { total: drift.total, differences }
 }
 
-/** Shrinks evidence to the size limit: first its log, then file contents and the list of differences. */
+/**
+ * Shrinks evidence to fit the size limit. Truncates the log first; if that is not enough, drops the file contents and
+ * shortens the list of differences.
+ */
 export function shrinkToLimit(evidence: Evidence): Evidence {
   const fits = (given: Evidence): boolean => Buffer.byteLength(JSON.stringify(given)) <= LIMITS.evidence
   if (fits(evidence)) return evidence
@@ -36,14 +39,14 @@ export function shrinkToLimit(evidence: Evidence): Evidence {
   return { ...quiet, drift: drift === null ? null : { ...drift, differences: bare.slice(0, 8) } }
 }
 
-/** Reads a small regular file. Anything else is skipped, because a drifted slot may contain anything. */
+/** Reads a small regular file. Returns undefined for large or special files, which a drifted slot may contain. */
 async function smallFile(slot: string, path: string): Promise<Buffer | undefined> {
   const file = openBeneath(slot, path)
   if (file === undefined) return undefined
   try {
     const { info } = file
-    // Skip a hard-linked file that is not world-readable. Slots never share such files, so an app may have created the
-    // link to expose a private file that belongs to root.
+    // Skip a hard-linked file that is not world-readable. fleetd never links such files between slots, so an app may
+    // have created the link to expose a private file that belongs to root.
     const mayBeForeign = info.nlink > 1 && (info.mode & 0o004) === 0
     if (!info.isFile() || info.size > MAX_CONTENT_BYTES.each || mayBeForeign) return undefined
     // Limit the read, because the file may have grown since its size was checked.

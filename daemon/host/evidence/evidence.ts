@@ -64,7 +64,10 @@ export interface EvidenceStore {
   copied(timeoutMs: number): Promise<void>
   /** Lists the bundles on all members that respond. */
   list(node: NodeId | undefined, signal: AbortSignal): Promise<EvidenceList>
-  /** Fetches a bundle by digest prefix from any member that has it. Throws `not-found` or `conflict`. */
+  /**
+   * Fetches a bundle from any member that has it. Throws `not-found` if no bundle matches `digestPrefix`, or `conflict`
+   * if several do.
+   */
   get(digestPrefix: string, signal: AbortSignal): Promise<EvidenceView>
   stop(): Promise<void>
 }

@@ -34,7 +34,8 @@ export async function* coalesced(
     }
     yield* coalescer.flush()
   } finally {
-    // Do not await `return`, which blocks until the next event arrives. The caller ends the source with its signal.
+    // Do not await `return`, which blocks until the next event arrives. The caller closes the event stream by aborting
+    // that stream's signal.
     iterator.return?.().catch(() => undefined)
   }
 }

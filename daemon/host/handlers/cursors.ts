@@ -3,7 +3,8 @@ import { decode, encode, FleetError, sha256 } from '../../../protocol/index.ts'
 import type { HandlerSpec } from './spec.ts'
 
 /**
- * Selects a handler's cursor: `news` for live events, `history` for a requested replay of events from before the join.
+ * Selects one of a handler's two cursors: `news` for live events, or `history` for a requested replay of events from
+ * before this node joined.
  */
 type Track = 'news' | 'history'
 
@@ -11,12 +12,13 @@ type Track = 'news' | 'history'
  * Each handler's position in the user event log. Stored on disk, so that a restart neither repeats nor skips events.
  */
 export interface Cursors {
-  /** Returns a handler's cursor, or undefined if it has had no event yet. */
+  /** Returns a handler's cursor, or undefined if the handler has not received an event yet. */
   get(spec: HandlerSpec, track?: Track): number | undefined
   /** Saves a handler's cursor durably. Throws `no-space` or `unavailable`. */
   set(spec: HandlerSpec, cursor: number, track?: Track): Promise<void>
   /**
-   * Durably drops the cursors of handlers not in `specs`. A re-added handler gets only new events. Throws like `set`.
+   * Deletes the saved cursors of handlers not in `specs`, so that a handler that is added back later gets only new
+   * events. Throws the same errors as `set`.
    */
   keep(specs: readonly HandlerSpec[]): Promise<void>
 }
@@ -59,7 +61,10 @@ export async function openCursors(store: CursorStore): Promise<Cursors> {
   }
 }
 
-/** Returns a cursor's key, a hash of the handler's text. An edited handler therefore gets only new events. */
+/**
+ * Returns the key under which a handler's cursor is stored: a hash of the handler's text. Editing a handler changes its
+ * key, so the edited handler gets only new events.
+ */
 const keyOf = (spec: HandlerSpec, track: Track = 'news'): string =>
   sha256(Buffer.from(spec.text)) + (track === 'news' ? '' : `:${track}`)
 

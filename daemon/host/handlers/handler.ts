@@ -18,8 +18,8 @@ const RETRY_MS = 1_000
 export interface EventLog {
   /**
    * Yields the events after `cursor`, in order. `follow` waits for more until the signal aborts; `news` skips events
-   * from before this node joined. Throws with `oldest` in its detail if the next event was pruned, and with `newest` if
-   * the cursor is past the end of the log.
+   * from before this node joined. Throws if the next event was pruned (the error has `detail.oldest`), or if the cursor
+   * is past the end of the log (the error has `detail.newest`).
    */
   since(
     cursor: number | undefined,
@@ -63,11 +63,12 @@ export interface EventHandler {
   notify(event: UserEvent): void
   /** Sets the source of user events. */
   follow(events: EventLog): void
-  /** Runs the script for the events from before this node joined, unless it has already. Returns at once. */
+  /** Runs the script in the background for events from before this node joined, unless they were already replayed. */
   replay(): void
   queued(): number
   /**
-   * Starts no more scripts, and waits for the running one. `removed`: the handler was deleted from the configuration.
+   * Stops the handler, and waits for any running script to exit. `removed` means that the handler was deleted from the
+   * configuration.
    */
   stop(options: { removed: boolean }): Promise<void>
 }
@@ -272,7 +273,7 @@ export function createHandler(init: HandlerInit): EventHandler {
   }
 }
 
-/** The cursor to resume from after a gap in the log. Undefined for other errors. */
+/** If `error` reports a gap in the event log, returns the cursor to resume from. Otherwise returns undefined. */
 function afterGap(error: unknown): number | undefined {
   const { oldest, newest } = toFleetError(error).detail
   if (typeof oldest === 'number') return oldest - 1

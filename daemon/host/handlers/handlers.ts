@@ -33,14 +33,14 @@ export interface HandlersInit {
 }
 
 export interface EventHandlers {
-  /** Sets the source of user events. None is handled before this is called. */
+  /** Sets the source of user events, and starts handling them. */
   follow(events: EventLog): void
-  /** Runs each handler, at most once, for the user events from before this node joined. Call it after `follow`. */
+  /** Replays the user events from before this node joined, at most once per handler. Must be called after `follow`. */
   replay(): void
   /** Applies a new configuration. Unchanged handlers keep running; the queues of removed ones are dropped. */
   configure(config: HandlersConfig): void
   stats(): HandlerCounts & { readonly handlers: number; readonly running: number; readonly queued: number }
-  /** Starts no more scripts. Resolves when the running ones have exited, or were killed after five seconds. */
+  /** Stops all handlers. Resolves once the running scripts have exited; any left after five seconds are killed. */
   stop(): Promise<void>
 }
 

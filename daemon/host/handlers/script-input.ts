@@ -4,7 +4,7 @@ import type { BusEvent } from '../../cluster/event-bus.ts'
 import { primaryEndpoint } from '../../network/index.ts'
 import { kindOf } from './spec.ts'
 
-/** This node as scripts see it. */
+/** The details of this node that are passed to handler scripts. */
 export interface HandlerNode {
   readonly id: NodeId
   readonly name: string
@@ -79,7 +79,10 @@ function eventVariables(occurrence: BusEvent, nameOf: (node: NodeId) => string |
   }
 }
 
-/** A script's stdin, as in Serf: one line per member, or the payload, which ends in a newline unless it is empty. */
+/**
+ * Builds a script's stdin as Serf does: one line per member for a member event, otherwise the payload. A non-empty
+ * payload always ends in a newline.
+ */
 export function stdinOf(occurrence: BusEvent): Uint8Array {
   switch (occurrence.type) {
     case 'members':

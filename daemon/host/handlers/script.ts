@@ -1,7 +1,7 @@
 import { type CommandEnd, runCommand } from '../../base/command.ts'
 import { describeCommandEnd } from '../drivers/index.ts'
 
-/** How many bytes of stdout are kept, from the start. This is the size limit of a query response. */
+/** How many leading bytes of stdout are kept. The value matches the size limit of a query response. */
 export const MAX_STDOUT_BYTES = 64 * 1024
 /** How much of the end of stderr is kept for the log. */
 const STDERR_TAIL_BYTES = 4 * 1024

@@ -32,8 +32,8 @@ const MAX_SPEC_BYTES = 16 * 1024
 const MAX_NAME_BYTES = 128
 
 /**
- * Parses Serf's syntax, `[type[,type][:name]=]script`. Without a filter the script gets every event. This is stricter
- * than Serf, which reads `FOO=1 ./x` as a handler for an unknown event FOO and never runs it. Throws `bad-input`.
+ * Parses Serf's syntax, `[type[,type][:name]=]script`. Without a filter the script gets every event. Throws `bad-input`
+ * for an invalid spec, including `FOO=1 ./x`, which Serf accepts as a handler for an unknown event FOO and never runs.
  */
 export function parseHandlerSpec(text: string): HandlerSpec {
   if (Buffer.byteLength(text) > MAX_SPEC_BYTES)

@@ -45,7 +45,7 @@ export interface Logs {
 export interface LogsInit {
   readonly network: Network
   readonly roster: { all(): readonly MemberSnapshot[]; find(node: NodeId): MemberSnapshot | undefined }
-  /** A layer of this host, and its directory. */
+  /** Looks up the driver and directory of one of this host's layers. */
   readonly layer: (name: string) => { readonly driver: Driver; readonly directory: string } | undefined
   /** Removes secrets from what a program wrote. */
   readonly redact: (text: string) => string

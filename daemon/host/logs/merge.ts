@@ -19,7 +19,7 @@ export interface MergeInit extends Pick<ReaderInit, 'fetch'> {
   readonly selection: LogSelection
   /** The hosts that have the layer now. */
   hosts(): readonly LogHost[]
-  /** Resolves when the caller has taken the update. Nothing is fetched meanwhile. */
+  /** Sends an update, and resolves once the client has accepted it. No more lines are fetched until then. */
   send(update: LogUpdate): Promise<void>
   readonly now: number
   readonly signal: AbortSignal
@@ -86,8 +86,8 @@ async function* mergeRound(readers: HostReader[], pageBytes: number, signal: Abo
 const latestOf = (lines: readonly LogLine[]): number => lines.reduce((latest, { at }) => Math.max(latest, at), -1)
 
 /**
- * Removes and returns the leading lines up to time `horizon`. The sort key `order` never decreases, even if the host's
- * clock was set back.
+ * Removes and returns the leading lines up to time `horizon`. Each line gets a sort key, `order`, that never decreases
+ * from one line to the next, even if the host's clock was set back.
  */
 function takeUntil(lines: LogLine[], horizon: number): { line: LogLine; order: number }[] {
   const later = lines.findIndex(({ at }) => at > horizon)

@@ -17,7 +17,7 @@ export const pageRequestSchema = z.object({
   job: settings.jobName.optional(),
   /** The previous page's `next`. Null for the first page, whose start is set by `since` and `tail`. */
   cursor: fields.counter.nullable(),
-  /** The previous page's `line`. fleetd 0.2 omits this field, and its responses then include no line counts. */
+  /** The previous page's `line`. Requests from fleetd 0.2 omit this field, and get responses without line counts. */
   line: fields.counter.nullable().optional(),
   since: fields.counter.nullable(),
   tail: fields.counter.nullable(),
@@ -121,7 +121,7 @@ function splitLines(bytes: Buffer, rest: 'take' | 'hold' | 'cut'): { starts: num
   }
   if (rest === 'take') return { starts: [...starts, length], length: bytes.length }
   if (rest === 'hold' || length > 0) return { starts, length }
-  // One line fills the page. It is cut before its last character, which may be incomplete.
+  // A single line fills the whole page. Split the line before its last UTF-8 character, which may be incomplete.
   length = Math.max(0, bytes.length - 1)
   while (length > bytes.length - 4 && (bytes[length]! & 0xc0) === 0x80) length--
   return { starts: [0], length }

@@ -10,8 +10,8 @@ const repairSchema = z.strictObject({
   /** The maximum number of repair attempts per outage. */
   attempts: z.number().int().min(1).max(100).default(3),
   /**
-   * The delay after the first repair attempt, which doubles after each further one, up to an hour. Set it longer than a
-   * successful repair needs to take effect.
+   * The delay after the first repair attempt. The delay doubles with each further attempt, up to an hour. It should be
+   * longer than a successful repair needs to take effect.
    */
   backoff: duration.default(10_000),
 })

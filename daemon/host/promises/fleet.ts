@@ -1,7 +1,10 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { type HostPromiseView, isReachable } from '../../../protocol/index.ts'
 
-/** The host promises of all members that have not left, as last reported. Those of a failed member are `unknown`. */
+/**
+ * Lists the last reported host promises of all members that have not left. A failed member's promises have the state
+ * `unknown`.
+ */
 export function promisesOf(members: readonly MemberSnapshot[]): HostPromiseView[] {
   return members
     .filter(({ status }) => status !== 'left')

@@ -1,6 +1,6 @@
-// Host promises: health objectives that this host checks, repairs when they break, and tracks over time. The state
-// machine in rollout/host/promises decides; this folder performs its effects. It may taint a slot, but never replaces
-// one.
+// Host promises: health objectives that this host checks, repairs when they break, and tracks over time. This folder
+// carries out the decisions of the state machine in rollout/host/promises. The code here may taint a slot, but never
+// reinstalls the slot itself.
 export { type PromisesConfig, promisesSchema } from './config.ts'
 export { promisesOf } from './fleet.ts'
 export { createHostPromises, type HostPromises } from './promises.ts'

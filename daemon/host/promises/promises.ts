@@ -29,11 +29,11 @@ const FILE = 'promises'
 const fileSchema = z.record(serviceName, promiseMemorySchema)
 
 export interface HostPromises {
-  /** The states for the health report. Undefined if there are no host promises. */
+  /** Returns each host promise's state for the health report, or undefined if there are no host promises. */
   states(): readonly PromiseVitals[] | undefined
   /**
-   * Records a report for a host promise with a `ttl`; a null `problem` means healthy. Throws `not-found`, or `refused`
-   * if the promise has its own check.
+   * Records an externally reported result for a host promise with a `ttl`. A null `problem` means healthy. Throws
+   * `not-found` for an unknown promise, or `refused` if the promise has its own check.
    */
   report(name: string, problem: string | null): void
   /** Re-evaluates which host promises are suspended. Call it when a layer changes. */
@@ -117,7 +117,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
   const save = (): Promise<void> =>
     store
       .writeDurably(FILE, encode(Object.fromEntries(promises.map(({ name, machine }) => [name, machine.memory()]))))
-      // Only warn: a full disk may be what the repair is meant to fix.
+      // A failed save must not block the repair, which may be meant to fix a full disk.
       .catch(error => log.warn({ reason: toFleetError(error).message }, 'failed to save the host promise history'))
 
   const note = (
@@ -199,7 +199,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
     const which = `repair ${attempt} of ${attempts} of promise ${name}`
     repairs += 1
     note(promise, 'repair', `${which} started (${reason}): ${command}`, { state: 'begun' })
-    // Sync the attempt count and the audit entry first: the repair may take the host down.
+    // Flush the attempt count and the audit entry to disk first, because the repair may take the host down.
     await saved
     await audit.flushed().catch(() => undefined)
     const { answer, reason: end, output } = await runHook({ command, ...setting, timeout, signal })

@@ -4,15 +4,16 @@ import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 const CONTAINER_BRIDGE = /^(docker\d+|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman\d+)$/
 /**
  * The minimum interval between rereads of the network interfaces. A query from an unknown client triggers a reread,
- * because a bridge appears only with its first container.
+ * because the client may be the first container on a newly created bridge.
  */
 const REREAD_MS = 50
 
 type Interfaces = NodeJS.Dict<Pick<NetworkInterfaceInfo, 'address' | 'family' | 'cidr'>[]>
 
 /**
- * Returns a test for whether an IPv4 address belongs to this host or its containers. Other machines on the LAN can
- * reach the resolver, but gain nothing by forging such a source address, because the response stays on this host.
+ * Returns a function that tests whether a client's IPv4 address belongs to this host or its containers. Another machine
+ * on the LAN could pass the test by forging its source address, but would never receive the response, which stays on
+ * this host.
  */
 export function ownClients(read: () => Interfaces = networkInterfaces): (address: string) => boolean {
   let known = { at: performance.now(), list: listOf(read()) }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { DnsResponse } from '../../../protocol/api/index.ts'
 import { addressedTo, cacheKeyOf, failure, hasAnswers, hasQuestion, type Query, RCODE } from './messages.ts'
 
-/** How long a response is cached. A constantly repeated query thus reaches the daemon only ten times a second. */
+/** How long a response is cached, so that a repeated query reaches the daemon at most ten times a second. */
 const FRESH_MS = 100
 /** How long to wait for the daemon's answer when a cached response exists (`known`) and when none does (`unknown`). */
 const PATIENCE_MS = { known: 500, unknown: 4_000 }
@@ -32,7 +32,7 @@ export class FleetNames {
     if (response === undefined) return failure(query, RCODE.failed)
     // Do not cache the error for a malformed query, because valid queries may have the same cache key.
     if (!hasQuestion(response)) return addressedTo(query, response)
-    // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
+    // Reinsert the key to move it to the end of the Map, so that the first key is the least recently used.
     this.responses.delete(key)
     this.responses.set(key, { at: performance.now(), response })
     if (this.responses.size > MAX_RESPONSES) this.responses.delete(this.responses.keys().next().value!)

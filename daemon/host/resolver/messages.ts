@@ -1,4 +1,4 @@
-// Minimal parsing of DNS messages (RFC 1035, 4.1). The resolver forwards all other fields unparsed.
+// Parses only the DNS message fields that the resolver needs (RFC 1035, 4.1). The rest are forwarded unparsed.
 
 const HEADER_BYTES = 12
 const MAX_LABEL_BYTES = 63
@@ -62,8 +62,8 @@ export function failure({ packet, end }: Query, rcode: number): Buffer {
 }
 
 /**
- * Copies a response and gives it the query's id and letter case. Sets the RA bit, or dig and nslookup would try the
- * next server.
+ * Copies a response, adjusting its id and the letter case of its question to match the query. Also sets the RA
+ * (recursion available) bit, without which dig and nslookup would try the next server.
  */
 export function addressedTo({ packet, end }: Query, response: Buffer): Buffer {
   const copy = Buffer.concat([packet.subarray(0, 2), response.subarray(2)])

@@ -13,9 +13,9 @@ import { nameServersIn, withoutResolver, withResolver } from './resolv-conf.ts'
 
 /** How long the file must stay unchanged before it is edited, since a DHCP client may write it in several steps. */
 const SETTLE_MS = 50
-/** How long an empty file must stay unchanged before it is edited. It is probably about to be written. */
+/** Like SETTLE_MS, for an empty file. The wait is longer because another program is probably about to fill the file. */
 const EMPTY_SETTLE_MS = 1_000
-/** How often the file is polled for changes that watchers miss, as when it is a bind mount. */
+/** How often to poll for changes that file watchers miss, for example when resolv.conf is a bind mount. */
 const POLL_MS = 2_000
 
 /** Keeps the resolver first in a resolv.conf that other programs rewrite. */

@@ -20,9 +20,9 @@ const SETTINGS = [
 ] as const
 
 /**
- * Configures systemd-resolved, if present, to send fleet names to the resolver. The settings are per-interface, so they
- * disappear with the resolver's interface. A global `DNS=` entry would instead be mixed with the administrator's
- * servers and receive every query.
+ * Configures systemd-resolved, if present, to send fleet names to fleetd's resolver. The settings are per-interface, so
+ * they disappear with the resolver's interface. A global `DNS=` entry is not used, because the resolver would then be
+ * listed among the administrator's servers and receive every query.
  */
 export async function routeFleetNames(): Promise<void> {
   if (!existsSync(`${RUNTIME_DIRECTORY}/io.systemd.Resolve`)) return

@@ -32,7 +32,8 @@ export async function startResolver(init: ResolverInit): Promise<{ readonly port
   const { port } = tcp.address() as AddressInfo
   const udp = createSocket('udp4').on('message', async (packet, from) => {
     const response = await reply(packet, 'udp', from.address)
-    // Send errors are ignored; the client retries. A forged packet may have port 0, on which `send` throws.
+    // Skip source port 0, which a forged packet may have and which makes `send` throw. Ignore send errors, because the
+    // client retries.
     if (response !== undefined && from.port > 0) udp.send(response, from.port, from.address, () => undefined)
   })
   await once(udp.bind(port, init.host), 'listening')

@@ -11,8 +11,8 @@ const LOOKUP_TIMEOUT_MS = 3_000
 const hasInterface = (): boolean => RESOLVER_INTERFACE in networkInterfaces()
 
 /**
- * Returns the engine flags that point a container at this host's resolver, if enabled. No fallback server is listed:
- * musl queries all servers at once, and would accept a fallback's NXDOMAIN for a fleet name.
+ * Returns the container engine flags that select this host's resolver, or none if the resolver is off. No fallback
+ * server is listed: musl queries all servers at once, and would accept a fallback's NXDOMAIN for a fleet name.
  */
 export const resolverFlags = (): string[] => (hasInterface() ? [`--dns=${RESOLVER_ADDRESS}`] : [])
 

@@ -12,8 +12,8 @@ export interface Applicant {
   readonly node: NodeId
   readonly certificate: Uint8Array
   /**
-   * The group that the node claims to be in. The claim alone grants no access. It must still match a secret's group, so
-   * that every host holding the secret appears in that group's member list.
+   * The group that the node claims to be in. Access to a secret requires a matching claim, so that every holder appears
+   * in the group's member list. The claim alone is not enough to grant access.
    */
   readonly claims: string | undefined
 }
@@ -21,8 +21,8 @@ export interface Applicant {
 export type MayHold = (statement: Statement<Secret>) => boolean
 
 /**
- * Returns a test for which secrets a host may hold. Both sender and receiver apply it before a value is transferred.
- * Throws if the certificate is invalid or revoked.
+ * Returns a predicate for whether a host may hold a secret. Both sender and receiver check this before a value is
+ * transferred. Throws if the host's certificate is invalid or revoked.
  */
 export function admissionOf(authority: Authority, { node, certificate, claims }: Applicant, now: Millis): MayHold {
   const certified = checkCertificate(authority, certificate, now)

@@ -36,13 +36,15 @@ export interface CatalogReaderInit extends Pick<PeersInit, 'trust' | 'group'> {
   readonly peers: SecretPeers
 }
 
-/** Lists a group's secrets from their verified statements, without fetching values. Works on a host of any group. */
+/**
+ * Lists a group's secrets from their verified statements, without fetching values. This host need not be in that group.
+ */
 export class CatalogReader {
   constructor(private readonly init: CatalogReaderInit) {
     init.peers.serve('secret-list', (_from, request) => this.answer(request))
   }
 
-  /** Collects a group's secret metadata from its members. Throws `unavailable` if it has members but none answers. */
+  /** Collects secret metadata from a group's members. Throws `unavailable` if there are members but none answers. */
   async read(group: string, name: string | null, outer: AbortSignal): Promise<Catalog> {
     const { peers } = this.init
     const signal = timeLimit(TIMEOUT_MS, outer)

@@ -14,7 +14,7 @@ export interface PeersInit {
   readonly network: Network
   readonly trust: Pick<Trust, 'authority' | 'demand' | 'credentials'>
   readonly roster: { all(): readonly MemberSnapshot[]; find(node: NodeId): MemberSnapshot | undefined }
-  /** This host's group. Final once the daemon has joined its fleet. */
+  /** This host's group, which does not change after the daemon has joined its fleet. */
   readonly group: () => string
   readonly now: () => Millis
 }
@@ -52,7 +52,8 @@ export class SecretPeers {
   }
 
   /**
-   * Returns a test for which secrets a node may hold. Throws `unavailable` if its member record has not arrived yet.
+   * Returns a predicate for whether a node may hold a secret. Throws `unavailable` if the node's member record has not
+   * arrived yet.
    */
   admission(node: NodeId, certificate: Uint8Array): MayHold {
     const { trust, group, now } = this.init

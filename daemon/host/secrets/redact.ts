@@ -26,7 +26,10 @@ function hashAt(text: string, at: number): number {
 export class Redactor {
   private readonly byStart = new Map<number, Set<string>>()
   private readonly byEnd = new Map<number, Set<string>>()
-  /** A prefilter, indexed by `hashAt`: 1 if some pattern starts or ends with that hash. Allocated on first use. */
+  /**
+   * Rules out most text positions quickly. An entry is 1 if its index is the `hashAt` of some pattern's first or last
+   * characters. The array is allocated on first use.
+   */
   private filter: Uint8Array | undefined
 
   /** Adds a secret value to redact. Values are never removed, because a deleted secret may still appear in a log. */

@@ -19,7 +19,9 @@ export interface Secrets {
   readonly redact: (text: string) => string
   /** Asks a group's hosts for the metadata of all its secrets, or only of the secret `name`. */
   catalog(group: string, name: string | null, signal: AbortSignal): Promise<Catalog>
-  /** Hands a new version or a removal to the hosts that may hold it. Throws unless at least one has it on disk. */
+  /**
+   * Sends a secret's new version or removal to the authorized hosts. Throws if no host has stored the entry on disk.
+   */
   publish(entry: SecretEntry, signal: AbortSignal): Promise<SecretDelivery[]>
   /** Called once the network is up. */
   start(): void

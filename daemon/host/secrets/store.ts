@@ -55,7 +55,7 @@ export class SecretStore {
           { err: error, file },
           'cannot read a stored secret; it may be restored from another host that has a copy',
         )
-        // Report the damage but do not quarantine the file, or its value would stay on disk after the secret is
+        // Report the damage but do not quarantine the file: a quarantined value would stay on disk after its secret is
         // removed.
         await this.init.damage?.note(file, 'damaged')
       }
@@ -91,7 +91,8 @@ export class SecretStore {
   }
 
   /**
-   * Stores an entry durably and deletes the entries it supersedes. Returns `removed` if a newer removal supersedes it.
+   * Stores an entry durably and deletes the entries that it supersedes. Returns `removed` if the secret was removed
+   * after this entry was signed.
    */
   add(entry: SecretEntry): Promise<'stored' | 'known' | 'removed'> {
     const { statement } = entry

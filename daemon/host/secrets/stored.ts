@@ -5,7 +5,7 @@ import { Redactor } from './redact.ts'
 import type { Secrets } from './secrets.ts'
 import { SecretStore } from './store.ts'
 
-/** The secrets on this host's disk, for a daemon that cannot reach its fleet. */
+/** Opens the secrets stored on this host's disk, for use by a daemon that cannot reach its fleet. */
 export async function openStoredSecrets(
   dataDir: string,
   authority: Authority | undefined,

@@ -34,8 +34,8 @@ export interface SyncInit {
 const fingerprintOf = (versions: readonly Digest[]): Digest => sha256(Buffer.from(versions.toSorted().join('')))
 
 /**
- * Anti-entropy for a group's secrets. Hosts only pull. If the queried host's secrets differ from the caller's, it then
- * pulls from the caller too.
+ * Runs anti-entropy for a group's secrets. Hosts pull and never push. If a queried host finds that its secrets differ
+ * from the caller's, the queried host starts a pull of its own.
  */
 export class Sync implements ReplicatedSet {
   readonly name = 'secrets'
@@ -85,7 +85,7 @@ export class Sync implements ReplicatedSet {
       const random = isSampling ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
       yield* askable.filter(id => due.includes(id) || random.includes(id))
     }
-    // Include peers whose member records have not arrived yet. Their exchange fails, which schedules a retry.
+    // Include peers whose member records have not arrived yet, so that the sync with them fails and is retried.
     yield* due.filter(id => peers.groupOf(id) === undefined)
   }
 

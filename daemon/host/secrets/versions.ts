@@ -32,8 +32,8 @@ export function retentionIn(history: readonly Signed[]): (statement: Signed) => 
 }
 
 /**
- * Lists the versions to keep when a new version replaces `current`, newest first. Keeps all versions if the list of
- * those in use (`used`) is incomplete.
+ * Lists the versions to keep when a new version replaces `current`, newest first. If the list of versions in use
+ * (`used`) is incomplete, keeps as many versions as the limit allows.
  */
 export function versionsToKeep(
   current: Signed | undefined,

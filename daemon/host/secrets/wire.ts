@@ -24,15 +24,16 @@ export const SERVICES = {
     response: z.object({ statements: z.array(statement).max(PAGE_ITEMS), more: z.boolean() }),
   },
   /**
-   * Lists the versions that the caller may hold, or none if their hash equals `fingerprint`. `isReply` tells the
-   * receiver not to start a sync in return.
+   * Lists the versions that the caller is authorized to hold, or none if the hash of that list equals `fingerprint`.
+   * `isReply` tells the receiver not to start a sync in return.
    */
   'secret-offer': {
     request: z.object({ group: fields.label, certificate, fingerprint: fields.digest, isReply: z.boolean() }),
     response: z.array(fields.digest).max(LIMITS.storedSecrets),
   },
   /**
-   * Returns as many requested versions as fit in one response. `withheld` lists versions that the caller may not hold.
+   * Returns as many requested versions as fit in one response. `withheld` lists the versions that the caller is not
+   * authorized to hold.
    */
   'secret-fetch': {
     request: z.object({ certificate, versions: z.array(fields.digest).max(PAGE_ITEMS) }),

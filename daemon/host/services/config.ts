@@ -1,11 +1,12 @@
 import * as z from 'zod'
 import { fields, LIMITS, serviceName, settings } from '../../../protocol/index.ts'
 
-/** One service of the host. Times are milliseconds after parsing. */
+/** The configuration of one service on this host. Durations are parsed into milliseconds. */
 const oneSchema = z.strictObject({
   ...settings.serviceFields,
   /**
-   * The layer that runs this service. The service inherits the layer's health and gets no traffic during its updates.
+   * The layer that runs this service. The service inherits the layer's health, and gets no traffic while the layer is
+   * being updated.
    */
   layer: fields.label.optional(),
 })

@@ -59,7 +59,10 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
   const configured = offersOf(config)
   const released = new Map<string, { readonly source: ReleasedServices; readonly offers: readonly Offer[] }>()
 
-  /** Lists all services. On a name clash, the host's configuration wins, and then the older layer. */
+  /**
+   * Lists all services. If names clash, a service from fleetd.yaml wins over a layer's service, and an older layer wins
+   * over a newer one.
+   */
   const offers = (): Offer[] =>
     [...configured, ...[...released.values()].flatMap(each => each.offers)]
       .filter((offer, at, all) => all.findIndex(({ name }) => name === offer.name) === at)

@@ -18,7 +18,7 @@ export interface BundleDeps extends Pick<BundleContext, 'store' | 'trust' | 'pus
   /** Stores a document and gossips it to all members. */
   spread(kind: 'policy' | 'plan', statement: Uint8Array): Promise<void>
   labels(): { readonly group: string }
-  /** Returns the reason that this host could not run an image, or null if it can. */
+  /** Returns the reason why this host cannot run an image, or null if there is none. */
   problemWith(manifest: Manifest, signal: AbortSignal): Promise<string | null>
 }
 
@@ -62,7 +62,7 @@ export async function exportImage(
   return { name: `${name.replaceAll('/', '_')}-${version}.bundle`, size, send }
 }
 
-/** Imports a bundle file, and starts those of its plans that are for this node's group. */
+/** Imports a bundle file, and starts any plans in the bundle that target this node's group. */
 export async function importImage(
   deps: BundleDeps,
   path: string,
@@ -84,7 +84,9 @@ export async function importImage(
   }
 }
 
-/** Submits a plan for this node's group to the ledger, which decides whether it starts. Gossips any other plan. */
+/**
+ * Submits a plan to the ledger, which decides whether the rollout starts. A plan for another group is gossiped instead.
+ */
 async function startPlan(
   { rollouts, labels, spread }: BundleDeps,
   plan: Statement<Plan>,

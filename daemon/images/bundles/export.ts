@@ -28,16 +28,16 @@ type Write = (bytes: Uint8Array) => Promise<void>
 /** A bundle that is ready to be written. */
 export interface BundleExport {
   readonly image: StoredImage
-  /** Total size in bytes. Undefined in format 2, which is compressed while it is sent. */
+  /** The bundle's size in bytes. Undefined for a format 2 bundle, because that format is compressed on the fly. */
   readonly size: number | undefined
   /** Streams the bundle. Throws `corrupt` or `not-found` if a chunk cannot be read. */
   send(write: Write, signal: AbortSignal): Promise<void>
 }
 
 /**
- * Prepares a bundle with the image's signature, the policies needed to verify it, its newest plans (if `withPlan`), and
- * the chunks that are not in the base image `since`. The output is deterministic. Throws `refused` if the image is
- * incomplete or unsigned.
+ * Prepares a bundle that contains the image's signature, the policies needed to verify the signature, the image's
+ * newest plans (if `withPlan`), and the chunks that are not in the base image `since`. The output is deterministic.
+ * Throws `refused` if the image is incomplete or unsigned.
  */
 export async function exportBundle(
   context: BundleContext,
@@ -65,7 +65,7 @@ export async function exportBundle(
   const statement = (kind: BundledKind) => (each: { readonly bytes: Uint8Array }) => ({ kind, bytes: each.bytes })
   const { before, chunks } = bundleOf({
     head: { fleet, image: image.digest, since: since?.digest ?? null },
-    // Policy 1 is left out: its digest is the fleet's id, so every member has it.
+    // Omit the first policy. Its digest is the fleet's id, so every member already has that policy.
     statements: [
       ...chain.slice(1).slice(-MAX_STATEMENTS.policies).map(statement('policy')),
       ...pushesOfImage.slice(-MAX_STATEMENTS.pushes).map(statement('push')),

@@ -26,9 +26,9 @@ export interface BundleImport {
 }
 
 /**
- * Imports a bundle's image after verifying its signature. Each verified chunk is stored and offered to peers at once,
- * so an interrupted import resumes. Throws `corrupt`, `too-large`, `unauthorized` or `refused` for a bad bundle, and
- * `no-space`.
+ * Imports a bundle's image after verifying its signature. Each chunk is stored and offered to peers as soon as it is
+ * verified, so an interrupted import can resume. Throws `corrupt`, `too-large`, `unauthorized` or `refused` for a bad
+ * bundle, and `no-space` if the image does not fit.
  */
 export async function importBundle(
   context: BundleContext,

@@ -26,7 +26,7 @@ export interface CachedPatch {
   append(window: CachedWindow): boolean
   finish(): void
   drop(): void
-  /** Waits for a window. `pending` if the signal is aborted or the patch is dropped first. */
+  /** Waits for the window at index `at`. Returns `pending` if the signal aborts or the patch is dropped first. */
   window(at: number, signal: AbortSignal): Promise<CachedWindow | 'pending' | 'end'>
 }
 

@@ -73,7 +73,8 @@ export async function fetchPatch(context: PatchContext, cache: PatchCache, fetch
 }
 
 /**
- * Yields the peers that agree to send a patch: peers in this zone first, and a provider's relays before the provider.
+ * Yields the peers that agree to send a patch, starting with this zone. If a provider names peers that can relay its
+ * patch, those peers are yielded before the provider.
  */
 async function* sourcesOf(context: PatchContext, { image, signal }: PatchFetch): AsyncGenerator<Source> {
   const { store, network, isNear } = context
@@ -114,8 +115,8 @@ async function* sourcesOf(context: PatchContext, { image, signal }: PatchFetch):
 }
 
 /**
- * Picks the peers to ask for a patch: a few providers, which may have it cached even while they are still downloading,
- * and one seed, which can compute it.
+ * Picks the peers to ask for a patch: a few providers, which may have cached the patch even if they are still
+ * downloading, and one peer that has the complete image and can compute the patch.
  */
 function providersToAsk(context: PatchContext, { digest }: StoredImage): NodeId[] {
   const able = context.providers(digest).filter(peer => peer !== context.network.self && context.knowsPatches(peer))

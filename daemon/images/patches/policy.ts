@@ -13,7 +13,10 @@ const MIB = 1024 * 1024
 const CHANGE_BYTES = { free: { min: MIB / 4, max: 32 * MIB }, scarce: { min: 1, max: 1024 * MIB } } as const
 /** How many replaced chunks are sampled to detect compressed or encrypted content. */
 const SAMPLED_CHUNKS = 8
-/** The maximum number of earlier versions considered as a patch base. Each costs a pass over its chunk index. */
+/**
+ * The maximum number of earlier versions considered as a patch base. Comparing a version requires a scan of its chunk
+ * index.
+ */
 const MAX_COMPARED = 16
 
 /** Whether a change of this size should be sent as a patch. `scarce` means a rate-limited or cross-zone link. */

@@ -7,13 +7,16 @@ import { allowance, type PatchContext } from './context.ts'
 import { bytesNotIn, isComplete, isWorthComputing } from './policy.ts'
 import { MAX_RELAYS, openRequest, openResponse, patchId, readRequest, readResponse, SERVICE } from './wire.ts'
 
-/** How long a read waits for its window before it answers `pending`. */
+/** How long a read request waits for a patch window before the server replies `pending`. */
 const WAIT_MS = 2_000
 /** The maximum number of patches being computed or queued. */
 const MAX_JOBS = 3
 /** Limits the chunk bytes that this host diffs for peers in each period. Each patch counts as at least `min` bytes. */
 const WORK = { bytes: 2 * 1024 ** 3, min: 16 * 1024 ** 2, periodMs: 10 * 60_000 } as const
-/** How many peers in this zone get a patch directly. Later peers are redirected to earlier ones. */
+/**
+ * How many peers in this zone get a patch directly from this host. Further peers are redirected to peers that asked for
+ * the patch earlier.
+ */
 const FAN_OUT = 4
 /**
  * The minimum patch size for redirecting a peer to a relay. Sending a smaller patch directly costs less than the peer's
@@ -35,7 +38,10 @@ export function servePatches(context: PatchContext, cache: PatchCache, stopping:
     const stored = store.image(base)
     return cache.get(patchId(image.digest, base)) ?? (stored && maker.start(image, stored, scarce))
   }
-  /** Picks the peers that can relay a patch to `peer`. Only earlier readers qualify, so relays cannot form a cycle. */
+  /**
+   * Picks the peers that can relay a patch to `peer`. Only peers that asked for the patch before `peer` qualify, so
+   * relays cannot form a cycle.
+   */
   const relaysFor = (peer: NodeId, patch: CachedPatch): NodeId[] => {
     if (patch.readers.has(peer)) return []
     const alike = [...patch.readers].filter(reader => context.isNear(reader) === context.isNear(peer))
@@ -102,10 +108,13 @@ function createPatchMaker({ store, now, log }: PatchContext, cache: PatchCache) 
   }
 
   return {
-    /** Starts computing a patch. Returns undefined if this host is busy, lacks an image, or would gain too little. */
+    /**
+     * Starts computing a patch. Returns undefined if this host is busy or lacks either image, or if a patch would save
+     * too little.
+     */
     start(image: StoredImage, base: StoredImage, scarce: boolean): CachedPatch | undefined {
       if (now() - period.start >= WORK.periodMs) period = { start: now(), bytes: 0 }
-      // Queue this patch behind others only for a limited link. On other links, sending chunks is faster than waiting.
+      // Queue behind other patches only if bandwidth is scarce. Otherwise, sending chunks is faster than waiting.
       if (jobs.size >= (scarce ? MAX_JOBS : 1) || period.bytes >= WORK.bytes) return undefined
       if (image.manifest.name !== base.manifest.name || !isComplete(store, image) || !isComplete(store, base))
         return undefined

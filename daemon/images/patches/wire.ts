@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { check, decode, encode, FleetError, fields } from '../../../protocol/index.ts'
 import { MAX_ENCODED_WINDOW_BYTES, MAX_WINDOW_CHUNKS } from '../../../rollout/index.ts'
 
-/** The two RPCs: one agrees on a base image, and the other reads a piece of a window. */
+/** The patch RPCs: `open` negotiates a base image, and `read` fetches a piece of a patch window. */
 export const SERVICE = { open: 'patch', read: 'patch-read' } as const
 
 export const MAX_BASES = 4

@@ -10,10 +10,13 @@ import { createCopyOrders } from '../../../rollout/index.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 
-/** Signed orders for the replica count of each image. An order counts only while the policy allows its signers. */
+/**
+ * The signed orders that set each image's replica count. An order applies only while the policy authorizes its signers.
+ */
 export interface ReplicaOrders {
   /**
-   * Merges a verified order. Set `before` for an order loaded at startup, to skip the audit entry. Throws `corrupt`.
+   * Merges a verified order, or throws `corrupt` if it is malformed. Set `before` for an order loaded at startup, to
+   * skip the audit entry.
    */
   take(statement: Uint8Array, before: boolean): void
   get(image: Digest): Statement<CopiesOrder> | undefined

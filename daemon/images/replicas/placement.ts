@@ -19,7 +19,9 @@ const ASSIGNMENT_TTL_MS = 500
 export interface ReplicaStatus {
   /** The desired number of replicas. */
   readonly wanted: number
-  /** The assigned holders, and whether each has the complete image. Fewer than `wanted` in a small fleet. */
+  /**
+   * The assigned holders, and whether each has the complete image. A small fleet may have fewer holders than `wanted`.
+   */
   readonly holders: readonly { readonly node: NodeId; readonly whole: boolean }[]
 }
 
@@ -28,8 +30,8 @@ export interface ReplicaLookup {
   /** Members likely to have this image: its replica holders and the node that received the push. */
   holders(image: Digest): readonly NodeId[]
   /**
-   * Lists the images that this node must keep: those assigned or pushed to it, and those that it still has while too
-   * few of their assigned holders have a complete copy.
+   * Lists the images that this node must keep: images assigned or pushed to this node, and stored images that too few
+   * of their assigned holders have finished downloading.
    */
   kept(): readonly Digest[]
   /** Returns an image's replication status, or undefined if no replicas are wanted. */
@@ -56,11 +58,11 @@ export interface PlacementInit {
   readonly now: () => number
 }
 
-/** The live state of this node's store, which is more accurate than its last health report. */
+/** The live state of this node's image store, which is more accurate than the node's last health report. */
 export interface LocalReplicas {
   /** Whether all chunks of an image are stored here. */
   isWhole(image: Digest): boolean
-  /** Whether this node lacks space for its replicas, so that others must take them. */
+  /** Whether this node lacks space for its replicas, in which case they are assigned to other nodes. */
   isFull(): boolean
 }
 

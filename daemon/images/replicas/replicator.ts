@@ -8,7 +8,7 @@ import { createReplicaPlacement, type LocalReplicas, type PlacementInit, type Re
 
 /** Interval of the check for missing replicas. */
 const CHECK_INTERVAL_MS = 5_000
-/** How long an image is assumed to stay complete. It is rechecked because the scrubber may drop chunks. */
+/** How long an image is assumed to be complete before it is rechecked. The scrubber may drop chunks at any time. */
 const COMPLETE_TTL_MS = 3_600_000
 const MAX_CONCURRENT_FETCHES = 2
 /**
@@ -134,7 +134,7 @@ export function createReplicator(init: ReplicatorInit): Replicator {
     // The inventory also changes without a download, when membership or the orders change.
     if (!isDeepStrictEqual(reported, placement.inventory())) init.onChange()
     for (const image of completeAt.keys()) if (images.get(image) === undefined) completeAt.delete(image)
-    // After FULL_RETRY_MS, a full node tries again as if it had space.
+    // After FULL_RETRY_MS, a node that ran out of space retries the replicas that it would otherwise be assigned.
     const tried = fullUntil !== undefined && now() >= fullUntil ? placement.assignment(false) : holdersOf
     // Running out of space for one image does not cancel the downloads already admitted.
     const withRoom = fullUntil === undefined ? holdersOf : placement.assignment(false)

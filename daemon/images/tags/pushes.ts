@@ -98,7 +98,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   const writing = new Set<Promise<void>>()
   let summary: { readonly of: Authority | undefined; readonly digest: Digest } | undefined
 
-  /** A push is ignored once its node is revoked or no longer allowed to push. */
+  /** Whether the node that signed a push is still allowed to push and is not revoked. Other pushes are ignored. */
   const isAllowed = ({ body }: Statement<Push>): boolean => {
     const authority = trust.authority()
     if (authority === undefined || authority.revoked.has(body.node)) return false
@@ -116,7 +116,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
     writing.add(mine)
     return mine
   }
-  /** Merges a push. Returns undefined if it is not new, or else a promise that resolves when it is on disk. */
+  /** Merges a push. Returns a promise that resolves once the push is on disk, or undefined if the push is not new. */
   const take = (push: Statement<Push>): Promise<void> | undefined => {
     const { news, dropped } = register.take(push)
     if (!news) return undefined
@@ -146,7 +146,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   }
 
   for (const [, bytes] of await db.list(PREFIX)) {
-    // Skip the time check: the push passed it when it was stored, and the clock may have been set back since.
+    // Skip the timestamp check, which ran before the push was stored. The clock may have been set back since then.
     const push = verified(bytes, END_OF_TIME)
     if (push !== undefined) register.take(push)
   }

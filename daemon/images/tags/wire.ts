@@ -5,10 +5,15 @@ import { messageParser } from '../../cluster/incoming.ts'
 /** RPC service for anti-entropy of pushes. */
 export const SERVICE = 'pushes'
 
-/** The maximum number of statements per response, chosen so that they fit even at their maximum size. */
+/**
+ * The maximum number of statements per response. This many statements of the maximum size still fit in one response.
+ */
 export const MAX_STATEMENTS = 100
 
-/** `differ` asks for all the peer's push ids, unless their digest equals `summary`. `get` asks for statements by id. */
+/**
+ * A `differ` request asks for all of the peer's push ids, unless their digest equals `summary`. A `get` request asks
+ * for statements by id.
+ */
 export type PushSyncRequest =
   | { readonly type: 'differ'; readonly summary: Digest }
   | { readonly type: 'get'; readonly ids: readonly Digest[] }

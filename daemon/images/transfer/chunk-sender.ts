@@ -44,7 +44,7 @@ export interface ChunkSenderInit {
 /** Consecutive chunks of the image, read from the store together. */
 interface Run {
   readonly first: number
-  /** Views into `memory`. Undefined for a chunk that must be read separately. */
+  /** The chunks, as views into `memory`. An entry is undefined if that chunk must be read separately. */
   readonly chunks: readonly (Uint8Array | undefined)[]
   readonly memory: Buffer
 }
@@ -66,10 +66,13 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
   const waiting = new Set<number>()
   const policy = createCompressionPolicy(performance.now())
   let sending = false
-  /** Whether all of the previous run was cancelled while it was being read. */
+  /** Whether the peer cancelled every chunk of the previous run during the disk read. */
   let lastRunCancelled = false
 
-  /** Reads the next run of consecutive queued chunks after `current`. Undefined if there is none. Never rejects. */
+  /**
+   * Reads the next run of consecutive queued chunks after `current`, or returns undefined if there is none. The promise
+   * never rejects.
+   */
   const readNext = (current?: Run): Promise<Run> | undefined => {
     const refs: ChunkRef[] = []
     let first = 0

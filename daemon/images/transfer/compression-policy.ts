@@ -6,9 +6,9 @@ const RATE_TTL_MS = 30_000
 const SAMPLES_UNTIL_RETRY = 2
 
 /**
- * Decides whether to compress the chunks of one channel, by comparing its throughput (chunk bytes per elapsed time)
- * with and without compression. Kernel buffers cannot make a slow link look fast, because the peer requests more chunks
- * only as earlier ones arrive. Does no I/O.
+ * Decides whether to compress a channel's chunks by comparing throughput (chunk bytes per elapsed time) with and
+ * without compression. Kernel buffers do not inflate this measurement, because the peer requests more chunks only as
+ * earlier ones arrive. The policy does no I/O.
  */
 export interface CompressionPolicy {
   /** Whether to compress the next chunk, if it is compressible. */
@@ -33,10 +33,10 @@ export function createCompressionPolicy(start: number): CompressionPolicy {
     if (shouldCompress) {
       if (slice.packing > 0) compressionRate = slice.packed / slice.packing
       const held = plain !== undefined && now - plain.at < RATE_TTL_MS ? plain.rate : Number.POSITIVE_INFINITY
-      // If compression takes half of the time, it may be the bottleneck: try without it.
+      // If at least half of the time goes to compressing, that may be the bottleneck, so try sending uncompressed.
       const pays = slice.packing < time / 2 || rate > held
-      // Retry without compression if the link was fast recently. A brief disk stall at the receiver looks like a slow
-      // link, and the cost of decompressing would then keep it looking slow.
+      // Retry without compression if the link was fast recently. A brief disk stall at the receiver makes the link look
+      // slow and turns compression on. The cost of decompressing could then keep the throughput low indefinitely.
       const mayHaveRecovered = ++compressedSamples >= SAMPLES_UNTIL_RETRY && now - fastAt < RATE_TTL_MS
       shouldCompress = pays && !mayHaveRecovered
     } else {

@@ -4,8 +4,8 @@ import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
 import pLimit from 'p-limit'
 
 /**
- * Compression on the wire. Among the codecs in Node.js 20, Brotli (RFC 7932) gives the smallest output while keeping up
- * with a slow link.
+ * The codec for chunks on the wire. Of the Node.js 20 codecs that are fast enough to saturate a slow link, Brotli (RFC
+ * 7932) gives the smallest output.
  */
 export type Compression = 'br'
 export const COMPRESSIONS: readonly Compression[] = ['br']
@@ -17,7 +17,10 @@ const QUALITY = 5
  * stream's first four bits encode it (RFC 7932, 9.1).
  */
 const WINDOW = { bits: 18, code: 0b0011 } as const
-/** A chunk that does not shrink below this share is sent uncompressed: decompressing would cost more than it saves. */
+/**
+ * A chunk is sent compressed only if it shrinks below this fraction of its size. A smaller saving is not worth the cost
+ * of decompressing.
+ */
 const MAX_COMPRESSED_RATIO = 0.95
 /** The number of bytes sampled to estimate whether a chunk is compressible. */
 const SAMPLE_BYTES = 1024
@@ -28,8 +31,8 @@ const SAMPLE_BYTES = 1024
 const INCOMPRESSIBLE_BITS = 7.8
 
 /**
- * Brotli shares libuv's four threads with file I/O, and the CPU with the thread that answers probes. Compression and
- * decompression therefore each get half of the cores, two at most.
+ * Brotli competes with file I/O for libuv's four threads, and takes CPU time from the thread that answers probes.
+ * Compression and decompression are therefore each limited to half of the cores, and to two threads.
  */
 const concurrency = Math.max(1, Math.min(2, availableParallelism() >> 1))
 const compressors = pLimit(concurrency)
@@ -48,7 +51,7 @@ export function looksCompressible(bytes: Uint8Array): boolean {
   return equalPairs > (sampled * (sampled - 1)) / 2 / 2 ** INCOMPRESSIBLE_BITS
 }
 
-/** Compresses a chunk, after waiting for a free thread. Undefined if that saves too little. */
+/** Waits for a free thread and compresses a chunk. Returns undefined if compression saves too little. */
 export function compress(bytes: Uint8Array): Promise<Uint8Array | undefined> {
   return compressors(async () => {
     const params = {

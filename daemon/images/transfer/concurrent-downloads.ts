@@ -8,13 +8,13 @@ export interface RunningDownload {
   isAsked(index: number): boolean
   /** Called when any download has stored a chunk. */
   arrived(chunk: Digest): void
-  /** Called when data is arriving for a download that has requested one of the chunks in `lacking`. */
+  /** Called when data arrives for this download, or for another download that has requested a chunk in `lacking`. */
   readonly partCame: (() => void) | undefined
 }
 
 /**
- * Keeps a node's downloads from requesting the same chunk, even for different images. Only a pending request reserves a
- * chunk, so a download is never stuck behind a larger download or behind one that has no provider.
+ * Prevents a node's downloads from requesting the same chunk twice, even for different images. A chunk is reserved only
+ * while its request is in flight, so a download is never blocked by another that is larger or has no provider.
  */
 export class ConcurrentDownloads {
   private readonly running = new Set<RunningDownload>()

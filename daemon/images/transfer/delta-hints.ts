@@ -10,7 +10,7 @@ import {
 import { decompress } from './compression.ts'
 import type { SwarmMessage } from './wire.ts'
 
-/** A download stops sending delta hints once they have cost this many bytes more than their patches have saved. */
+/** A download stops sending delta hints once the bytes spent on hints exceed the bytes saved by this amount. */
 const TRIAL_BYTES = 64 * 1024
 
 /**
@@ -20,7 +20,10 @@ const TRIAL_BYTES = 64 * 1024
 export interface DeltaHints {
   /** Whether the store holds another image that could serve as a base. */
   isWorthTrying(): boolean
-  /** The hint to send before requesting a chunk. Undefined if nothing resembles it, or hints are not paying off. */
+  /**
+   * Returns the hint to send before requesting a chunk. Returns undefined if no local data resembles the chunk, or if
+   * hints are costing more than they save.
+   */
   like(index: number): Promise<Extract<SwarmMessage, { type: 'like' }> | undefined>
   /** Applies a patch. Undefined if the result has the wrong length. The caller must verify the digest. */
   patched(message: Extract<SwarmMessage, { type: 'patch' }>): Promise<Uint8Array | undefined>

@@ -16,7 +16,7 @@ export interface DownloadInit
   readonly wanted?: (index: number) => boolean
   /** Whether the image is being read sequentially during the download, so chunks should be fetched in order. */
   readonly isFollowed?: boolean
-  /** Called when a chunk is verified and on disk. `holds` tells whether a peer is known to have it already. */
+  /** Called when a chunk is verified and on disk. `holds` tests whether a peer is known to have the chunk already. */
   stored(index: number, holds: (peer: NodeId) => boolean): void
   progressed(progress: { done: number; total: number; peers: number }): void
 }
@@ -187,8 +187,8 @@ function lackingChunks(index: readonly ChunkRef[], have: (at: number) => boolean
 }
 
 /**
- * Creates a timer that is cheap to postpone, because nearly every swarm step postpones it. The underlying timeout is
- * not reset: it fires at the old time and is then set again for the remainder.
+ * Creates a timer that is cheap to postpone, which nearly every swarm step does. Postponing leaves the underlying
+ * timeout alone. When the timeout fires early, it is set again for the remaining time.
  */
 function createLazyTimer(now: () => Millis, wake: () => void): WakeTimer {
   let timer: NodeJS.Timeout | undefined

@@ -2,8 +2,8 @@ import type { Channel } from '../../network/index.ts'
 import { encodeMessage, MAX_INDEXES } from './wire.ts'
 
 /**
- * HAVE messages are batched, and sent to all peers on this interval. With ten peers, one message per chunk would cost
- * more than the chunks do.
+ * The interval at which batched HAVE messages are sent to all peers. Announcing each chunk separately to ten peers
+ * would cost more than transferring the chunks.
  */
 const HAVE_INTERVAL_MS = 100
 /**
@@ -14,7 +14,7 @@ const KEEPALIVE_INTERVAL_MS = 1_000
 
 /** Batches HAVE messages (`has` on the wire) for one peer that downloads from this node. */
 export interface HaveSender {
-  /** Announces a new chunk. Set `isHeld` if the peer already has it. Closes the channel if sending fails. */
+  /** Announces a new chunk. Set `isHeld` if the peer already has the chunk. Closes the channel if sending fails. */
   announce(index: number, isHeld: boolean): void
   close(): void
 }
@@ -25,7 +25,10 @@ export function createHaveSender(channel: Pick<Channel, 'send' | 'close'>): Have
   /** The interval that the timer was set for; 0 while flushing. */
   let within = Number.POSITIVE_INFINITY
 
-  /** Sends one message at a time, so that if the peer stops reading, only chunk indexes pile up here, not frames. */
+  /**
+   * Sends the pending announcements, one message at a time. If the peer stops reading, the backlog is then kept as
+   * chunk indexes instead of encoded frames.
+   */
   const flush = async (): Promise<void> => {
     within = 0
     while (pending.length > 0)

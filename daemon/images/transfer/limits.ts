@@ -23,8 +23,8 @@ export interface Throttles {
 /** Database key of the budget spent so far. */
 const KEY = 'zone-budget'
 /**
- * The share of the budget that is recorded on disk as spent before it is used. After a crash, the node may forfeit this
- * much of its budget, but never exceeds the budget.
+ * The fraction of the byte budget that is recorded on disk as spent in advance. After a crash, the node may forfeit
+ * this much of its budget, but never exceeds the budget.
  */
 const WRITE_AHEAD_SHARE = 1 / 64
 

@@ -11,8 +11,8 @@ const POLL_INTERVAL_MS = 500
  */
 const MAX_WAIT_MS = 30_000
 /**
- * The maximum probability of dialling a provider on each poll. It stays low even if there are many providers, because a
- * link that is about to come up may make dialling unnecessary.
+ * The maximum probability of dialling a provider on each poll. The cap is low even with many providers, because a link
+ * that is about to come up may make dialling unnecessary.
  */
 const MAX_DIAL_CHANCE = 0.25
 
@@ -49,7 +49,7 @@ export async function untilNeighbourHas(
     const known = providers(image)
     const likely = (DIALS_PER_SECOND * (POLL_INTERVAL_MS / 1_000) * known.length) / groupSize()
     const mayDial = random.float() < Math.min(MAX_DIAL_CHANCE, likely)
-    // With no provider, return so that the caller can report it and retry.
+    // If no provider is known, return so that the caller can report the problem and retry.
     if (known.length === 0 || mayDial || known.some(peer => links.has(peer))) return
     await pause(POLL_INTERVAL_MS, signal)
   }

@@ -17,8 +17,8 @@ export function wireSize(bytes: number): number {
 }
 
 /**
- * The largest payload that fits in `wire` bytes. For sizes up to 128 KiB, the result is too low by at most the size of
- * one TLS record header.
+ * Returns the largest payload size that fits in `wire` bytes. For sizes up to 128 KiB, the result may be an
+ * underestimate, by at most one TLS record header.
  */
 export function payloadOf(wire: number): number {
   const packets = Math.ceil(wire / (PACKET.head + PACKET.payload))

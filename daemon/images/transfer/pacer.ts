@@ -16,8 +16,8 @@ export interface Pacer {
 /** The pacing state of one sender. */
 export interface PacerLane {
   /**
-   * Waits for credit and returns the bytes granted: 0 if credit is no longer needed or nothing is wanted. Rejects with
-   * the signal's reason when aborted.
+   * Waits for credit and returns the number of bytes granted, which is 0 if pacing is no longer needed or `wanted()` is
+   * 0. Rejects with the signal's reason when aborted.
    */
   take(wanted: () => number, signal: AbortSignal): Promise<number>
   /** Reports credited bytes that have arrived. */

@@ -5,8 +5,9 @@ import type { Throttle } from './throttle.ts'
 import { decodeMessage, encodeMessage, type SwarmMessage } from './wire.ts'
 
 /*
- * Splits chunks into parts under a rate limit: a chunk has up to 256 KiB, more than a slow link carries in a second.
- * Each part waits for the sender's own limits and for credit from the receiver, as in HTTP/2 (RFC 9113, 5.2).
+ * Splits chunks into parts when a rate limit applies, because a chunk of up to 256 KiB can take over a second on a slow
+ * link. A part is sent once the sender's rate limits allow it and the receiver has granted credit, as in HTTP/2 flow
+ * control (RFC 9113, 5.2).
  */
 
 /** The maximum size of one part. */
@@ -76,7 +77,10 @@ export interface PartReader {
 }
 
 export function createPartReader(): PartReader {
-  /** One buffer for all parts. With a list, a peer could exhaust memory by sending one-byte parts. */
+  /**
+   * All parts are copied into this buffer. If they were kept in a list, a peer could exhaust memory by sending one-byte
+   * parts.
+   */
   let held = Buffer.alloc(0)
   let bytes = 0
   return {
@@ -125,7 +129,7 @@ export function createCreditGranter(init: {
   const lane = pacer.lane()
   const closing = new AbortController()
   const signal = AbortSignal.any([init.signal, closing.signal])
-  /** Unused credit. Undefined while the sender is unlimited. */
+  /** The credit that the sender has not used yet. Undefined while the sender needs no credit. */
   let unused: number | undefined
   let giving = false
 
@@ -173,7 +177,7 @@ export function createCreditGranter(init: {
         await give()
       }
     } catch {
-      // Ignore the error: the channel has closed, and the code that reads from it reports that.
+      // The channel has closed. Ignore the error here, because the channel's reader reports it.
     } finally {
       giving = false
     }

@@ -16,8 +16,8 @@ const OVERLOAD_TIMEOUTS = 3
 const MAX_OVERLOAD_PAUSE_MS = 60_000
 
 /**
- * Returns how long to pause all dialling after `timeouts` consecutive timeouts. An abandoned handshake costs both ends
- * as much as a successful one, so dialling the next provider at once would prolong the overload.
+ * Returns how long to pause all dialling after `timeouts` consecutive timeouts, which suggest overload. An abandoned
+ * handshake costs both ends as much as a successful one, so dialling again at once would prolong the overload.
  */
 export const overloadPauseMs = (timeouts: number): number =>
   timeouts < OVERLOAD_TIMEOUTS
@@ -33,7 +33,9 @@ export const isSlowFailure = (tookMs: number): boolean => tookMs > 0.9 * CONNECT
 /** Backoff and connect timeouts for the providers of one image. */
 export interface PeerBackoff {
   isBackedOff(peer: NodeId, now: Millis): boolean
-  /** Whether the last attempt to connect to the peer timed out, or it was disconnected to make room for another. */
+  /**
+   * Whether the last connection attempt to the peer timed out, or the peer was disconnected to make room for another.
+   */
   wasLate(peer: NodeId): boolean
   /** The connect timeout for a peer, in milliseconds. */
   connectTimeout(peer: NodeId): number
@@ -45,9 +47,9 @@ export interface PeerBackoff {
    * cross-zone byte budget, and frequent reconnects would add traffic to the link that the budget protects.
    */
   stalled(peer: NodeId, now: Millis): void
-  /** The peer lacks the image or is unreachable. Either may change soon, so the backoff is short. */
+  /** Records that the peer lacks the image or is unreachable. Both can be temporary, so the backoff is short. */
   unavailable(peer: NodeId, now: Millis): void
-  /** The peer delivered a valid chunk, which resets its backoff. */
+  /** Records that the peer delivered a valid chunk, and resets the peer's backoff. */
   delivered(peer: NodeId): void
 }
 

@@ -11,7 +11,8 @@ export const MAX_PEERS = 20
  */
 const BYTES_PER_PEER = 1024 * 1024
 /**
- * The maximum number of concurrent handshakes on a possibly slow link. Each takes a few kilobytes and delays probes.
+ * The maximum number of concurrent handshakes on a link that may be slow. Each handshake transfers a few kilobytes,
+ * which delays probes.
  */
 const SLOW_LINK_DIALS = 2
 /**
@@ -19,11 +20,14 @@ const SLOW_LINK_DIALS = 2
  * have too few peers to upload to or download from.
  */
 const TARGET_PEERS = 8
-/** The minimum number of peers that a node chooses itself. Peers that connected to it may have no chunks to offer. */
+/**
+ * The minimum number of peers that a node picks itself. It cannot rely on inbound peers, which may have no chunks to
+ * offer.
+ */
 const MIN_OWN_PICKS = 3
 /**
- * The delay between picking one peer and the next at the start of a download. Without it, every node would pick the
- * same few peers that happened to start first.
+ * The delay between picking one peer and the next at the start of a download. If nodes picked all their peers at once,
+ * they would all pick the few that happened to start first.
  */
 export const PICK_INTERVAL_MS = 150
 /**
@@ -42,8 +46,8 @@ const STUCK_AFTER_POLLS = 6
  */
 const peersWorthDialling = (idlePolls: number): number => 1 + Math.floor(Math.sqrt(Math.max(0, idlePolls) / 4))
 /**
- * If a neighbour is a seed, dialling is delayed by this many polls for each of this node's links. The image is then
- * already spreading over existing links, so any neighbour may soon have it.
+ * If a neighbour is a seed, dialling is delayed by this many polls times the number of this node's links. In that case
+ * the image is already spreading over existing links, so other neighbours may soon have it too.
  */
 const IDLE_POLLS_PER_LINK = 3
 

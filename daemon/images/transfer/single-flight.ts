@@ -1,6 +1,8 @@
 import { FleetError } from '../../../protocol/index.ts'
 
-/** Runs a task once for all concurrent callers, for as long as any of them waits for it. */
+/**
+ * Runs a task once on behalf of all concurrent callers. The task keeps running while at least one caller is waiting.
+ */
 export interface SingleFlight<Result, Progress> {
   /**
    * Joins or starts the task with key `what`. Rejects with `timeout` when the caller's signal is aborted. The task is

@@ -42,7 +42,7 @@ interface PoolOwner {
   rescan(): void
 }
 
-/** The channels of one download: finds providers, connects to them, and replaces those that are lost or idle. */
+/** Manages one download's channels: finds providers, connects to them, and replaces lost or idle channels. */
 export interface SourcePool {
   readonly sources: ReadonlyMap<NodeId, PeerSource>
   start(): void

@@ -112,7 +112,10 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
       if (message.type === 'cancel') for (const at of message.indexes) told.delete(at)
     }
 
-    /** Requests the chunk again without a hint. The peer may not be at fault, since the base data may be gone. */
+    /**
+     * Requests a chunk again without a hint, after its patch failed. The peer is not necessarily at fault, since the
+     * local data that the patch refers to may have been deleted.
+     */
     const onBadPatch = (at: number): void => {
       const times = (badPatches.get(peer) ?? 0) + 1
       badPatches.set(peer, times)

@@ -11,7 +11,7 @@ import { payloadOf, wireSize } from './overhead.ts'
 /** Interval at which bandwidth is shared out among waiting transfers. */
 const TICK_MS = 25
 
-/** The limits of one direction. */
+/** The limits for one direction of traffic: upload or download. */
 export interface ThrottleLimits extends RateLimits {
   /** The budget for cross-zone traffic, in both directions together. */
   readonly budget: ByteBudget | undefined
@@ -33,8 +33,8 @@ export interface Throttle {
   /** Whether any limit applies to traffic with this peer. */
   limits(peer: NodeId): boolean
   /**
-   * Waits until some of `bytes` may pass, counting network overhead, and returns how many. Rejects with the signal's
-   * reason when aborted.
+   * Waits until the limits allow some or all of `bytes`, including network overhead, and returns the number of bytes
+   * allowed. Rejects with the signal's reason when aborted.
    */
   take(peer: NodeId, bytes: number, signal: AbortSignal): Promise<number>
   /** Credits the budget for bytes that were granted but will never be transferred. */
@@ -50,7 +50,10 @@ interface Waiting {
 
 export function createThrottle(init: ThrottleInit): Throttle {
   const limiter: RateLimiter = createRateLimiter()
-  /** The transfers waiting for bandwidth, in arrival order. A served transfer that wants more goes to the back. */
+  /**
+   * The transfers waiting for bandwidth, in arrival order. A transfer that needs more after its turn rejoins at the
+   * back.
+   */
   const waiting = new Set<Waiting>()
   let timer: NodeJS.Timeout | undefined
 
@@ -104,7 +107,8 @@ export function createThrottle(init: ThrottleInit): Throttle {
         }
         signal.addEventListener('abort', aborted, { once: true })
         waiting.add(mine)
-        // Serve at once if no other transfer waits. Otherwise small requests would be limited to one per tick.
+        // Serve at once if no other transfer is waiting. Always waiting for the timer would allow only one small
+        // request per tick.
         if (timer === undefined) share()
         if (waiting.size > 0) timer ??= setInterval(share, TICK_MS)
       })

@@ -26,7 +26,8 @@ export interface PeerUpload {
 }
 
 /**
- * Serves one channel until it closes. Sends one batch of chunks at a time, so back-pressure shares the uplink fairly.
+ * Serves one channel until it closes. Each channel sends one batch of chunks at a time, so that back-pressure divides
+ * the uplink fairly among the channels.
  */
 export async function serve(
   channel: Channel,

@@ -21,25 +21,33 @@ export type SwarmMessage =
    * Starts a download. `accepts` lists optional encodings; by default, chunks are sent singly, whole and uncompressed.
    */
   | { readonly type: 'open'; readonly image: Digest; readonly accepts: readonly Accepted[] }
-  /** The chunks that the sender has, or empty for an unknown image. `patches` is true if it accepts `like` hints. */
+  /**
+   * A bitmap of the sender's chunks, which is empty for an unknown image. `patches` is true if the sender accepts delta
+   * hints (`like` messages).
+   */
   | { readonly type: 'bitmap'; readonly has: Uint8Array; readonly patches: boolean }
   | { readonly type: 'has'; readonly indexes: readonly number[] }
-  /** Requests chunks. `firstCopy` asks only for chunks not yet sent to any other peer; older senders ignore it. */
+  /**
+   * Requests chunks. `firstCopy` asks only for chunks not yet sent to any other peer. Older senders ignore that flag.
+   */
   | { readonly type: 'request'; readonly indexes: readonly number[]; readonly firstCopy?: boolean }
   /** Declines a `firstCopy` request for these chunks, because they were already sent to other peers. */
   | { readonly type: 'given'; readonly indexes: readonly number[] }
   | { readonly type: 'cancel'; readonly indexes: readonly number[] }
   /**
    * One chunk or, if the peer accepts `runs`, several consecutive chunks, whose lengths are in the image's index.
-   * `checksums` optionally holds the CRC-32 of each (4 bytes, big-endian), so that the receiver need not compute them.
-   * They are not a substitute for verifying the digests.
+   * `checksums` optionally holds each chunk's CRC-32 (4 bytes, big-endian), to save the receiver from computing it. The
+   * receiver must still verify the digests.
    */
   | { readonly type: 'chunk'; readonly index: number; readonly bytes: Uint8Array; readonly checksums?: Uint8Array }
   /** A compressed chunk. Sent only if the peer accepts this compression. */
   | { readonly type: 'packed'; readonly index: number; readonly packing: Compression; readonly bytes: Uint8Array }
   /** A delta hint, sent before a request: salted hashes of pieces of local data that resembles the chunk. */
   | { readonly type: 'like'; readonly index: number; readonly salt: Uint8Array; readonly names: Uint8Array }
-  /** A chunk as a delta against its hint. `length` is the patch's uncompressed size, or 0 if it is not compressed. */
+  /**
+   * A chunk encoded as a delta against the data that a hint described. `length` is the patch's uncompressed size, or 0
+   * if the patch is not compressed.
+   */
   | { readonly type: 'patch'; readonly index: number; readonly length: number; readonly bytes: Uint8Array }
   | { readonly type: 'refused'; readonly index: number }
   /** A fragment of an encoded message; `last` marks the final one. Sent only if the peer accepts parts. */
@@ -56,7 +64,7 @@ export const MAX_RUN_BYTES = 512 * 1024
 /** The encodings that this version accepts. */
 export const ACCEPTS: readonly Accepted[] = [...COMPRESSIONS, 'parts', 'runs']
 
-/** Size limit for the hashes in one hint: enough for twice the largest chunk. */
+/** The size limit for the hashes in one hint. It allows a hint to describe twice as much data as the largest chunk. */
 export const MAX_HINT_BYTES = ((2 * CHUNK.max) / PIECE.min + 2) * PIECE_NAME_BYTES
 
 /** The maximum number of outstanding delta hints per channel. */

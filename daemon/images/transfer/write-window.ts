@@ -1,9 +1,12 @@
 /** The limit on bytes waiting for the disk. It fits three batches: one syncing, one writing and one filling. */
 const WINDOW_BYTES = 12 * 1024 * 1024
-/** The minimum size that a chunk counts for in the window, to cover its bookkeeping overhead. */
+/** Each chunk takes up at least this many bytes of the window, to account for bookkeeping overhead. */
 const MIN_CHARGE_BYTES = 64 * 1024
 
-/** Bounds the bytes waiting for the disk, across all downloads. While it is full, reading from peers pauses. */
+/**
+ * Limits the number of bytes waiting to be written to disk, across all downloads. Reading from peers pauses while the
+ * window is full.
+ */
 export interface WriteWindow {
   /** Counts `bytes` against the window until the promise settles. */
   enter(bytes: number, until: Promise<void>): void

@@ -1,5 +1,5 @@
-// A fleetd 0.2 voter abstains without an error code, so the reason is recognized by these phrases in its message.
-// fleetd 0.2 looks for the same phrases in the errors of other voters.
+// A fleetd 0.2 voter sends no error code when it abstains, so these phrases in the error message identify the reason.
+// fleetd 0.2 itself looks for the same phrases in other voters' errors.
 const LOST_STATE = /it has lost its ledger state|its ledger state is older/
 const DISPUTED_RECOVERY = /it disputes the last recovery/
 

@@ -26,8 +26,8 @@ export function hostsTooOld(value: LedgerValue, members: readonly Member[]): str
 }
 
 /**
- * Whether a permit may be for a whole-host update. Such a permit cannot be converted, because the old format does not
- * record which apps it takes down.
+ * Whether any permit might be for a whole-host update. Such a permit cannot be converted to the per-app format, because
+ * the old format does not record which apps the update takes down.
  */
 export const mayBeReplacingSystem = (
   { permits }: LedgerValue,
@@ -37,11 +37,14 @@ export const mayBeReplacingSystem = (
     .filter(({ kind }) => kind === 'replace' || kind === 'revert')
     .some(({ node }) => members.find(({ id }) => id === node)?.layers.some(({ wholeHost }) => wholeHost) ?? true)
 
-/** Whether a plan may convert the ledger's format. An upgrade of fleetd never does, so that it can be rolled back. */
+/**
+ * Whether a plan may convert the ledger to the per-app format. A plan that upgrades fleetd must not, so that the
+ * upgrade can be rolled back.
+ */
 export const mayConvert = (value: LedgerValue, layer: string, members: readonly Member[]): boolean =>
   layer !== AGENT_LAYER && hostsTooOld(value, members).length === 0 && !mayBeReplacingSystem(value, members)
 
-/** Throws unless the ledger has the per-app format, or can get it with the next plan. */
+/** Throws unless the ledger is in the per-app format, or the next plan can convert it to that format. */
 export function assertPerApp(feature: string, value: LedgerValue, members: readonly Member[]): void {
   if (isPerApp(value)) return
   const old = hostsTooOld(value, members)

@@ -21,10 +21,10 @@ export async function proxyAccept(
   const { group, change, value, ballot } = request
   if (change?.action.type === 'batch')
     return { type: 'illegal', reason: 'only voters may propose a batch of ledger changes' }
-  // Keep the proposer's timestamp if it is plausible, because the proposer expects a value computed from it.
+  // Keep the proposer's timestamp if plausible, because the proposer computed its expected value with that timestamp.
   const action = change === null ? null : withVoterTime(change.action, now(), LIMITS.clockSkew)
   const outcome = await proposeFor(from, { group, action }, signal)
   if (outcome.type === 'no-quorum') return { type: 'illegal', reason: outcome.reason }
-  // After a rejection the proposer reads again, and finds whether its action has taken effect.
+  // A rejection makes the proposer read the ledger again, which shows whether its action took effect.
   return agreesWith(outcome.value, value) ? { type: 'accepted' } : { type: 'rejected', promised: ballot }
 }

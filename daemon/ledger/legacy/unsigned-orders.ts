@@ -3,7 +3,7 @@ import type { NodeContext } from '../../cluster/node-context.ts'
 
 /**
  * Whether a node may forward an operator's order without the signature, as fleetd 0.1 does. A newer node could falsely
- * report an old version, so this also checks its certificate, which cannot change after it joins.
+ * report an old version, so this also checks the node's certificate, which is fixed when the node joins.
  */
 export function mayOmitSignature(
   { trust, directory }: Pick<NodeContext, 'trust' | 'directory'>,

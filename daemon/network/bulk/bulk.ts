@@ -22,7 +22,10 @@ const MAX_OFFERS = 32
 const MAX_OPEN = 64
 /** The total time allowed for trying all of a peer's addresses. After that, the channel falls back to libp2p. */
 const CONNECT_TIMEOUT_MS = 2_000
-/** On a slow link, the connect timeout is this many round-trip times: TCP and TLS need two, plus queueing. */
+/**
+ * The connect timeout on a slow link, in round-trip times. The TCP and TLS handshakes take two, and the rest allows for
+ * queueing.
+ */
 const ROUND_TRIPS_ALLOWED = 4
 /** The maximum number of addresses to try. */
 const MAX_TRIED = 3
@@ -31,7 +34,7 @@ const RETRY_AFTER_MS = 60_000
 
 /**
  * Bulk channels over separate TLS connections, which Node.js encrypts natively at about twenty times the speed of
- * libp2p's Noise and yamux. Each is negotiated over an admitted session and ends with it.
+ * libp2p's Noise and yamux. Each connection is negotiated over an admitted session, and closes when that session ends.
  */
 export interface Bulk {
   /** Accepts a socket that has started a TLS handshake. */

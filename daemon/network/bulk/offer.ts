@@ -11,7 +11,7 @@ const SECRET = 32
 
 /** A single-use pre-shared key for one peer, sent over an admitted connection. */
 export interface BulkOffer {
-  /** The identity of the pre-shared key: hex. */
+  /** The identity of the pre-shared key, in hex. */
   readonly name: string
   readonly secret: Uint8Array
   /** Where the offering node can be reached. */

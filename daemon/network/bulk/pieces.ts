@@ -3,14 +3,15 @@ import type { OnReadOpts, Socket } from 'node:net'
 /** A socket's incoming bytes, delivered by callback. */
 export interface Pieces {
   /**
-   * Starts delivery; call it once. `take` must not retain its argument, and returns false to pause until `resume`.
-   * `heard` is called at least once in each event loop turn that receives data.
+   * Starts passing received data to `take`, and must be called only once. `take` must not retain its argument, and can
+   * return false to pause reading until `resume`. `heard` is called at least once in each event loop turn that receives
+   * data.
    */
   to(take: (piece: Uint8Array) => boolean, heard: () => void): void
   resume(): void
 }
 
-/** The read buffer size. Node.js delivers at most one TLS record at a time. */
+/** The read buffer size. It fits one TLS record, which is the most that Node.js delivers at a time. */
 const PIECE = 16 * 1024
 
 /** Reads an existing socket through its stream interface. */
@@ -32,7 +33,10 @@ export function piecesOf(socket: Socket): Pieces {
  */
 const SLOW_BYTES_PER_MS = 1_300
 const READ_INTERVAL_MS = 50
-/** The shortest window for measuring the rate: even a fast connection delivers little in one event loop turn. */
+/**
+ * The minimum period over which the receive rate is measured. A single event loop turn is too short: even a fast
+ * connection delivers little data in one.
+ */
 const RATE_WINDOW_MS = 20
 /** Reads are batched only after this much data has arrived, so that short initial exchanges are not delayed. */
 const WARM_UP_BYTES = 512 * 1024

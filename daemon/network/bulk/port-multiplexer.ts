@@ -10,7 +10,7 @@ const TLS_HANDSHAKE = 0x16
 /** Time allowed for a new connection to send its first byte. */
 const FIRST_BYTE_TIMEOUT_MS = 5_000
 
-/** A private field of libp2p's TCP listener. Every two-node test fails if it disappears. */
+/** A private field of libp2p's TCP listener. If a libp2p upgrade removes the field, every two-node test will fail. */
 interface ListenerInternals {
   readonly server: Server
 }
@@ -32,7 +32,7 @@ export function sharedPort(transport: Transport, onTls: (socket: Socket) => void
       if (silent.size > LIMITS.arriving) silent.values().next().value!.destroy()
       byFirstByte(socket, byte => {
         silent.delete(socket)
-        // A closing libp2p listener throws on a new socket, and nothing here would catch it.
+        // A libp2p listener that is closing throws if given a new socket, and nothing here would catch the error.
         if (byte === undefined || !server.listening) socket.destroy()
         else if (byte === TLS_HANDSHAKE) onTls(socket)
         else for (const take of toLibp2p) take(socket)

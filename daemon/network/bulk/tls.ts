@@ -48,8 +48,8 @@ export interface TlsEndpoint {
 }
 
 /**
- * A TLS server that does not listen; pass it sockets with `emit('connection', socket)`. `secretOf` looks up the
- * client's key identity, and the handshake fails if it is unknown.
+ * Creates a TLS server that does not listen on a port. Pass sockets to it with `emit('connection', socket)`. `secretOf`
+ * looks up a key by the identity that the client sends. An unknown identity fails the handshake.
  */
 export function bulkServer(
   secretOf: (socket: TLSSocket, name: string) => Uint8Array | undefined,
@@ -85,7 +85,8 @@ export async function bulkConnect(
     port,
     onread,
     pskCallback: () => ({ psk: offer.secret, identity: offer.name }),
-    // A server that presents a certificate, even a trusted one, has not proved that it knows the key.
+    // Reject any certificate, even a trusted one. A server that presents one has not proved that it knows the
+    // pre-shared key.
     checkServerIdentity: (_host, certificate) =>
       certificate?.raw === undefined
         ? undefined

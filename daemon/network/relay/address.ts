@@ -2,7 +2,7 @@ import type { Connection } from '@libp2p/interface'
 import { type Address, type NodeId, parseNodeId } from '../../../protocol/index.ts'
 import { parseAddress } from '../address.ts'
 
-/** The address of a member that cannot be dialled directly: a relay that it stays connected to. */
+/** The address of a member that cannot be dialled directly. It names a relay to which the member stays connected. */
 export interface RelayedAddress {
   readonly relay: NodeId
   /** Where the relay itself is dialled. */

@@ -16,8 +16,8 @@ export interface RelayContext {
 }
 
 /**
- * Builds restricted libp2p components for the relay library. It sees only direct connections to admitted peers, and
- * cannot dial, store peers or run identify.
+ * Builds restricted libp2p components for the relay library. The library then sees only direct connections to admitted
+ * peers, and cannot dial, store peers or run the identify protocol.
  */
 export function componentsFor(
   { node: { components }, sessions, direct }: RelayContext,

@@ -4,10 +4,16 @@ import { onStreamEnd } from '../muxer.ts'
 import { componentsFor, type RelayContext } from './components.ts'
 import type { RelaySlots } from './slots.ts'
 
-/** The hop protocol of circuit relay v2, repeated here so that registering it does not load the library. */
+/**
+ * The id of circuit relay v2's hop protocol. It is copied here so that a handler can be registered without loading the
+ * relay library.
+ */
 export const HOP_PROTOCOL = '/libp2p/circuit/relay/0.2.0/hop'
 
-/** The limits on concurrent relayed connections, in total and per peer. Each can buffer 1 MiB in each direction. */
+/**
+ * The limits on concurrent relayed connections, in total and per peer. Each connection can buffer 1 MiB in each
+ * direction.
+ */
 const MAX_RELAYED = 128
 const MAX_RELAYED_PER_PEER = 32
 /** How long a stream may stay open after the peer has closed its side. */

@@ -29,7 +29,8 @@ export interface Reachability {
 
 export interface ReachabilityInit {
   /**
-   * Returns the peers to ask: those that we dialled. A peer that dialled us has already proved that it can reach us.
+   * Returns the peers that this node dialled, which are the ones to ask for a dial-back. A peer that connected inbound
+   * has already proved that it can reach this node.
    */
   readonly peers: () => readonly NodeId[]
   /** Asks a peer to dial us back. Rejects if it does not answer. */

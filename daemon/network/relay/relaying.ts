@@ -17,11 +17,11 @@ const TEND_INTERVAL_SECONDS = 3
 
 export interface RelayingInit extends RelayContext {
   readonly self: NodeId
-  /** Peers with a link, and the session that carries it. */
+  /** Returns the session of each peer that has a link. */
   readonly linked: () => Iterable<Session>
   /** The addresses in a member's record. */
   readonly addressesOf: (peer: NodeId) => readonly Address[]
-  /** Opens a link to a peer. The membership overlay closes it later, unless a relay reservation uses it. */
+  /** Opens a link to a peer. The membership overlay later closes the link, unless a relay reservation is using it. */
   readonly connect: (peer: NodeId, addresses: readonly Address[]) => Promise<unknown>
   readonly request: (peer: NodeId, service: string, body: Uint8Array, signal: AbortSignal) => Promise<Uint8Array>
   readonly serve: (service: string, handler: RequestHandler) => void
@@ -33,7 +33,7 @@ export interface RelayingInit extends RelayContext {
 }
 
 export interface Relaying {
-  /** This node's relayed addresses. Empty while it can be dialled directly. */
+  /** Returns this node's relayed addresses, or an empty list while the node can be dialled directly. */
   addresses(): readonly Address[]
   /** Dials a node through a relay to which this node is already connected. */
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>

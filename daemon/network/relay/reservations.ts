@@ -11,8 +11,9 @@ const RELAYS = 3
 const RETRY_MS = 2_000
 const MAX_RETRY_MS = 10 * 60_000
 /**
- * The interval between renewals. Relays on fleetd 0.1 and 0.2 drop a reservation one TTL after its first renewal, even
- * if it is renewed again. The extra second makes a renewal arrive just after that drop and restore the reservation.
+ * The interval between renewals. Relays on fleetd 0.1 and 0.2 drop a reservation one TTL after its first renewal,
+ * regardless of later renewals. With the extra second, a renewal arrives just after the drop and restores the
+ * reservation.
  */
 const RENEW_MS = RESERVATION_TTL_MS / 2 + 1_000
 
@@ -39,7 +40,9 @@ export interface ReservationsInit {
 /** Holds reservations at a few relays while this node needs them. A reservation ends when its connection closes. */
 export function createReservations({ self, circuits, candidates, changed, log }: ReservationsInit): Reservations {
   const held = new Map<Session, readonly Address[]>()
-  /** When to renew or retry the reservation on each connection. A new connection is tried at once. */
+  /**
+   * When to renew or retry the reservation on each connection. On a new connection, a reservation is requested at once.
+   */
   const next = new WeakMap<Session, { readonly at: number; readonly failures: number }>()
   let needed = false
   let isReserving = false

@@ -17,8 +17,9 @@ export interface RelaySearchState {
 }
 
 /**
- * Picks a relay to connect to from those that this node's neighbours use. In a fleet with few public hosts, a node may
- * otherwise have no neighbour outside its NAT that could test its reachability or relay for it.
+ * Returns a function that picks a relay to connect to, among the relays that this node's neighbours use. In a fleet
+ * with few public hosts, a node behind NAT might otherwise have no outside neighbour to test its reachability or act as
+ * its relay.
  */
 export function createRelaySearch(self: NodeId): (now: number, state: RelaySearchState) => RelayedAddress | undefined {
   const tried = new Map<NodeId, { readonly at: number; readonly waitMs: number; wasLinked: boolean }>()

@@ -38,9 +38,9 @@ export function releasesBehind(value: AppState, plans: PlanLookup, current: Dige
 }
 
 /**
- * Returns the offline devices that block a rollout. Empty if the roster has a host that is not intermittent, since such
- * a host should not be offline for long. A permit holder counts only if membership lists it as unreachable, because its
- * own update may disconnect it briefly.
+ * Returns the offline devices that block a rollout. Returns none if the roster includes an always-on host, since such a
+ * host should not be offline for long. A permit holder counts as offline only if the member list shows it as
+ * unreachable, because an update can briefly disconnect a device.
  */
 export function awaitedOffline(
   value: AppState,

@@ -63,7 +63,7 @@ export type LayerReport = z.infer<typeof reportSchema>
 export interface AppPeers {
   /** Fetches a host's report on a layer. Null if the host has no such layer. */
   report(node: NodeId, layer: string, signal: AbortSignal): Promise<LayerReport | null>
-  /** The rollout progress that hosts push to this node. Only hosts with the `deltas` feature support it. */
+  /** The rollout progress that hosts push to this node. Only hosts with the `deltas` feature can push progress. */
   readonly progress: ProgressFeed
   preflight(node: NodeId, question: Preflight, signal: AbortSignal): Promise<HostVerdict>
   /**
@@ -72,8 +72,8 @@ export interface AppPeers {
    */
   programUsers(node: NodeId, candidate: Preflight | null, signal: AbortSignal): Promise<ProgramUsers>
   /**
-   * Looks up an image's manifest. Undefined if no responding member has the image. Unlike an image fetch, this stores
-   * nothing and trusts no signature.
+   * Looks up an image's manifest. Returns undefined if no responding member has the image. Unlike an image fetch, this
+   * stores nothing and does not rely on signatures.
    */
   manifest(image: Digest, signal: AbortSignal): Promise<Manifest | undefined>
 }

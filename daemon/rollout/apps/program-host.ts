@@ -46,8 +46,8 @@ export function createProgramHost(init: {
 }
 
 /**
- * The address at which peers reach this host, IPv4 if it has one. It comes from the settings, because programs start
- * before the daemon listens.
+ * Returns the address at which peers reach this host, preferring IPv4. The address is derived from the settings,
+ * because programs start before the daemon is listening.
  */
 function addressOf({ advertise, listen, interface: interfaces }: HostSettings): string {
   const endpoints = (advertise.length > 0 ? advertise : listen).map(address => endpointOf(parseAddress(address)))

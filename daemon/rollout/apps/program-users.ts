@@ -20,8 +20,8 @@ const programSchema = z.object({
   isContainer: z.boolean(),
   hasSecrets: z.boolean(),
   /**
-   * Whether this is a container whose volumes below FLEET_DATA could be swapped for symlinks before they are mounted.
-   * False if the host is known to prevent that by pinning them.
+   * Whether this is a container whose volumes under FLEET_DATA could be swapped for symlinks before they are mounted.
+   * False if the host is known to pin the volumes, which prevents the swap.
    */
   hasUnpinnedVolumes: z.boolean(),
 })
@@ -77,7 +77,7 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
     if (layer.driver !== 'process' && layer.driver !== 'container') return undefined
     const isContainer = layer.driver === 'container'
     const user = nameIn(layer.user ?? (isContainer ? IMAGE_USER : 'root'))
-    // A configured layer gets no secrets.
+    // A layer declared in fleetd.yaml gets no secrets.
     return {
       app,
       user,

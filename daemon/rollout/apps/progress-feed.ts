@@ -8,8 +8,8 @@ import { messageParser } from '../../cluster/incoming.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 
-// Streams rollout progress. While a client follows a rollout, its daemon subscribes to the hosts that are being
-// updated, and those hosts push their steps to it.
+// Streams rollout progress. While a client follows a rollout, the daemon serving that client subscribes to the hosts
+// being updated, which then push each step to that daemon.
 
 const SERVICE = { subscribe: 'progress-subscribe', push: 'progress' }
 const parse = messageParser('progress message', 2 * LIMITS.manifest)
@@ -46,9 +46,9 @@ type OccasionOf = (report: LayerProgressReport) => string
 
 export interface ProgressFeed {
   /**
-   * Returns the progress that a host last pushed for a layer. Its `plan` is null until the host first answers.
-   * Subscribes on first use and after the host's daemon restarts, retrying failures with backoff. To force a fresh
-   * report, make `occasionOf` return a non-empty key: each change of that key causes one more request.
+   * Returns the progress that a host last pushed for a layer. The result's `plan` is null until the host first answers.
+   * Subscribes on first use and after the host's daemon restarts, retrying failures with backoff. A fresh report is
+   * also requested whenever `occasionOf` returns a new, non-empty key.
    */
   read(host: Host, layer: string, occasionOf: OccasionOf): Promise<LayerProgressReport>
 }
@@ -150,7 +150,7 @@ function serveSubscribers(network: Network, reportOf: (layer: string) => LayerPr
     subscriber.isSending = false
   }
 
-  /** Pushes changed progress to subscribers. It runs once a second, which batches that second's steps into one push. */
+  /** Pushes changed progress to subscribers. Runs once a second, so all steps within a second go out in one push. */
   function check(): void {
     const now = performance.now()
     for (const [key, subscriber] of subscribers) {

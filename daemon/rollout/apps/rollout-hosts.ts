@@ -88,9 +88,9 @@ function stepsToShow(
 }
 
 /**
- * Decides whether to ask a host directly because its last pushed report does not explain its outcome. Returns a key
- * that triggers one request in `ProgressFeed.read`, or an empty string for none. Waiting for the next push could be too
- * slow, since clients stop polling once the ledger shows the result.
+ * Decides whether to query a host directly, which is needed when its last pushed report does not explain its outcome.
+ * Returns a key that triggers one request in `ProgressFeed.read`, or an empty string if no request is needed. The next
+ * push could come too late, since clients stop polling once the ledger shows the result.
  */
 function occasionToAsk(
   { phase }: AppState,

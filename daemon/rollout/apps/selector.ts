@@ -17,7 +17,10 @@ export async function compileSelector(select: NonNullable<Plan['select']>): Prom
 export const selectorOf = ({ select }: Pick<Release, 'select'>): Promise<TagMatcher> =>
   compileSelector(Object.entries(select))
 
-/** Combines selectors into a plan's `select`. Undefined if hosts cannot evaluate a pattern, such as a look-around. */
+/**
+ * Combines selectors into a plan's `select`. Returns undefined if a pattern uses syntax that hosts do not support, such
+ * as a look-around.
+ */
 export async function planSelectOf(...selectors: readonly Release['select'][]): Promise<Plan['select']> {
   const select = selectorSchema.safeParse(selectors.flatMap(each => Object.entries(each))).data
   return (

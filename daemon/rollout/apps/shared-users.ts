@@ -17,7 +17,10 @@ export async function sharedUsersOn(
   peers: Pick<AppPeers, 'programUsers' | 'manifest'>,
   signal: AbortSignal,
 ): Promise<SharedUser[]> {
-  /** Infers the users from release manifests, for a host that is too old to report them or does not answer. */
+  /**
+   * Infers the users from release manifests. This is the fallback for a host that does not answer, or whose fleetd is
+   * too old to report users.
+   */
   async function fromReleases(): Promise<ProgramUsers> {
     const others = member.layers.filter(({ layer }) => layer !== candidate?.layer)
     const programs = await Promise.all(
@@ -34,7 +37,8 @@ export async function sharedUsersOn(
 }
 
 export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] {
-  // Ignore containers that run as root: most images do, and only the host's own programs share that user.
+  // Ignore containers that run as root. That is the default for most images, and outside containers only the host's own
+  // programs run as root.
   const relevant = programs.filter(({ isContainer, uid }) => !(isContainer && uid === 0))
   const byName = relevant.toSorted((a, b) => a.app.localeCompare(b.app))
   const users = new Set(byName.map(({ uid, user }) => uid ?? user))

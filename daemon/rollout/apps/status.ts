@@ -50,7 +50,7 @@ export async function appStatuses(
       .map(({ layer }) => layer),
     ...members.flatMap(member => member.layers.map(({ layer }) => layer)),
   ])
-  // Include an app that was removed from the ledger, because hosts keep its data until it is purged.
+  // Include an app that was removed from the ledger, because hosts keep the app's data until a purge.
   if (filter.undeployed && filter.app !== undefined && appState(value, filter.app).isRemoved) names.add(filter.app)
   const wanted = [...names].filter(name => name === (filter.app ?? name)).sort()
   const apps = await Promise.all(wanted.map(app => appStatus(app, group, peers, signal)))

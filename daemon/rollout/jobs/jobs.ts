@@ -16,8 +16,8 @@ const COALESCE_MS = 20
 const TURN_MS = 2_000
 const MAX_DELAY_MS = 60_000
 /**
- * How long a leaving host waits for its tasks to stop, so that it still has time to hand over its ledger vote. After
- * that, each task's runner finishes stopping the task.
+ * How long a leaving host waits for its tasks to stop. The limit leaves time to hand over the host's voter role. A task
+ * that takes longer is left for its runner to stop.
  */
 const STOP_TIMEOUT_MS = 30_000
 const REPORT_TIMEOUT_MS = 5_000

@@ -40,7 +40,8 @@ const MAX_SESSIONS_PER_PEER = 16
 /** The sessions of `fleetctl run`: served by this host, or relayed to another. */
 export interface OneOffs {
   /**
-   * Connects to a host, and returns a function that pipes a client's stream to it. Throws `unavailable` or `timeout`.
+   * Connects to a host, and returns a function that pipes a client's stream to that host. Throws `unavailable` or
+   * `timeout`.
    */
   connect(node: NodeId): Promise<(client: Duplex) => void>
 }

@@ -27,7 +27,10 @@ import type { Task, TaskStreams, Terminal } from '../../host/drivers/index.ts'
 
 /** The time limit for the TLS handshake and the client's first request. */
 const START_TIMEOUT_MS = 15_000
-/** How long a refused client has to close the connection. A client that is reading a command's output has no limit. */
+/**
+ * How long to wait for a refused client to close the connection. There is no time limit for a client that is reading a
+ * command's output.
+ */
 const LINGER_MS = 60_000
 
 /** Validates an order and starts its command. `caller` is the public key that the client has proved it owns. */

@@ -15,8 +15,8 @@ const EVIDENCE_TIMEOUT_MS = 2_000
  */
 const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
 /**
- * How long to wait for all apps to drain before a reboot. After that, an update reports `busy`, but a rollback from a
- * failed system reboots anyway.
+ * How long to wait for all apps to drain before a reboot. On a timeout, an update reports `busy`, whereas the rollback
+ * of a failed system image reboots anyway.
  */
 const HOST_DRAIN_WAIT_MS = 60_000
 
@@ -26,14 +26,14 @@ export interface Activation {
   drain(image: Digest, token: number | null): Promise<ReplacementInput>
   undrain(): Promise<ReplacementInput>
   flip(image: Digest, actBy: Millis | null): Promise<ReplacementInput>
-  /** Withdraws the layer's services, stops its program and leaves it empty. */
+  /** Withdraws the layer's services, stops its program, and leaves the layer without an image. */
   remove(reason: string): Promise<ReplacementInput>
-  /** Asks peers whether they see this host, or its successor, healthy. */
+  /** Asks peers to confirm that this host, or its successor, is healthy. */
   confirm(): Promise<ReplacementInput>
   commit(): Promise<ReplacementInput>
   /** Moves this host's replicas to other hosts before its successor takes over. Runs once per permit. */
   evacuate(token: number | null): Promise<void>
-  /** Leaves the fleet and terminates this host. Idempotent, since a restarted daemon repeats it. */
+  /** Leaves the fleet and terminates this host. This must be idempotent, because a restarted daemon calls it again. */
   retire(): Promise<ReplacementInput | undefined>
 }
 
@@ -97,8 +97,8 @@ export function createActivation(
           why: 'late',
           reason: 'the update is delayed until this host has confirmed that it still holds its permit',
         }
-      // Delay a first install while the host is out of service. The ledger would not stop it: a first install needs no
-      // permit, and a whole-host permit does not count against this app's budget.
+      // Delay a first install while the host is out of service. The ledger does not enforce this, because a first
+      // install needs no permit, and a whole-host permit does not count against this app's budget.
       if (driver.current().digest === undefined && init.hostLock.keepsDown(layer))
         return { type: 'flip-failed', image, why: 'busy', reason: 'waiting for the host to return to service' }
       try {

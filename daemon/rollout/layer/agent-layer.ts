@@ -5,8 +5,8 @@ import { LAYERS } from '../../base/state/index.ts'
 import { type LayerConfig, layerSchema } from '../../host/drivers/index.ts'
 
 /**
- * The layer through which rollouts upgrade fleetd itself, if fleetd-launcher started the daemon. Like an app's layer,
- * it is created only when the group's ledger assigns it an image, so it does not appear on a host until then.
+ * The layer through which rollouts upgrade fleetd itself, available if fleetd-launcher started the daemon. Like an
+ * app's layer, it is not created or listed on a host until the group's ledger assigns an image to the layer.
  */
 export type BuiltInAgent =
   | { readonly config: LayerConfig; readonly isInUse: boolean; readonly warning?: undefined }
@@ -27,7 +27,7 @@ export function builtInAgent(
   launcher: string | undefined,
   apps: readonly string[],
 ): BuiltInAgent {
-  // A `machine` layer also rules out the built-in agent layer, because its image includes fleetd.
+  // A `machine` layer also rules out the built-in agent layer, because the machine image includes fleetd.
   const isConfigured = Object.values(layers).some(({ driver }) => driver === 'agent' || driver === 'machine')
   if (launcher === undefined || agentLayer === false || isConfigured) return {}
   const without = (why: string): BuiltInAgent => ({ warning: `"fleetctl upgrade" cannot upgrade this host: ${why}` })
@@ -46,6 +46,6 @@ export function builtInAgent(
   return { config: layerSchema.parse({ driver: 'agent' }), isInUse }
 }
 
-/** Returns the feature flags that advertise this host's agent layer, whether configured or built in. */
+/** Returns the feature flags that advertise this host's agent layer, whether built in or declared in fleetd.yaml. */
 export const agentFeatures = ({ layers }: HostConfig, { config }: BuiltInAgent): string[] =>
   (config ?? layers[AGENT_LAYER])?.driver === 'agent' ? [agentFeature(process.arch)] : []

@@ -26,7 +26,7 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
     image === null ? 'nothing' : (init.images.labelOf(image) ?? shortNameOf(image))
   const activatedText = (image: Digest, from: Digest | null): string =>
     from === null ? `started ${name(image)}` : `replaced ${name(from)} with ${name(image)}`
-  /** Writes an audit entry tagged with the permit and the plan, which link the entries of one replacement. */
+  /** Writes an audit entry tagged with the permit and the plan, so that one replacement's entries can be correlated. */
   const note = (kind: AuditKind, text: string, detail: Record<string, string> = {}): void => {
     const { intent, plan: latest } = shared
     const plan = intent?.act === 'replace' ? intent.plan : latest?.id
@@ -100,7 +100,8 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
       const failure = intent.failure ?? (report?.state === 'failed' ? report.reason : null)
       if (failure === null && to === runs)
         note('activated', `${activatedText(to, from)} (found at daemon startup)`, { image: to, from: from ?? '' })
-      // Record the system's rollback here, because it happened before this daemon started and no flip will record it.
+      // Record a system layer's rollback here. Rollbacks are normally recorded on a flip, but this one happened before
+      // the daemon started.
       if (failure !== null && from === runs && driver.system !== undefined)
         note('rolled-back', `rolled back from ${name(to)} to ${name(from)}: ${failure}`, { image: from, from: to })
     },

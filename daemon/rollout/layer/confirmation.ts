@@ -21,7 +21,7 @@ const LAYER_SERVICE = 'confirm-layer'
  */
 const REPORT_SERVICE = 'confirm-report'
 const REQUEST_TIMEOUT_MS = 2_000
-/** How many peers must see a replaced node alive and healthy before it releases its permit. */
+/** How many peers must see an updated node as alive and healthy before that node releases its permit. */
 const CONFIRMATIONS = 2
 /** How long the first peers have to answer before more are asked. */
 const HEDGE_MS = 500
@@ -70,7 +70,10 @@ export interface ConfirmationOptions {
   readonly layer?: { readonly status: ReportedHealth; featuresOf(peer: NodeId): readonly string[] } | undefined
 }
 
-/** Picks the most specific layer confirmation RPC that a peer supports. Returns its name and request body, if any. */
+/**
+ * Returns the name and request body of the most specific layer confirmation RPC that a peer supports, or undefined if
+ * the peer supports none.
+ */
 function questionFor(peer: NodeId, layer: ConfirmationOptions['layer']): [string, Uint8Array] | undefined {
   if (layer?.featuresOf(peer).includes('deltas') === true) return [REPORT_SERVICE, encode(layer.status)]
   return layer?.featuresOf(peer).includes('releases') === true ? [LAYER_SERVICE, encode(layer.status.layer)] : undefined

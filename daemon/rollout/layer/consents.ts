@@ -27,7 +27,7 @@ const consentSchema: z.ZodType<ConsentView> = z.object({
   by: z.string(),
 })
 
-/** The operators' consent for a rollout to replace this host. A host in a protected group needs it. */
+/** Stores the operators' consent for a rollout to update this host. Consent is required in a protected group. */
 export interface Consents {
   /** Returns the consent as input for the replacement state machines. Null if no consent is needed. */
   current(): Consent | null

@@ -10,12 +10,13 @@ const INTERVAL_MS = 1_000
  */
 const FROZEN_MS = 8_000
 
-/** While a layer's health is in doubt, keeps checking whether its host is cut off. */
+/** Repeatedly checks whether this host is cut off from its peers, for as long as a layer's health is in doubt. */
 export interface ContactWatch {
   /** Starts a contact check if one is needed. Call after each state machine input. */
   update(): void
   /**
-   * Whether the host was frozen since the last state machine input. Call before every input, with its monotonic time.
+   * Whether the host was frozen since the last state machine input. Call this before every input, passing that input's
+   * monotonic time.
    */
   wasFrozen(atMs: number): boolean
 }

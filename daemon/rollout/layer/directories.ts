@@ -7,11 +7,12 @@ import { storedReleaseLayers } from './release-layers.ts'
 /** The layers' directories in the data directory. */
 export interface LayerDirectories {
   /**
-   * The layers to load at startup: first the configured layers, then those created by releases, which have no config.
+   * The layers to load at startup: first those declared in fleetd.yaml, then those created by releases. The latter have
+   * no `config`.
    */
   readonly initial: readonly (readonly [name: string, config: LayerConfig | undefined])[]
   pathOf(layer: string): string
-  /** Lets other users into the layer's directory, if its programs may run as another user. */
+  /** Gives other OS users access to the layer's directory, if the layer's programs might run as another user. */
   shareIfNeeded(layer: string, config: LayerConfig | undefined): Promise<void>
 }
 

@@ -24,7 +24,7 @@ import { createSuccession } from './successor.ts'
 export interface StopRequest {
   /** Leave the fleet and stop the programs. */
   readonly leave: boolean
-  /** Another fleetd is started in place of this one. */
+  /** Set if another fleetd process will start in place of this one. */
   readonly restart?: true
 }
 

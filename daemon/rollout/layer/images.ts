@@ -33,8 +33,8 @@ export interface LayerImages {
   /** Downloads and verifies the whole image, waiting for a holder if there is none. */
   fetch(image: Digest, signal: AbortSignal, options?: LayerFetchOptions): Promise<void>
   /**
-   * Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer, and `refused` if the
-   * host has no room for another app.
+   * Throws `unauthorized` unless the signers of the image and the plan are allowed to deploy the image to this layer.
+   * Throws `refused` if the host has no room for another app.
    */
   authorize(image: Digest, plan: Statement<Plan> | undefined): void
   unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
@@ -59,8 +59,8 @@ export function createLayerImages(
   return {
     async fetch(image, signal, { onProgress, onMissing, onUnpackable } = {}) {
       let hasBegun = false
-      // Report the image as missing only if the fetch stalls. Even if no peer has a complete copy, their partial copies
-      // may add up to one.
+      // Report the image as missing only if the fetch stalls. Even if no peer has a complete copy, the peers may
+      // together have every chunk.
       const stalled = setInterval(() => onMissing?.(holders.missing(image, labelOf(image))), HOLDER_CHECK_MS)
       try {
         await images.fetch(image, {
@@ -103,7 +103,10 @@ const isBarrier = ({ lineage }: Plan, image: Digest): boolean =>
 const installs = (plan: Plan, image: Digest): boolean =>
   image === plan.image || (image !== plan.previous && isBarrier(plan, image))
 
-/** The images that unfinished rollouts of any group need. This node may have the only copy. */
+/**
+ * Lists the images that any group's unfinished rollouts need. They must be kept, since this node may have the only
+ * copy.
+ */
 export function imagesBeingRolledOut(ledger: Pick<Ledger, 'known' | 'plans'>, now: Millis): Digest[] {
   // A plan with `coordination: local` counts as unfinished for as long as it has not expired, since a host may still
   // run it.

@@ -14,7 +14,7 @@ import type { LayerMembers } from './members.ts'
 
 /** The collaborators of one layer. */
 export interface LayerInit {
-  /** True for the built-in agent layer, which the host does not report until it has an image. */
+  /** True for the built-in agent layer, which is omitted from the host's reports until the layer has an image. */
   readonly isBuiltIn?: boolean
   /** True if the layer runs releases and is not in this host's configuration. */
   readonly removable?: boolean
@@ -38,7 +38,7 @@ export interface LayerInit {
   readonly note: AuditWriter
   /** The trusted clock, used to check expiry times and rollout windows. */
   readonly now: () => Millis
-  /** The clock for deadlines and retries, which neither stands still nor goes back. Defaults to `now`. */
+  /** A monotonic clock for deadlines and retries. Defaults to `now`. */
   readonly steady?: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -50,7 +50,7 @@ export interface LayerHost {
   readonly zone: string
   /** The image that each other layer runs. */
   siblings(): Readonly<Record<string, Digest | null>>
-  /** The health of each other layer. Null if it runs nothing. */
+  /** Returns the health of this host's other layers, with null for a layer that runs nothing. */
   siblingsHealth(): Readonly<Record<string, { health: Health; reason: string } | null>>
   /** Drains every app before a reboot, and resumes the apps afterwards. */
   readonly downtime: Pick<Downtime, 'drain' | 'resume' | 'isQuiet' | 'waitingFor'>
@@ -71,22 +71,22 @@ export interface LayerHost {
   onRetired(): void
 }
 
-/** A ledger's state, in the form that is passed to the layers that follow it. */
+/** A ledger's state, as passed to the layers that follow that ledger. */
 export interface ObservedLedger extends EffectiveLedger {
-  /** This host's labels. Absent for a local ledger, under which the host follows only the current plan. */
+  /** This host's labels. They are omitted for a local ledger, because there the host follows only the current plan. */
   readonly host?: HostLabels
   /** Returns the absent roster member, if any, in whose place this host should try the plan's image. */
   standIn?(app: AppState, plan: Plan): NodeId | undefined
 }
 
 export interface ObservedLedgers {
-  /** The group's ledger if it is known, and the local ones. */
+  /** The local ledgers, plus the group's ledger if known. */
   readonly all: readonly ObservedLedger[]
   /** Returns the ledger that a layer follows. */
   of(layer: string): ObservedLedger | undefined
 }
 
-/** State that the parts of a layer share. Only layer.ts and steps.ts write it. */
+/** The state shared by a layer's components. Only layer.ts and steps.ts modify this state. */
 export interface SharedLayerState {
   state: LayerState
   /** The persisted record of the operation that the layer is performing under its permit. */
@@ -95,7 +95,7 @@ export interface SharedLayerState {
   value: LedgerValue | undefined
   /** The current rollout plan for this layer's app. */
   plan: Statement<Plan> | undefined
-  /** Looks up the plan of one of the ledger's generations by its id. */
+  /** Looks up a plan by id among the ledger's generations. */
   planOf(id: Digest): Statement<Plan> | undefined
   /** Extra fields for ledger proposals. `seat` is the roster member that this node has replaced or substitutes for. */
   position: { readonly seat?: NodeId }

@@ -43,7 +43,8 @@ export async function openIntentStore(
     initial: bytes === undefined ? null : (decode(bytes, LIMITS.record) as Intent),
     attempts: (await readRecord(dataDir.spared, attemptsFile, attemptsSchema)) ?? null,
     async save(intent) {
-      // Bind the consent before the intent is stored, so that one consent never takes the host down for two plans.
+      // Bind the consent to this plan before storing the intent, so that a second plan cannot reuse the consent to take
+      // the host down.
       if (intent?.act === 'replace' && (intent.kind === 'replace' || isUnorderedReinstall()))
         await consents.use(intent.plan)
       // Expire the consent once the replacement ends: a consent covers one replacement, including its retries.

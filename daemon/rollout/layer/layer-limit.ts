@@ -1,5 +1,5 @@
-// Health reports and host permits list at most LIMITS.layers layers. An app beyond that would run without the
-// protection of its budget.
+// Limits the number of layers on a host. Health reports and host permits list at most LIMITS.layers layers, so any
+// further app would not be protected by its budget.
 
 import { AGENT_LAYER, FleetError, LIMITS } from '../../../protocol/index.ts'
 import type { LayerView } from './view.ts'
@@ -14,7 +14,10 @@ export function listedLayers<T extends CountedLayer>(layers: readonly T[]): T[] 
   return present.length <= LIMITS.layers ? present : present.sort((a, b) => rank(a) - rank(b)).slice(0, LIMITS.layers)
 }
 
-/** Returns a function that reserves room for a layer before it installs an app, or throws `refused`. */
+/**
+ * Returns a function that reserves room under the layer limit before an app is installed. That function throws
+ * `refused` if the limit has been reached.
+ */
 export function createLayerLimit(layers: readonly CountedLayer[]): (name: string) => void {
   const reserved = new Set<string>()
   return name => {

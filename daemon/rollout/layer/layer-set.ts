@@ -6,9 +6,9 @@ import type { LayerHost, ObservedLedgers } from './init.ts'
 import type { Layer } from './layer.ts'
 import { createLayerLimit } from './layer-limit.ts'
 
-/** The layers of this host with their drivers. It grows when a release creates a layer. */
+/** This host's layers and their drivers. The set grows when a release creates a layer. */
 export interface LayerSet {
-  /** A live view: layers that are added later appear in it. */
+  /** All layers. This array is updated in place when a layer is added. */
   readonly all: readonly Layer[]
   readonly drivers: ReadonlyMap<string, Driver>
   add(layer: Layer, driver: Driver): void
@@ -22,7 +22,7 @@ export interface LayerSet {
   /** Passes the most recently observed ledger to a newly added layer. */
   catchUp(layer: Layer): void
   consentChanged(): void
-  /** The image that each layer other than this one runs. */
+  /** Returns the current image of every layer except `layer`. */
   siblingsOf(layer: string): Readonly<Record<string, Digest | null>>
   healthBeside(layer: string): ReturnType<LayerHost['siblingsHealth']>
   /** Call when a layer's health changes, or when the host goes into or out of service. */
@@ -31,7 +31,10 @@ export interface LayerSet {
   flipped(layer: string): void
   /** Whether the layer holds a permit, excluding a permit that it would give up for a newer plan. */
   holdsPermit(layer: string): boolean
-  /** The images that the layers need, and why. Undefined until `markLoaded`, so that none is collected too early. */
+  /**
+   * Lists the images that the layers need, with the reasons. Returns undefined until `markLoaded` is called, so that no
+   * image is garbage-collected too early.
+   */
   imagesInUse(): Iterable<readonly [Digest, RetentionReason]> | undefined
   /** Stops all layers. Their programs keep running unless `leave` is set. */
   stop(options: { leave: boolean }): Promise<void>

@@ -19,12 +19,17 @@ import { createLayerSteps } from './steps.ts'
 import { judgedHealth, systemOf } from './system.ts'
 import { createLayerView, type LayerView } from './view.ts'
 
-/** If the wall clock gains this much on the monotonic clock, it was set or the host was suspended. */
+/**
+ * If the wall clock advances this much more than the monotonic clock, then the system time was changed or the host was
+ * suspended.
+ */
 const CLOCK_JUMP_MS = 1_000
 
 export type { LayerView }
 
-/** One layer of this host. It runs the replacement state machine and performs its effects through the driver. */
+/**
+ * One layer of this host. It runs the replacement state machine and performs the machine's effects through the driver.
+ */
 export interface Layer extends LayerView {
   start(): void
   stop(): Promise<void>

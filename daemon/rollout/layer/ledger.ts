@@ -15,19 +15,25 @@ type Report = Effect<'already' | 'unwell'>
 
 const REPORT_RETRY_MS = 30_000
 /**
- * The time limit for re-reading a permit after restarting into a new fleetd or system. It is short so that the
- * replacement's deadline is handled before the automatic rollback timer fires.
+ * The time limit for re-reading a permit after restarting into a new fleetd or system image. The limit is short so that
+ * the daemon can act on the replacement's deadline before the automatic rollback timer fires.
  */
 const RESUME_TIMEOUT_MS = 10_000
 
-/** Turns the replacement state machine's effects into ledger proposals, and their outcomes into its inputs. */
+/**
+ * Turns the replacement state machine's effects into ledger proposals, and returns each outcome as an input for the
+ * machine.
+ */
 export interface LayerLedger {
   /** Takes the host lock and requests a permit. The caller must release the lock. */
   askPermit(request: PermitRequest): Promise<ReplacementInput>
-  /** Reads the permit by quorum, to check that it is still held. */
+  /** Checks with a quorum read that this layer still holds its permit. */
   reread(token: number | null, asked: Millis, isResuming: boolean): Promise<ReplacementInput>
   release(release: Effect<'release'>): Promise<ReplacementInput>
-  /** Reports this host's result. A success is retried until a quorum answers. A newer report replaces a pending one. */
+  /**
+   * Reports this host's result. A report of success is resent until a quorum answers. A newer report replaces a pending
+   * one.
+   */
   report(report: Report): Promise<ReplacementInput | undefined>
 }
 
@@ -47,8 +53,8 @@ export function createLayerLedger(
       const mode = init.lockMode ?? lockModeFor(shared.value, node)
       const reason = init.hostLock.take(layer, mode)
       if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
-      // If this layer serves no traffic, do not count unavailable members against the budget. Updating it causes no
-      // further outage, and this host may be the replacement for one that is down.
+      // If this layer serves no traffic, do not count unavailable members against the budget. Updating the layer causes
+      // no further outage, and this host may be replacing one of those members.
       const servesNobody = failing || (mode === 'shared' && driver.current().digest === undefined)
       const unavailable = servesNobody ? [] : await init.members.unavailable(driver, mode !== 'exclusive', signal)
       if (unavailable === undefined) return { type: 'not-granted', refusal: 'no-quorum', reason: NO_MEMBER_LIST.reason }
@@ -89,7 +95,7 @@ export function createLayerLedger(
       } catch (error) {
         return { type: 'not-released', gone: false, reason: toFleetError(error).message }
       }
-      // Log before the release, so that logs never show the next host going down before this one is back.
+      // Log before releasing the permit, so that logs never show the next host going down before this one is back.
       if (loggedToken !== token)
         log.info(
           { layer, token, outcome, event: 'disrupt-end' },
@@ -101,7 +107,8 @@ export function createLayerLedger(
       const answer = await ledger.propose({ ...release, node, reason: cause, now: now() }, signal)
       if (answer.type === 'no-quorum') return { type: 'not-released', gone: false, reason: answer.reason }
       const gone = !answer.value.permits.some(permit => permit.node === node && permit.token === token)
-      // Audit the release even after a refusal: an earlier attempt may have been committed and its response lost.
+      // Audit the permit's release even after a refusal: an earlier attempt may have committed without its response
+      // arriving.
       if (gone) audit.permitReturned(release)
       return answer.type === 'refused'
         ? { type: 'not-released', gone, reason: answer.refusal.reason }

@@ -24,9 +24,9 @@ export function markOfLayer(driver: Driver, restartPlan: Digest | undefined, now
 }
 
 /**
- * Returns a function that collects evidence of the current slot if it is marked (drift, hotfix or taint), once for each
- * set of marks. Call it before staging and again before the drain: a host may wait for days between the two, and be
- * marked meanwhile. It never rejects, and returns when the signal aborts.
+ * Returns a function that collects evidence from the current slot if the slot is marked (drift, hotfix or taint), once
+ * per set of marks. Call the function before staging and again before draining, because the slot may be marked in
+ * between, which can be days. The function never rejects, and returns early if the signal aborts.
  */
 export function createMarkedSlot({
   driver,

@@ -20,7 +20,10 @@ export interface LayerMembers {
     byApp: boolean,
     signal: AbortSignal,
   ): Promise<readonly UnavailableMember[] | undefined>
-  /** Asks peers whether they see this node, or its successor, alive and healthy. With `needsPeer`, one must answer. */
+  /**
+   * Asks peers to confirm that this node, or its successor, is alive and healthy. With `needsPeer`, at least one peer
+   * must answer.
+   */
   confirm(
     node: NodeId,
     health: Health,
@@ -45,7 +48,7 @@ export function createLayerMembers(
   layer: string,
 ): LayerMembers {
   const featuresOf = (peer: NodeId): readonly string[] => directory.find(peer)?.features ?? []
-  // Skip the startup grace period under a local plan, since the devices that use one often start without a network.
+  // Skip the startup grace period for a local plan, since devices that run local plans often start without a network.
   const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
   const isInContact = async (signal: AbortSignal, needsPeer = false): Promise<boolean> => {
     const all = known(labels().group)?.voters ?? []

@@ -36,7 +36,8 @@ export interface LayerProgress {
   /** Records why the image could not be fetched or unpacked. Pass undefined to clear the problem. */
   blocked(problem: string | undefined): void
   /**
-   * Marks the end of the old program's output, so that it is not attributed to the new program. Call before the flip.
+   * Marks where the old program's output ends, so that those lines are not attributed to the new program. Call this
+   * before the flip.
    */
   flipping(): Promise<void>
   /** Records the first time that the new program exits, with its last lines of output. */

@@ -11,7 +11,8 @@ import { selectorOf } from '../apps/selector.ts'
 import type { ObservedLedgers } from './init.ts'
 
 /**
- * The backoff range between attempts to fetch a manifest. Gossip about who has a new image takes a moment to arrive.
+ * The backoff range for retrying a manifest fetch. Early attempts can fail because gossip about who has a new image
+ * takes a moment to arrive.
  */
 const RETRY_MS = { first: 50, last: 10_000 }
 
@@ -39,7 +40,7 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   /** The layers waiting to be created, each with its target image and a controller that cancels its retry loop. */
   const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
   const enqueue = createSerialQueue()
-  /** The layers whose roster or replica assignment lists this host, which means that the group is waiting for it. */
+  /** The layers for which the group is waiting on this host, because a roster or replica assignment lists the host. */
   const named = new Set<string>()
   let isStopped = false
 

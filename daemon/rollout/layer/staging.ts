@@ -14,11 +14,14 @@ import type { LayerProgress } from './progress.ts'
 
 /** Fetches an image and unpacks it into a spare slot. A request for another image cancels the one in progress. */
 export interface LayerStaging {
-  /** Fetches and unpacks an image. Resolves to undefined if it is already being staged, or if staging was cancelled. */
+  /**
+   * Fetches and unpacks an image. Resolves with undefined if that image is already being staged, or if staging is
+   * cancelled.
+   */
   stage(image: Digest, plan: Statement<Plan> | undefined): Promise<ReplacementInput | undefined>
   /** The fraction of the image that has been fetched; 1 when idle. */
   progress(): number
-  /** Returns details while the fetch of this image is stalled because no member has it. */
+  /** Describes the missing image if its fetch is stalled because no member has a copy. */
   missing(image: Digest | null): MissingImage | undefined
 }
 

@@ -8,7 +8,7 @@ import type { RosterPosition } from './roster-position.ts'
 /** How often, and for how long, to poll for a terminated successor to be marked failed or left. */
 const GONE_POLL_MS = 1_000
 const GONE_TIMEOUT_MS = 300_000
-/** How many entries of this host's audit log go into its evidence. */
+/** How many recent audit log entries are included in this host's evidence. */
 const AUDIT_TAIL_ENTRIES = 100
 
 /** Gives the instance driver, which replaces the whole host, access to this host's predecessor and successors. */
@@ -50,7 +50,9 @@ export function createSuccession(
   }
 }
 
-/** Removes a successor that never took over from the member list, so that it is not reported as a failed host. */
+/**
+ * Removes an abandoned successor from the member list, so that a host that never took over is not reported as failed.
+ */
 async function dismissOnceGone({ directory, now }: NodeContext, id: NodeId): Promise<void> {
   const end = now() + GONE_TIMEOUT_MS
   while (now() < end) {

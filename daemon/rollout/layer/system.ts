@@ -20,11 +20,14 @@ export function conditionOf({ host, members }: LayerInit): HostCondition {
   return { healthy: healthy.map(([name]) => name), hadPeers: members.hasPeers() }
 }
 
-/** Returns the health by which a rollout judges the layer. If a successor host was launched, its health is used. */
+/**
+ * Returns the health by which a rollout judges the layer. If a successor host was launched, returns the successor's
+ * health.
+ */
 export function judgedHealth({ driver, host }: LayerInit, intent: Intent | null): Seen {
   const own = driver.surge?.successor() ?? driver.judgedHealth?.() ?? driver.health()
   if (driver.system === undefined) return own
-  // The originally installed system has no slot, so an `exec` layer's checks, which run in a slot, cannot test it.
+  // An `exec` layer's checks run in a slot, so they cannot test the originally installed system, which has no slot.
   const isUnchecked = driver.current().slot === undefined && driver.state().state === 'running'
   const system: Seen = isUnchecked ? { health: 'passing', reason: 'the originally installed system is running' } : own
   const whole = systemHealth(system, host.siblingsHealth(), intent)

@@ -26,9 +26,9 @@ export interface LayerView {
   progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
   /** The image that the layer ran before the current one, if a slot still holds it. */
   previous(): { readonly digest: Digest; readonly version: string | null } | null
-  /** The layer was created on demand and has nothing to run, so the host no longer reports it. */
+  /** Whether the layer was created on demand and has nothing to run. The host no longer reports such a layer. */
   isGone(): boolean
-  /** Whether the layer exists only on demand and has no app or image installed. It may be fetching one. */
+  /** Whether the layer was created on demand and has no app or image installed, even if an image is being fetched. */
   isEmpty(): boolean
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
@@ -62,7 +62,7 @@ export function createLayerView(
   }: { machine: Pick<Replacement, 'view'>; staging: LayerStaging; progress: LayerProgress },
 ): LayerView {
   const { layer, driver, images } = init
-  // Report only the image that is still wanted, because a fetch continues after its rollout has ended.
+  // Report a missing image only if it is still wanted, because a fetch continues after its rollout has ended.
   const missingImage = (): MissingImage | undefined => staging.missing(machine.view().wanted)
   const isEmpty = (): boolean => {
     const { fromRelease, undeployed } = driver.settings()

@@ -1,7 +1,8 @@
 import { type ExplanationPart, missingImagesInText } from '../../../protocol/index.ts'
 
 /**
- * Splits an explanation from fleetd 0.1 or 0.2 by layer. It is either `LAYER: text; LAYER: text` or one host-wide text.
+ * Splits an explanation from fleetd 0.1 or 0.2 by layer. The input is either `LAYER: text; LAYER: text` or a single
+ * text for the whole host.
  */
 export function partsOfText(whole: string, layers: readonly { readonly layer: string }[]): ExplanationPart[] {
   const parts: ExplanationPart[] = []

@@ -26,7 +26,8 @@ export function createHostAvailability(
 ): HostAvailability {
   const isReplacing = (layer: LayerView): boolean => {
     const { state, surges } = layer.status()
-    // While its successor starts, a host stays in service until it is drained.
+    // A host that is being replaced by a successor keeps serving while the successor starts, and stops only when
+    // drained.
     return surges === true ? state === 'draining' : REPLACING.includes(state)
   }
   return {

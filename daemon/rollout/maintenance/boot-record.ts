@@ -15,7 +15,9 @@ const recordSchema = z.object({ boot: z.string(), stage: stageSchema })
 
 /** The progress of the host's shutdown, stored on disk for the next daemon process. */
 export interface BootRecord {
-  /** The host has booted or its programs were halted since the last daemon ran, so all programs start anew. */
+  /**
+   * Whether all programs must start anew, because the host has booted or they were halted since the daemon last ran.
+   */
   readonly hasBooted: boolean
   /** The last daemon drained the host for a shutdown. */
   readonly wasDrained: boolean

@@ -24,8 +24,8 @@ export interface Downtime {
   /** At startup, returns a drained host to service, unless `isRebootDue` is set and the host has not rebooted yet. */
   start(isRebootDue: boolean): void
   /**
-   * Withdraws the services, waits for their clients to leave and runs the drain hooks, retrying busy ones. Resolves
-   * with the hooks' failure reasons. Repeated calls share one drain until `resume` is called.
+   * Withdraws the services, waits for their clients to leave, and runs the drain hooks, retrying any hook that answers
+   * `busy`. Resolves with the hooks' failure reasons. Repeated calls share one drain until `resume` is called.
    */
   drain(): Promise<readonly string[]>
   /** Makes the shutdown irreversible: from now on, `resume` does nothing. */
@@ -126,7 +126,10 @@ class HostDowntime implements Downtime {
     this.current.abort()
   }
 
-  /** Cancels the opposite operation and waits for it, so that drain and undrain hooks never overlap. */
+  /**
+   * Cancels the opposite operation (drain or undrain) and waits for it to end before running `work`, so that their
+   * hooks never overlap.
+   */
   private async supersede<T>(other: Promise<unknown> | undefined, work: (signal: AbortSignal) => Promise<T>) {
     this.current.abort()
     this.current = new AbortController()
@@ -136,7 +139,7 @@ class HostDowntime implements Downtime {
     return work(signal)
   }
 
-  /** Runs a step on all layers at once, and collects the reasons that it returns. */
+  /** Runs a step on all layers concurrently, and collects the failure reasons. */
   private async forEachLayer(step: (name: string, driver: BootingDriver) => Promise<string | undefined>) {
     const reasons = [...this.drivers].map(async ([name, driver]) => {
       const reason = await step(name, driver)

@@ -31,7 +31,7 @@ export interface Drains {
   undrain(by: string): void
   /** Null while the host is in service. */
   report(): DrainView | null
-  /** Why the last drain failed; '' if it did not. */
+  /** Returns why the last drain failed, or an empty string if there was no failure. */
   failure(): string
   /** Whether the host's services are withdrawn from discovery. */
   isQuiet(): boolean
@@ -94,7 +94,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       case 'wakeAt':
         return wakeTimer.set(effect.at)
       case 'ask-permit':
-        // `drain` requests the permit itself, so that it can return the outcome to the operator.
+        // Nothing to do here: the `drain` method requests the permit, so that the operator gets the outcome.
         return
       case 'persist':
         return spawn(() => steps.persist(effect.intent))
@@ -150,8 +150,8 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         if (answer.type === 'no-quorum')
           throw new FleetError('no-quorum', `the host cannot be drained: ${answer.reason}`)
         if (permit !== undefined) {
-          // The permit does not cover every app. Report it as not granted, so that the state machine releases it on
-          // seeing it in the ledger.
+          // The permit does not cover every app. Report it as not granted, so that the state machine finds an unwanted
+          // permit in the ledger and releases it.
           input({ type: 'not-granted' })
           input({ type: 'ledger', value: answer.value })
           throw new FleetError(

@@ -6,8 +6,9 @@ import type { Layer } from '../layer/layer.ts'
 const FILE = 'group'
 
 /**
- * Stores this host's group and, if it has changed, stops the old group's apps. Throws `conflict` on a change while the
- * host is out of service (`busyWith` says why), because a permit must be released in the ledger that granted it.
+ * Stores this host's group. If the group has changed, stops the old group's apps. Throws `conflict` if the group
+ * changed while the host is out of service (`busyWith` gives the reason), because the host must first release its
+ * permit in the old group's ledger.
  */
 export async function enterGroup(
   store: Pick<DataDir, 'readFile' | 'writeDurably'>,

@@ -12,7 +12,7 @@ import { NO_MEMBER_LIST } from '../member-list.ts'
 /** The purpose of a whole-host permit: a reboot or a drain. `renew` replaces the lost permit of an ongoing drain. */
 export type HostPermitPurpose = { readonly reboot: string } | { readonly drain: true; readonly renew?: true }
 
-/** Permits for the whole host. They count against the budget of each of its apps, and outlive the daemon. */
+/** Manages whole-host permits, which count against the budget of every app on the host and survive a daemon restart. */
 export interface HostPermits {
   /** Requests a permit for the whole host. Idempotent. If none was granted, `answer` says why. */
   take(

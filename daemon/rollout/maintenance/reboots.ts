@@ -14,16 +14,19 @@ const FILE = 'reboot'
 const UNDRAIN_WAIT_MS = 5_000
 const holderSchema = z.string().nullable()
 
-/** Manages this host's reboot permit, which is held until its holder unlocks it or an operator writes the host off. */
+/**
+ * Manages this host's reboot permit. The permit is held until the lock holder calls `unlock` or an operator writes the
+ * host off.
+ */
 export interface Reboots {
   /**
    * Takes a reboot permit for `holder` and drains the host. Idempotent. Throws `conflict` (retry later) or `no-quorum`.
-   * The drain continues if the signal aborts, and is undone if it fails.
+   * Aborting the signal does not stop the drain. A failed drain is undone.
    */
   lock(holder: string, signal: AbortSignal): Promise<void>
   /**
-   * Returns the host to service and releases the holder's permit. Throws `no-quorum`, or `unavailable` for up to two
-   * minutes while a layer is unhealthy or still drained.
+   * Returns the host to service and releases the holder's permit. Throws `unavailable` while a layer is unhealthy or
+   * still drained, but after two minutes releases the permit anyway. May also throw `no-quorum`.
    */
   unlock(holder: string, signal: AbortSignal): Promise<void>
   isLocked(): boolean

@@ -86,7 +86,7 @@ export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   )
 }
 
-/** The hosts that keep one member from getting a permit for a layer, during a rollout or between rollouts. */
+/** Returns the hosts that prevent a member from getting a permit for a layer, during or between rollouts. */
 export function memberBlockers(scope: BlockerScope, node: NodeId): Blocked | undefined {
   const { value, members } = scope
   if (!isOver(value.phase)) return rolloutBlockers(scope)
@@ -95,8 +95,8 @@ export function memberBlockers(scope: BlockerScope, node: NodeId): Blocked | und
 }
 
 /**
- * Returns the hosts that use up the budget. Undefined if the ledger would grant a permit to one of `candidates`, or to
- * a failing host that has priority over them.
+ * Returns the hosts that use up the budget. Returns undefined if the ledger would grant a permit to one of
+ * `candidates`, or to a failing host that has priority over the candidates.
  */
 function budgetBlockers(
   { value, plan, members, countsAllLayers }: BlockerScope,

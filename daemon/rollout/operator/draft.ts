@@ -55,7 +55,7 @@ export interface Draft
     drained: boolean
     /** The host is replaced by launching a successor first. */
     surges: boolean
-    /** The image that each of its layers runs. */
+    /** The image that each of the host's layers runs. */
     layers: Readonly<Record<string, Digest | null>>
   }[]
   /** Members of the group that the plan leaves out, and why. */
@@ -73,11 +73,11 @@ export interface DraftScope {
   /** Tags that a member must have, as regular expressions. */
   readonly select: Readonly<Record<string, string>>
   readonly coordination: Coordination
-  /** The plan's image. If it was ever denied, the draft includes it in `denied`. */
+  /** The plan's image. If this image was ever denied, the draft lists it in `denied`. */
   readonly image?: Digest
   /** The requested placement. Defaults to the app's current placement. */
   readonly placement?: Plan['placement']
-  /** Set when deploying a release. Selected hosts that lack the layer then create it. */
+  /** Set when deploying a release, in which case the layer is created on selected hosts that lack it. */
   readonly release?: ReleaseNeeds | undefined
 }
 
@@ -222,7 +222,10 @@ function pastOf({ history, phase }: AppState): Draft['past'] {
     .map(({ image, version }) => ({ image, version }))
 }
 
-/** The members that match a draft's selector and its release's. Throws `bad-input` for an unusable pattern. */
+/**
+ * Returns the members that match both the draft's selector and the release's selector. Throws `bad-input` for an
+ * unusable pattern.
+ */
 export async function selectedAmong(
   members: readonly Member[],
   { select, release }: Pick<DraftScope, 'select' | 'release'>,

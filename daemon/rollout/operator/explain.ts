@@ -75,7 +75,8 @@ export function createExplanations(init: {
   network.serve(SERVICE, (_from, body) => encode(body.byteLength > 0 ? explainSelf() : explanationText(explainSelf())))
 
   /**
-   * Returns advice to append to a host's own explanation: the hosts that block it, and the command that unblocks it.
+   * Returns advice to append to a host's explanation of its state: which hosts are blocking the update, and which
+   * command unblocks it.
    */
   async function adviceOn(member: Member, status: LayerStatus, whole: LedgerValue): Promise<string[]> {
     const plans = ledger.plans.get

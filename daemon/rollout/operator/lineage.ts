@@ -12,7 +12,10 @@ const MANIFEST_TIMEOUT_MS = 3_000
  */
 const OFFERED_TIMEOUT_MS = 8_000
 
-/** Looks up `barrier` and `reversible` for a layer's past images. They default to false and null without a manifest. */
+/**
+ * Looks up `barrier` and `reversible` in the manifests of a layer's past images. If a manifest is unavailable, they
+ * default to false and null.
+ */
 export const lineageOf = (
   images: Pick<Images, 'get' | 'learn'>,
   past: Draft['past'],
@@ -25,7 +28,10 @@ export const lineageOf = (
     }),
   )
 
-/** Finds an image on this host, or also on peers if `reference` is a full digest. Throws `not-found` or `conflict`. */
+/**
+ * Finds an image on this host. If `reference` is a full digest, peers are searched too. Throws `not-found` or
+ * `conflict`.
+ */
 export async function findImage(
   images: Pick<Images, 'get' | 'learn' | 'resolve' | 'isOffered'>,
   reference: string,

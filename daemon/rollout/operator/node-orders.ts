@@ -43,7 +43,8 @@ const doneSchema = z.array(fields.digest)
  */
 export interface NodeOrders {
   /**
-   * Delivers an order to the node that it names, which may be this one. Throws that node's refusal, or `unavailable`.
+   * Delivers an order to its target node, which may be the local node. Throws the target's error if the order is
+   * refused, or `unavailable` if the target cannot be reached.
    */
   give(statement: Uint8Array, signal: AbortSignal): Promise<{ node: NodeId; kept: DriftReport }>
   report(node: NodeId, signal: AbortSignal): Promise<DriftReport>
@@ -99,7 +100,7 @@ export async function createNodeOrders(init: {
     else await drift.order(order)
   }
 
-  /** Stores the order's id before executing it, so that it cannot be replayed. */
+  /** Executes an order, after storing its id to prevent replay. */
   const executeOnce = async (order: Statement<MarkOrder>): Promise<DriftReport> => {
     if (done.includes(order.id)) throw new FleetError('refused', 'this order has already been executed')
     if (order.clock < forgottenUntil)

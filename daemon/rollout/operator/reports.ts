@@ -28,7 +28,7 @@ import { blockerLookup, memberBlockers, rolloutBlockers } from './blockers.ts'
 import { createExplanations } from './explain.ts'
 import { archivedOutcome, historyOf, remediesOf, statusOf } from './status.ts'
 
-/** How long to wait for the voters when this node can continue without them. */
+/** The timeout for a ledger read that this node can continue without. */
 export const OPTIONAL_READ_TIMEOUT_MS = 5_000
 /** The shorter timeout for a status request on a host that is not connected to any member. */
 const OFFLINE_READ_TIMEOUT_MS = 1_000

@@ -51,7 +51,7 @@ import {
 } from './reports.ts'
 import { repeatOf } from './status.ts'
 
-/** A plan that arrives expired is audited only if it was signed this recently. */
+/** A plan that has already expired on arrival is recorded in the audit log only if its signature is newer than this. */
 const RECENT_MS = 60 * 60_000
 
 /** The operator's interface to rollouts: submitting plans and orders (such as pause or undo), and reading status. */
@@ -69,8 +69,8 @@ export interface Rollouts extends RolloutReports {
     release?: ReleaseNeeds,
   ): Promise<PlacementDraft>
   /**
-   * Stores a plan from a peer or from this node's disk. A plan that is not allowed to start is logged and has no
-   * effect. Throws unless enough operators signed it.
+   * Stores a plan from a peer or from this node's disk. Throws if the plan has too few operator signatures. A plan that
+   * fails validation is still stored, and the refusal is logged.
    */
   acceptPlan(bytes: Uint8Array, fromDisk: boolean): Statement<Plan>
   /**
@@ -113,7 +113,8 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       validator.logRefusal(plan, rejection)
       if (!fromDisk && isWorthAuditing(plan, rejection)) validator.auditRefusal(plan, rejection)
     }
-    // Keep a refused plan too: this node's policy may be stale, and a plan has no effect until a ledger names it.
+    // Store the plan even if it was refused, because this node's policy may be stale. This is safe: a plan has no
+    // effect until a ledger refers to it.
     plans.add(plan)
     if (value?.plan === plan.id) observer.observe(value)
     return plan
@@ -242,9 +243,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       let plan: Statement<Plan> | undefined
       try {
         plan = openPlan(trust.demand(), bytes)
-        // Reject a future-dated plan: hosts advance their trusted clock to the newest signed time, so it would open
-        // maintenance windows and expire other plans early. Check a deployer's plan against the wall clock, or a series
-        // of plans could push the trusted clock forward step by step.
+        // Reject a future-dated plan. Hosts advance their trusted clock to the newest signed time, so such a plan would
+        // open maintenance windows and expire other plans early. Check a deployer's plan against the wall clock.
+        // Otherwise, a series of plans could push the trusted clock forward step by step.
         assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? wallClock() : latest())
         return await submit(plan, signal)
       } catch (error) {

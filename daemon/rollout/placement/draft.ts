@@ -23,9 +23,9 @@ export interface ReleaseNeeds {
 }
 
 /**
- * Computes the hosts that a plan would run an app on. If `asked` is undefined, the app stays on its current hosts.
- * Throws `bad-input` for an unusable pattern, and `refused` for a new placement that cannot be met. Free memory is
- * checked only if `asked` is passed, so a deploy or scale can be refused for lack of memory but a rollback cannot.
+ * Computes the hosts that a plan would run an app on. Throws `bad-input` for an invalid tag pattern, and `refused` for
+ * a new placement that cannot be met. `asked` is the placement that a deploy or scale requests. If it is undefined, as
+ * in a rollback, the app stays on its current hosts and free memory is not checked.
  */
 export async function draftPlacement(
   view: PlacementView,

@@ -30,8 +30,8 @@ export interface Evacuation {
   /** Cancels the announcement made by `beforeLeave`. */
   stay(): void
   /**
-   * The announcement that this host is leaving. It is sent as the health report's drain reason, a field that every
-   * fleetd version reads and that does not withdraw any service.
+   * Returns the text that announces that this host is leaving. The text is sent as the health report's drain reason,
+   * because every fleetd version reads that field and setting it does not withdraw any service.
    */
   reason(): string | undefined
 }

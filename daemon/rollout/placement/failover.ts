@@ -35,7 +35,8 @@ export function createFailover(
     nodes.map(node => directory.find(node)?.name ?? node).join(', ') || 'no host'
 
   /**
-   * Proposes the replica moves that have been due for `delayMs`. `dueSince` maps each app to when its move became due.
+   * Proposes the replica moves that have been needed for at least `delayMs`. `dueSince` records, for each app, when a
+   * move first became necessary.
    */
   async function moveReplicas(
     value: LedgerValue,
@@ -81,7 +82,8 @@ export function createFailover(
       const value = ledger.known(group)
       if (!isResponsible(value)) break
       const live = value.voters.filter(voter => directory.find(voter)?.status === 'alive')
-      // Restart the failover clock while this voter sees no majority: if it is cut off, every other host looks down.
+      // Restart the failover timer while a majority of the voters is unreachable. This voter may be partitioned, in
+      // which case every other host would appear to be down.
       if (live.length < majorityOf(value.voters.length)) watchingSince = now()
       else
         await moveReplicas(value, watchingSince, TURN_MS * live.indexOf(network.self), dueSince).catch(error =>

@@ -56,8 +56,8 @@ export function replicaHosts(
       const taken = assigned.has(node) ? layers.length : load
       const isUp = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
       const isServing = isUp && !replacing.has(node)
-      // Keep a stateful replica on a host with a downgraded fleetd: it still runs there and must not also start
-      // elsewhere.
+      // Keep a stateful replica assigned to a host whose fleetd was downgraded. The replica still runs there and must
+      // not also start elsewhere.
       const mayRun = features.includes(RUNS_RELEASES) || (placement.failover === null && assigned.has(node))
       return {
         ...{ node, zone, state: stateOf(view, member, placement, hostPermits.get(node)) },
@@ -84,7 +84,7 @@ export function replicaHosts(
 const isOverdue = ({ now, watchingSince }: PlacementView, since: Millis, { failover }: Placement): boolean =>
   failover !== null && now - Math.max(since, watchingSince) >= failover
 
-/** Classifies a member's availability for replicas. `whole` is its whole-host permit, if it has one. */
+/** Classifies whether a member is available to run replicas. `whole` is the member's whole-host permit, if any. */
 function stateOf(
   view: PlacementView,
   { id, status, since, drained, layers }: MemberSnapshot,

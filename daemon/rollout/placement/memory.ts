@@ -13,7 +13,7 @@ import {
 } from '../../../rollout/index.ts'
 
 export interface MemoryLookup {
-  /** `run.resources.memory` of a release. 0 if it has none, or if its manifest is not known. */
+  /** Returns a release's `run.resources.memory`, or 0 if the release sets no limit or its manifest is unknown. */
   limitOf(image: Digest): number
   plans(id: Digest): Statement<Plan> | undefined
 }
@@ -32,7 +32,10 @@ function isComing({ plans }: MemoryLookup, { plan: id, incoming, assignment }: A
   return plan !== undefined && rosterIndex(plan, node) >= 0
 }
 
-/** Returns the app's images that a host runs outside a rollout. Empty if the app is no longer placed on the host. */
+/**
+ * Returns the images of an app that a host runs when no rollout is in progress. Empty if the app is no longer placed on
+ * the host.
+ */
 function settledImages(app: App, member: MemberSnapshot, host: HostLabels): Digest[] {
   const { target } = app
   if (app.undeployedFrom !== null || (target === null && app.stopped) || !isPlaced(app, member.id, host)) return []
@@ -60,16 +63,19 @@ export const needOf = ({ memory }: MemoryView, app: App): number =>
 export const otherApps = ({ value, memory }: MemoryView, { layer }: App): App[] =>
   appsOf(value, memory?.plans).filter(other => other.layer !== layer)
 
-/** A host's free memory after `apps` reserve theirs. May be negative, and is infinite if the host reports no total. */
+/**
+ * Returns a host's memory minus the reservations of `apps`. The result may be negative, and is infinite if the host
+ * does not report its total memory.
+ */
 export const memoryLeft = (view: MemoryView, member: MemberSnapshot, apps: readonly App[]): number =>
   apps.reduce((left, app) => left - claimOf(view, app, member), member.memory ?? Number.POSITIVE_INFINITY)
 
 const canMove = ({ assignment, placement }: App): boolean => assignment !== null && placement?.failover != null
 
 /**
- * Returns the predicate that voters use to tell whether a host lacks memory for an app's replica. Concurrent ledger
- * writes or a rollback can overcommit a host. Its replicas then move away in reverse order of app name, until the rest
- * fit.
+ * Returns the predicate that voters use to tell whether a host lacks memory for an app's replica. If concurrent ledger
+ * writes or a rollback have overcommitted a host, the predicate evicts replicas in reverse order of app name until the
+ * rest fit.
  */
 export function lacksMemoryFor(view: MemoryView, app: App): (member: MemberSnapshot) => boolean {
   const need = needOf(view, app)

@@ -99,7 +99,8 @@ const FILE: Notes = {
 }
 
 /**
- * The description of the `environments` key. It is separate because environments are merged before the schema applies.
+ * The description of the `environments` key. This key is described separately because it is not in the schema:
+ * environments are merged before the file is validated.
  */
 export const ENVIRONMENTS: string = `Up to ${MAX_ENVIRONMENTS} named sections, of which \`fleetctl deploy --env NAME\` merges one over the rest of the file. A section takes every key except \`environments\`. Maps are merged key by key, a list or any other value replaces the file's, and \`null\` removes a key. Every deploy checks all sections.`
 

@@ -5,9 +5,12 @@
  */
 export interface Note {
   readonly text: string
-  /** The default value in Markdown, if it is applied after parsing or depends on the machine. */
+  /** The default value, in Markdown. Set this if the default is applied after parsing or depends on the machine. */
   readonly default?: string
-  /** The allowed values of a string that a custom function parses, since the schema cannot list them. */
+  /**
+   * The allowed values of a string. Set this if a custom function parses the string, because the values then cannot be
+   * read from the schema.
+   */
   readonly choices?: readonly string[]
   /** Set for a numeric key whose value may also be a reference to a variable. */
   readonly isInterpolated?: true

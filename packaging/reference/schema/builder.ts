@@ -12,8 +12,8 @@ import {
 } from './scalars.ts'
 
 /**
- * How strictly a section is checked. `partial` may omit required keys, which an environment can supply. `override` may
- * also remove any key with null.
+ * How strictly a section is checked. In `partial` mode, required keys may be missing, since an environment can supply
+ * them. In `override` mode, any key may also be set to null to remove it.
  */
 export type Mode = 'complete' | 'partial' | 'override'
 
@@ -40,7 +40,7 @@ export class SchemaBuilder {
   private key(key: Key, mode: Mode): JsonSchema {
     const value = this.reference(key.name, key.shape, mode)
     const description = key.default === undefined ? key.description : `${key.description} Default: ${key.default}.`
-    // Wrap the $ref, because JSON Schema draft 7 ignores a description directly beside one.
+    // Wrap the $ref, because JSON Schema draft 7 ignores a description that is a sibling of a $ref.
     return { description, ...(key.mayBeEmpty || mode === 'override' ? orNull(value) : { allOf: [value] }) }
   }
 
@@ -83,8 +83,8 @@ export class SchemaBuilder {
   }
 
   /**
-   * Builds a list's schema, which also accepts one bare item. Items must be complete, as environments replace whole
-   * lists.
+   * Builds a list's schema, which also accepts a single item in place of the list. Items are checked in `complete`
+   * mode, because an environment replaces a whole list instead of merging into it.
    */
   private list(name: string, { item, min = 0, max }: ShapeOf<'list'>): JsonSchema {
     const one = this.reference(name, item, 'complete')

@@ -1,4 +1,5 @@
-// JSON Schemas of single values. Each also accepts the spellings that protocol/settings/coerce.ts converts.
+// JSON Schemas for scalar values. Each schema also accepts the alternative forms that protocol/settings/coerce.ts
+// converts.
 import type { ShapeOf } from '../keys/types.ts'
 
 export type JsonSchema = Readonly<Record<string, unknown>>
@@ -18,7 +19,7 @@ const otherSpelling = (words: readonly string[], expected: string): JsonSchema =
 
 /**
  * Builds a string schema that also accepts unquoted numbers and booleans, such as `8080` and `true`. It uses `if`
- * instead of a list of types, which would make editors suggest `true` as a value.
+ * because a list of types would make editors suggest `true` as a value.
  */
 export const textSchema = ({ pattern, max }: ShapeOf<'text'>): JsonSchema => ({
   if: { type: ['number', 'boolean'] },

@@ -45,7 +45,7 @@ export const isOnTrial = ({ booted, good }: BootState): boolean => booted !== go
 export const holds = ({ slots }: BootState, slot: SlotName, image: Digest): boolean =>
   slots[slot]?.image === image && slots[slot].marks.length === 0
 
-/** Summarizes the trial boot's outcome for the replacement state machine, which reads it when fleetd starts. */
+/** Summarizes the trial boot's outcome. The replacement state machine reads this report when fleetd starts. */
 export function reportOf({ trial }: BootState): SwitchReport | null {
   if (trial === null) return null
   const { token, stage, failure } = trial

@@ -6,8 +6,8 @@ export type BootStep =
   /** Writes the partition and its kernel, and reads them back. */
   | { readonly type: 'write'; readonly slot: SlotName; readonly image: Digest }
   /**
-   * Configures the boot loader. `try`: boot the slot once. `commit`: boot it by default. `back`: always boot it, and
-   * never the other slot.
+   * Configures the boot loader. `try`: boot `slot` once. `commit`: boot `slot` by default. `back`: always boot `slot`,
+   * never the other one.
    */
   | { readonly type: 'try' | 'commit' | 'back'; readonly slot: SlotName }
   /** Stops the watchdog timer, which would otherwise end the trial boot independently of fleetd. */

@@ -23,7 +23,7 @@ export interface DrainIntent {
   readonly reason: string
   /** The operators who ordered the drain. */
   readonly by: string
-  /** Why the drain was abandoned, or why the host is unhealthy after it; '' if nothing went wrong. */
+  /** Why the drain was abandoned, or why the host is unhealthy after returning to service; '' if nothing went wrong. */
   readonly failure: string
 }
 
@@ -49,7 +49,9 @@ export type DrainInput =
 export type DrainEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'ask-permit' }
-  /** Writes the intent to disk and replies after fsync. Null deletes the intent and gets no reply. */
+  /**
+   * Writes the intent to disk and replies after fsync. If `intent` is null, deletes the stored one without replying.
+   */
   | { readonly type: 'persist'; readonly intent: DrainIntent | null }
   /** Stop routing traffic to this host and run the drain hooks. May be repeated. */
   | { readonly type: 'leave' }
@@ -67,7 +69,7 @@ export interface Drain {
     readonly asking: boolean
     /** No traffic should be routed to this host. */
     readonly quiet: boolean
-    /** Describes what the drain is waiting for, for display. Empty if it is only waiting for an operator. */
+    /** What the drain is waiting for, as text for display. Empty if the drain is only waiting for an operator. */
     readonly waitingFor: string
   }
 }
@@ -91,7 +93,10 @@ export function createDrain(init: {
   let unsaved = false
   /** A step is in progress. Only one runs at a time. */
   let running = false
-  /** The intent's step has completed since the daemon started. After `return`, the host may still be unhealthy. */
+  /**
+   * Whether the intent's step has completed since the daemon started. A completed `return` step does not imply that the
+   * host is healthy.
+   */
   let done = false
   let retryAt: Millis | null = null
   /** When the host was first seen unhealthy after returning to service. */
@@ -123,7 +128,7 @@ export function createDrain(init: {
   /** Starts the next step, unless a step, a write or a backoff is pending. */
   const proceed = (now: Millis): void => {
     if (retryAt !== null && now < retryAt) return
-    // Clear `retryAt` even if a step is running: a wake time in the past would make the daemon spin until it ends.
+    // Clear `retryAt` even during a step, or a wake time in the past would make the daemon spin until the step ends.
     retryAt = null
     if (intent === null || saving > 0 || running) return
     if (unsaved) return save()

@@ -113,14 +113,17 @@ function isUnselected(input: ConvergenceInput): boolean {
   return desired.type === 'stay' && desired.cause === 'unselected' && !catchesUp(input)
 }
 
-/** Whether the member must still catch up with the finished plan, as when it was drained during the rollout. */
+/** Whether the member has yet to apply a finished plan, e.g. because the member was drained during the rollout. */
 function catchesUp(input: ConvergenceInput): boolean {
   const { value, plans } = input
   const index = positionOf(input)
   return index >= 0 && isBehind(value, plans(value.plan!)!.body, index)
 }
 
-/** Explains why the member stays on its image until an operator acts. Undefined if it will update by itself. */
+/**
+ * Explains why the member will stay on its image until an operator acts. Returns undefined if the member will update by
+ * itself.
+ */
 function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined {
   const { value, plans, member, status } = input
   // An empty layer installs the target without an operator, unless it is a system layer.

@@ -16,7 +16,7 @@ export interface Straggler extends Partial<Standing> {
   readonly name: string
   readonly digest: Digest | null
   readonly version: string | null
-  /** When the member's image became outdated; null if that is no longer in the ledger's history. */
+  /** When the member's image became outdated; null if the ledger's history does not go back that far. */
   readonly since: Millis | null
   readonly reason: string
 }
@@ -32,18 +32,18 @@ export interface LayerDivergence {
     readonly digest: Digest | null
     readonly version: string | null
     readonly nodes: number
-    /** When the image was last rolled out; null if that is no longer in the ledger's history. */
+    /** When the image was last rolled out; null if the ledger's history does not go back that far. */
     readonly since: Millis | null
   }[]
   readonly stragglers: readonly Straggler[]
-  /** How many members run another image because the target's plan does not select them. */
+  /** The number of members that run another image because the plan for the target image does not select them. */
   readonly unselected: number
   readonly wholeHost?: true
 }
 
 /**
- * Compares the images that members report with a layer's target. During a rollout both the old and the new image are
- * accepted. Failed members are compared by their last report.
+ * Compares the images that members report with a layer's target. During a rollout, neither the old nor the new image
+ * counts as divergent. For a failed member, the last reported image is used.
  */
 export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): LayerDivergence {
   const { layer } = value

@@ -9,7 +9,7 @@ export const slotMarkSchema = z.object({
    */
   why: z.enum(['manual', 'drift', 'hotfix', 'age', 'promise']),
   reason: z.string().max(1024),
-  /** The keys of the operators who set it; '' if the node did. */
+  /** The keys of the operators who set the taint; '' if the node set the taint itself. */
   by: z.string().max(512),
   at: fields.time,
   /** When the slot must be reinstalled: immediately, or when the hotfix expires. */
@@ -17,7 +17,7 @@ export const slotMarkSchema = z.object({
 })
 export type SlotMark = z.infer<typeof slotMarkSchema>
 
-/** Adds a taint. It replaces an existing taint of the same kind, but keeps the original start time. */
+/** Adds a taint. If one of the same kind exists, the new taint replaces it and inherits its start time. */
 export function withMark(marks: readonly SlotMark[], mark: SlotMark): SlotMark[] {
   const before = marks.find(({ why }) => why === mark.why)
   const others = marks.filter(({ why }) => why !== mark.why)

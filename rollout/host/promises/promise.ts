@@ -33,7 +33,7 @@ export const PROMISE_TIMES_MS = {
 
 /** How a host promise is monitored and repaired. Times are in milliseconds. */
 export interface PromiseRules {
-  /** An external report must arrive within this time. Undefined if the promise uses a check. */
+  /** The maximum time between external reports. Undefined if the promise is monitored by a check instead. */
   readonly ttl: number | undefined
   /** `attempts` limits the repairs per outage. `backoff` is the wait after the first repair; later waits double. */
   readonly repair: { readonly attempts: number; readonly backoff: number } | undefined
@@ -54,7 +54,7 @@ export const promiseMemorySchema = z.object({
   outage: outageSchema.nullable(),
   brokenAt: fields.time.nullable(),
   repairedAt: fields.time.nullable(),
-  /** The last external report. `problem` is null if it was healthy. */
+  /** The last external report. `problem` is null if the report said that the promise holds. */
   report: z.object({ at: fields.time, problem: z.string().nullable() }).nullable(),
 })
 export type PromiseMemory = z.infer<typeof promiseMemorySchema>
@@ -63,9 +63,9 @@ export type PromiseInput =
   | { readonly type: 'wake' }
   /** The latest result of the check. */
   | { readonly type: 'seen'; readonly health: Health; readonly reason: string }
-  /** An external report. `problem` is null if it is healthy. */
+  /** An external report. `problem` is null if the promise holds. */
   | { readonly type: 'reported'; readonly problem: string | null }
-  /** Suspends the promise for this reason; null resumes it. */
+  /** Suspends the promise, or resumes it if `reason` is null. */
   | { readonly type: 'suspended'; readonly reason: string | null }
   /** The repair has finished, successfully or not. */
   | { readonly type: 'repaired' }
@@ -276,7 +276,7 @@ const UNSEEN: Seen = { health: 'unknown', reason: 'not checked yet' }
 const reported = (problem: string | null): Seen =>
   problem === null ? { health: 'passing', reason: '' } : { health: 'failing', reason: problem }
 
-/** The backoff after this many repairs in one outage. */
+/** Returns the backoff delay after `attempts` repairs in one outage. */
 function waitAfter({ repair }: PromiseRules, attempts: number): number {
   if (repair === undefined || attempts === 0) return 0
   const longest = Math.max(PROMISE_TIMES_MS.longestWait, repair.backoff)

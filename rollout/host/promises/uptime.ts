@@ -5,7 +5,10 @@ const HOUR_MS = 3_600_000
 /** The length of the uptime window in full hours, not counting the current hour. */
 const WINDOW_HOURS = 24
 
-/** Milliseconds for which a host promise was kept and broken, per hour since 1970. Hours without data are omitted. */
+/**
+ * How many milliseconds a host promise was kept and broken in each hour. `hour` counts from the Unix epoch. Hours
+ * without data are omitted.
+ */
 export const hoursSchema = z
   .array(z.object({ hour: fields.counter, kept: fields.counter, broken: fields.counter }))
   .max(WINDOW_HOURS + 1)
@@ -28,8 +31,8 @@ export function counted(hours: Hours, from: number, to: number, kept: boolean): 
 }
 
 /**
- * The share of observed time in the last 24 hours that the promise was kept, in thousandths; undefined without data.
- * Rounded down, so 1000 means that it was never broken.
+ * Returns the promise's uptime over the last 24 hours, in thousandths of the observed time; undefined without data. The
+ * result is rounded down, so 1000 means that the promise was never broken.
  */
 export function keptShare(hours: Hours): number | undefined {
   const kept = hours.reduce((sum, hour) => sum + hour.kept, 0)

@@ -7,8 +7,8 @@ import { type Digest, toFleetError } from '../../../protocol/index.ts'
 const MAX_CONCURRENT_REMOVALS = 16
 
 /**
- * The store format before packs: one file per chunk, `chunks/ab/<hex>`. No release migrates these files, so an upgraded
- * data directory can still hold them. They are read and removed in place, and never added.
+ * The store format that preceded packs: one file per chunk, `chunks/ab/<hex>`. No fleetd version migrates these files,
+ * so an upgraded data directory can still hold them. The store reads and removes them, but never creates new ones.
  */
 export interface LegacyChunkFiles {
   /** Lists the chunks with their lengths in bytes. */

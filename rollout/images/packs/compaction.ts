@@ -36,8 +36,8 @@ export function createCompactor(
   }
 
   /**
-   * Moves a pack's live records to the current pack. It works backwards and truncates the old pack after each step,
-   * because a full disk has no room for two copies.
+   * Moves the live records of `pack` to the current pack, last record first. Truncates `pack` after each step, because
+   * a full disk has no room for two copies.
    */
   const compactPack = async (pack: Pack, needed: [Digest, InPack][]): Promise<void> => {
     needed.sort(([, a], [, b]) => b.offset - a.offset)
@@ -50,7 +50,7 @@ export function createCompactor(
       }
       await Promise.all(moving)
       const last = needed[at]?.[1]
-      // Do not truncate while a removal is pending: those records must stay on disk until it completes.
+      // Do not truncate while chunks are being removed: their records must stay on disk until the removal completes.
       if (last === undefined || pack.leaving > 0) continue
       const end = last.offset + recordSize(last.length)
       await packs.truncate(pack, end)
@@ -87,7 +87,10 @@ export function createCompactor(
     for (const [pack, needed] of [...due].sort(([a], [b]) => a.live - b.live)) await compactPack(pack, needed)
   }
   let compacting: Promise<void> = Promise.resolve()
-  /** Runs one compaction at a time. A pack that fails, as on a full disk, is left intact and retried next time. */
+  /**
+   * Runs one compaction at a time. A pack that cannot be compacted, e.g. because the disk is full, is left intact and
+   * retried next time.
+   */
   const compact = (share: number): Promise<void> => {
     compacting = compacting.then(() => compactNow(share)).catch(() => undefined)
     return compacting

@@ -47,7 +47,7 @@ function takeAligned(): Buffer<ArrayBuffer> | undefined {
 export function directEndOf(path: string): DirectEnd {
   let opened: FileHandle | undefined
   let isPossible = constants.O_DIRECT !== undefined
-  /** The last blocks written. The next write starts inside one of them and must rewrite it in full. */
+  /** The last blocks written. The next write starts partway through one of them, and must rewrite that whole block. */
   let last: { readonly position: number; readonly bytes: Buffer } | undefined
 
   const writeBlocks = async (

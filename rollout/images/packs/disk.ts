@@ -5,7 +5,10 @@ import { promisify } from 'node:util'
 import { directEndOf } from './direct-io.ts'
 import { encodeTable, OPEN, type PackEntry } from './format.ts'
 
-/** The file operations that packs use, so that tests can simulate crashes. All reject with the system's error. */
+/**
+ * The file operations on packs, abstracted so that tests can simulate crashes. A failed operation rejects with the
+ * underlying system error.
+ */
 export interface Disk {
   list(): Promise<readonly string[]>
   /** Opens an existing file for reading and writing. */
@@ -145,7 +148,7 @@ export async function endAt(file: DiskFile, end: number): Promise<void> {
   await file.truncate(end + OPEN.byteLength)
 }
 
-/** Appends a pack's table. Never rejects: a pack without one is valid, only slower to open. */
+/** Appends the table of records to a pack. Never rejects: a pack without a table is valid, only slower to open. */
 export async function seal(file: DiskFile, entries: readonly PackEntry[], end: number): Promise<void> {
   const table = encodeTable(entries)
   await file

@@ -4,13 +4,13 @@ import { CHUNK, type Digest } from '../../../protocol/index.ts'
 /**
  * The pack file format: a sequence of records and, once the pack is full, a table that lets it be opened without a
  * scan. Numbers are 4-byte unsigned big-endian. Checksums are CRC-32 (RFC 1952, section 8). A chunk's checksum may
- * have come from a peer, so on a mismatch the digest decides.
+ * have come from a peer, so a chunk that fails its checksum counts as damaged only if its digest is wrong too.
  *
  *   record   head, then the bytes of one chunk
  *   head     "FLC1", the chunk's SHA-256, its length, `synced`, the chunk's checksum, the checksum of the head so far
  *   table    per valid record: SHA-256, offset, length; then their count, the checksum of the table so far, "FLCTABLE"
- *   open     "FLC-OPEN" ends a pack that has no table, so that chunk data cannot pass for one. Zeros may follow, up to
- *            the end of a block.
+ *   open     "FLC-OPEN" ends a pack that has no table, so that chunk data is not mistaken for a table. Zeros may
+ *            follow, up to the end of a block.
  */
 export const HEAD = 52
 export const recordSize = (length: number): number => HEAD + length
@@ -25,7 +25,10 @@ export const TRAILER = 8 + TABLE.byteLength
 export interface RecordHead {
   readonly digest: Digest
   readonly length: number
-  /** The file was synced up to this offset when the record was written. Recovery need not verify that part. */
+  /**
+   * How much of the file had been synced when this record was written. Recovery need not verify data before this
+   * offset.
+   */
   readonly synced: number
   readonly checksum: number
 }

@@ -12,7 +12,7 @@ export interface Pack {
   damaged: boolean
 }
 
-/** A chunk's length in bytes and its location. Without `pack`, it is in a legacy file. */
+/** A chunk's length in bytes and its location. If `pack` is absent, the chunk is stored in a legacy file. */
 export interface ChunkLocation {
   readonly length: number
   readonly pack?: Pack

@@ -41,8 +41,8 @@ export async function openPackSet(init: PackSetInit, handles: Handles): Promise<
   let newest = 0
   let growing: OpenPack | undefined
   /**
-   * The sum of `size - live` over all packs. It is a running total, because every write needs it and there may be
-   * thousands of packs.
+   * The sum of `size - live` over all packs. Kept as a running total, because every write needs the sum and there may
+   * be thousands of packs.
    */
   let waste = 0
 

@@ -70,7 +70,8 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
         if (writing !== undefined) begun.add(writing)
         else if (places.get(chunk.digest) === undefined) fresh.set(chunk.digest, chunk)
       }
-      // Await this call's own write first: the caller reuses the buffers as soon as this rejects.
+      // Await this call's own write before the writes of other calls. If one of those failed first, the caller would
+      // reuse buffers that are still being written.
       if (fresh.size > 0) await add([...fresh.values()], cold)
       for (const writing of begun) await writing
     },

@@ -6,7 +6,7 @@ import type { Handles } from './handles.ts'
 import { type ChunkLocations, type InPack, isInPack } from './locations.ts'
 
 export interface PackReader {
-  /** Reads a chunk and checks its CRC-32, or its digest if that fails. Undefined if the chunk is absent. */
+  /** Reads a chunk and checks its CRC-32, then its digest on a mismatch. Returns undefined if the chunk is absent. */
   read(chunk: Digest): Promise<Buffer | 'damaged' | undefined>
   /**
    * Reads chunks into `into`, each preceded by HEAD bytes, with one system call per contiguous extent. Never rejects:
@@ -33,7 +33,7 @@ export function createPackReader(places: ChunkLocations, handles: Handles): Pack
       const place = places.get(chunk)
       if (!isInPack(place)) return undefined
       const bytes = await readAt(place).catch((error: NodeJS.ErrnoException) => {
-        // The pack was compacted away before it could be opened, or was deleted externally.
+        // ENOENT means that the pack was deleted before this read could open it, by compaction or by another process.
         if (error.code !== 'ENOENT') throw error
         return Buffer.alloc(0)
       })
@@ -68,7 +68,10 @@ const isRecordOf = (bytes: Buffer, chunk: Digest, { length }: { readonly length:
     head.checksum === checksumOf(bytes.subarray(HEAD))
   )
 }
-/** Checks a record's CRC-32, and on a mismatch its digest, because a peer may have supplied a wrong CRC-32. */
+/**
+ * Checks a record's CRC-32. On a mismatch, checks the digest instead, because a peer may have supplied a wrong CRC-32
+ * for an intact chunk.
+ */
 export const isIntact = (bytes: Buffer, chunk: Digest, place: InPack): boolean =>
   isRecordOf(bytes, chunk, place) ||
   (readHead(bytes, 0)?.digest === chunk && verifyChunk(chunk, bytes.subarray(HEAD)) !== undefined)

@@ -57,8 +57,8 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
       unsure = true
       if (!(await isGood(file, offset, head))) continue
     }
-    // Keep the records after a gap. If the gap is bit rot rather than a torn write, they may already have been reported
-    // as stored.
+    // Keep the records that follow a gap. If the gap is bit rot rather than a torn write, those records may already
+    // have been reported as stored.
     whole &&= offset === end
     entries.push({ digest: head.digest, offset, length: head.length })
     end = offset + HEAD + head.length
@@ -72,8 +72,8 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
       .catch(() => false))
   // Sync the recovered records, which may so far exist only in the page cache.
   if (unsure || !isEnded) await file.sync()
-  // Seal a pack with gaps, so that the next start need not scan it and an older fleetd does not truncate it at the
-  // first gap. Skip this after a read error, which may be transient.
+  // Seal a pack that has gaps, so that the next start need not scan it and an older fleetd does not truncate it at the
+  // first gap. Do not seal after a read error, which may be transient.
   if (!whole && ended && isAllRead) await seal(file, entries, end)
   return { entries, end, full: !whole || !ended }
 }

@@ -10,8 +10,8 @@ export const PACK_SIZE_BYTES = 32 * 1024 * 1024
 /** The size of a batch that is written and synced together, as a fraction of the pack size. */
 const BATCH_SHARE = 1 / 8
 /**
- * A `cold` write smaller than this fraction of a pack still uses the page cache, because direct I/O would rewrite its
- * partly filled block on the next append.
+ * A `cold` write smaller than this fraction of a pack still uses the page cache, because with direct I/O the next
+ * append would have to rewrite the last, partly filled block.
  */
 const MIN_COLD_SHARE = 1 / 128
 
@@ -19,7 +19,8 @@ const MIN_COLD_SHARE = 1 / 128
 export interface PackWriter {
   /**
    * Appends chunks contiguously, and resolves to their locations once they are durable. The bytes must not change until
-   * then. Rejects with the system's error, and then none of them is stored. `cold`: they may bypass the page cache.
+   * then. On failure, stores no chunk and rejects with the system error. With `cold`, the write may bypass the page
+   * cache.
    */
   append(chunks: readonly Chunk[], cold?: boolean): Promise<InPack[]>
   /** The pack that is being appended to. Only the writer may modify it. */
@@ -84,7 +85,7 @@ export function createWriter(init: {
     init.onPack(begun.pack)
     return begun
   }
-  /** Rolls back unsynced writes. If that fails, recovery does it at the next start. */
+  /** Rolls back unsynced writes. If the rollback fails, recovery repairs the pack at the next start. */
   const rollBack = async ({ name, size }: Pack): Promise<void> => {
     await handles.use(name, file => endAt(file, size)).catch(() => undefined)
   }

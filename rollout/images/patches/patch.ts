@@ -34,8 +34,8 @@ export interface MakePatchOptions {
 }
 
 /**
- * Encodes the chunks that the base image lacks, off the event loop. The same stored chunks give the same windows.
- * Throws `not-found` or `corrupt` if a chunk cannot be read.
+ * Encodes the chunks that the base image lacks as patch windows, off the event loop. The output is deterministic for a
+ * given set of stored chunks. Throws `not-found` or `corrupt` if a chunk cannot be read.
  */
 export async function makePatch(store: Reader, pair: PatchPair, options: MakePatchOptions): Promise<void> {
   const refs = pair.image.concat(pair.base)
@@ -62,13 +62,16 @@ export async function makePatch(store: Reader, pair: PatchPair, options: MakePat
 
 export interface ApplyPatchOptions {
   readonly signal: AbortSignal
-  /** Stores a window's chunks, which later windows may read as sources. Their buffer is reused once this resolves. */
+  /**
+   * Stores a window's chunks, which later windows may read as sources. The chunks' buffer is reused once the call
+   * resolves.
+   */
   keep(chunks: readonly VerifiedChunk[], positions: readonly number[]): Promise<void>
 }
 
 /**
- * Rebuilds chunks from untrusted windows, off the event loop, and verifies each against the image's index. Throws
- * `corrupt` on an invalid window, and `not-found` if one of its sources is not in the store.
+ * Rebuilds chunks from untrusted windows, off the event loop, and verifies each chunk against the image's index. Throws
+ * `corrupt` if a window is invalid, and `not-found` if a source chunk is not in the store.
  */
 export async function applyImagePatch(
   store: Reader,

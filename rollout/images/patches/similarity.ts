@@ -2,7 +2,7 @@ import { hash } from 'node:crypto'
 
 /** The gear hash table: a random number per byte value. Importing the chunker's table would load all of `protocol`. */
 const GEAR = Int32Array.from({ length: 256 }, (_, byte) => hash('sha256', `similar ${byte}`, 'buffer').readInt32BE())
-/** Limits the fingerprint table to 2^20 slots of 8 bytes. Larger content is sampled more sparsely. */
+/** Limits the fingerprint table to 2^20 slots of 8 bytes. Content that would overfill it is sampled more sparsely. */
 const MAX_SLOT_BITS = 20
 /** The densest sampling is one fingerprint in 2^6 bytes. */
 const MIN_SPACING_BITS = 6
@@ -50,8 +50,8 @@ export function createSimilarityIndex(totalBytes: number): SimilarityIndex {
 }
 
 /**
- * Computes fingerprints. At each position where the rolling gear hash has no bit of `mask` set, it hashes the preceding
- * SPAN_BYTES bytes.
+ * Computes fingerprints by hashing the SPAN_BYTES bytes before each position at which the rolling gear hash has no bit
+ * of `mask` set.
  */
 function sample(bytes: Uint8Array, mask: number): number[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)

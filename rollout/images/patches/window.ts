@@ -27,7 +27,7 @@ export function decodeWindow(bytes: Uint8Array): PatchWindow {
   return { targets: fromRuns(targets), sources: fromRuns(sources), frame }
 }
 
-/** Encodes ascending positions as pairs: the gap since the previous run, and the length of this one. */
+/** Encodes ascending positions as one pair per consecutive run: the gap since the previous run, and the run length. */
 export function toRuns(positions: readonly number[]): number[] {
   const runs: number[] = []
   let next = 0
@@ -56,7 +56,7 @@ export function fromRuns(runs: unknown): number[] {
 export const invalidPatch = (why: string): FleetError =>
   new FleetError('corrupt', `invalid image patch: ${why}`, { detail: { invalidPatch: true } })
 /**
- * Whether an error means a bad patch rather than a damaged stored chunk. It tests a flag, because an error's class is
- * lost when it crosses threads.
+ * Whether an error was caused by a bad patch rather than a damaged stored chunk. Tests a flag instead of the error's
+ * class, which is not preserved across threads.
  */
 export const isInvalidPatch = ({ detail }: FleetError): boolean => detail?.invalidPatch === true

@@ -1,8 +1,8 @@
 import { compressUsingDict, createCCtx, createDCtx, decompressUsingDict, init } from '@bokuweb/zstd-wasm'
 
 /**
- * Zstandard (RFC 8878) with a dictionary of raw content. It is WebAssembly, because Node.js 20 has no zstd. Its memory
- * is freed only when the thread ends, so only worker threads may load it.
+ * Zstandard (RFC 8878) with a raw-content dictionary, in WebAssembly because Node.js 20 has no zstd. Only worker
+ * threads may load the module, because its memory is not freed until the thread ends.
  */
 export interface Zstd {
   compress(content: Uint8Array, dictionary: Uint8Array, level: number): Uint8Array

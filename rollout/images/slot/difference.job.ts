@@ -3,7 +3,7 @@ import { isPrivate } from '../../../protocol/tree/index.ts'
 import { type Entry, entriesOf, type ImageLayout, readContent } from './entries.ts'
 import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
 
-/** How a path differs between two images. `mode`: it is executable or private in only one of them. */
+/** How a path differs between two images. `mode` means that the path is executable or private in only one image. */
 export interface ImageChange {
   readonly path: string
   readonly what: 'added' | 'removed' | 'content' | 'type' | 'link' | 'mode'

@@ -16,7 +16,8 @@ const OPEN_TO_COMPARE = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_
 const STICKY = 0o1000
 
 /**
- * Reuses files from an existing slot (the donor). Each file is first compared with the image, as it may have changed.
+ * Reuses files from an existing slot (the donor). A donor file may have been modified, so each one is first compared
+ * with the image.
  */
 export class DonorFiles {
   readonly #usable = new Map<string, boolean>()
@@ -27,7 +28,7 @@ export class DonorFiles {
     private readonly reader: ContentReader,
   ) {}
 
-  /** Puts the donor's file at `target` if it equals the entry. `target` must not exist. */
+  /** Links or moves the donor's file to `target` if that file matches `entry`. `target` must not exist. */
   async take(entry: FileEntry, target: string): Promise<boolean> {
     const source = `${this.donor.directory}/${entry.path}`
     try {
@@ -40,7 +41,7 @@ export class DonorFiles {
       else renameSync(source, target)
       return true
     } catch {
-      // On any error, let the caller write the file from the image. If that fails too, it reports the cause.
+      // On any error, let the caller write the file from the image. If that write fails too, the caller reports why.
       return false
     }
   }

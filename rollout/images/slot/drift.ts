@@ -9,7 +9,7 @@ import { TimeSlices } from './small-work.ts'
 /** How a path in a slot differs from its image. */
 export interface Difference {
   readonly path: string
-  /** `mode`: its permissions differ from those of a sealed slot. `unreadable`: it could not be compared. */
+  /** `mode`: the path's permissions are wrong for a sealed slot. `unreadable`: the path could not be compared. */
   readonly what: 'missing' | 'extra' | 'content' | 'type' | 'link' | 'mode' | 'unreadable'
 }
 
@@ -88,8 +88,8 @@ class ParentCache {
 }
 
 /**
- * Whether `path` is an ancestor of an ignored path. The program may write to such a directory, so it is not drift if
- * the directory is writable or missing from the image.
+ * Whether `path` is an ancestor of an ignored path. The program may write to such a directory, so being writable or
+ * absent from the image does not count as drift.
  */
 const isAboveAny = (path: string, ignore: readonly string[]): boolean =>
   ignore.some(each => each.startsWith(`${path}/`))

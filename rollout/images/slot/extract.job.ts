@@ -59,7 +59,10 @@ async function list(reader: ContentReader, { entries }: ImageLayout): Promise<To
   return files
 }
 
-/** Writes an entry to its target. Closing a device drops its cached pages, so a later comparison reads the disk. */
+/**
+ * Writes an entry to its target and closes the target. Closing a device drops its cached pages, so a later comparison
+ * reads from the disk.
+ */
 async function write(
   reader: ContentReader,
   { entry, target }: Copy,

@@ -7,7 +7,7 @@ export interface ImageFiles {
   list(image: Digest, signal: AbortSignal): Promise<readonly TopFile[]>
   /** Whether each target starts with the content of its entry. */
   compare(image: Digest, copies: readonly Copy[], signal: AbortSignal): Promise<boolean>
-  /** Writes and syncs the targets, then compares them. `onProgress` gets the fraction of bytes written. */
+  /** Writes and syncs the targets, then verifies them against the image. `onProgress` gets the fraction written. */
   write(
     image: Digest,
     copies: readonly Copy[],

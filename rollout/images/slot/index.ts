@@ -1,5 +1,5 @@
-// Unpacks an image into a slot, seals the slot, and compares it with its image. Except for small images, this work runs
-// in worker threads (*.job.ts), which may not import the store.
+// Unpacks an image into a slot, seals the slot, and compares the slot with its image. Except for small images, this
+// work runs in worker threads (*.job.ts), which must not import the store.
 
 export type { ImageChange, ImageDifference } from './difference.job.ts'
 export type { Donor } from './donor.ts'

@@ -12,7 +12,10 @@ import { unpack } from './unpack.ts'
 interface UnpackOptions {
   readonly signal: AbortSignal
   readonly donor?: Donor | undefined
-  /** The image's download, if any. Unpacking waits for chunks to arrive, and does not hash them a second time. */
+  /**
+   * The image's download, if any. Unpacking waits for its chunks and, since they are verified on arrival, does not hash
+   * them again.
+   */
   readonly arrivals?: Arrivals | undefined
 }
 

@@ -5,7 +5,10 @@
 import { closeSync, constants, fstatSync, openSync, readdirSync, type Stats } from 'node:fs'
 import { MAX_PATH_BYTES } from '../../../protocol/tree/index.ts'
 
-/** Opens a file of any type without reading it, so a FIFO does not block. Node does not export the constant. */
+/**
+ * The open(2) flag that opens any type of file without read access, so that opening a FIFO does not block. Node does
+ * not export this constant.
+ */
 export const O_PATH = 0o10000000
 
 /** An open file, directory or symbolic link. */
@@ -20,7 +23,9 @@ export class PathHandle {
     this.path = `/proc/self/fd/${descriptor}`
   }
 
-  /** Opens a path, or returns undefined if it is missing. Safe only if no app can modify its parent directories. */
+  /**
+   * Opens `path`, or returns undefined if it is missing. Safe only if no app can modify the directories above `path`.
+   */
   static open(path: string | Buffer): PathHandle | undefined {
     try {
       return new PathHandle(openSync(path, O_PATH | constants.O_NOFOLLOW))
@@ -56,8 +61,8 @@ export class PathHandle {
 }
 
 /**
- * Opens `path` below `root`. Returns undefined if it is missing or leads through a link or a file. `create` is called
- * for each missing path component.
+ * Opens `path` below `root`. Returns undefined if the path is missing, or if one of its parents is a link or a file.
+ * `create` is called for each missing path component.
  */
 export function openBeneath(
   root: string,
@@ -75,7 +80,10 @@ export function openBeneath(
   return handle
 }
 
-/** An entry of a walk. The handle stays open until the walk leaves it. `path` is relative, and '' for the root. */
+/**
+ * An entry yielded by `walk`. The handle stays open until the walk has passed the entry and its children. `path` is
+ * relative, and '' for the root.
+ */
 export type WalkEntry = readonly [handle: PathHandle, path: string]
 
 /**

@@ -6,7 +6,10 @@ const WINDOW_BYTES = 2 * 1024 * 1024
 /** Extra buffer space for pack record headers, so that a small image still loads in one read. */
 const HEADS_BYTES = 4096
 
-/** A chunk that starts at `offset` in its image. `at` is its offset in the buffer, or null if it is all zeros. */
+/**
+ * A loaded chunk. `offset` is its position in the image, and `at` its position in the buffer. `at` is null for an
+ * all-zero chunk.
+ */
 export interface LoadedChunk {
   readonly digest: Digest
   readonly offset: number
@@ -20,7 +23,7 @@ export interface LoadedChunk {
 export interface ChunkCalls {
   /** Loads consecutive chunks, starting with the chunk at `offset`. Throws `not-found` if the first is missing. */
   load(image: Digest, offset: number, memory: SharedArrayBuffer): Promise<readonly LoadedChunk[]>
-  /** Lets the store drop a chunk that does not match its digest. Always throws. */
+  /** Reports a chunk that failed its digest check, so that the store can remove it. Always throws. */
   reject(chunk: Digest): Promise<never>
 }
 

@@ -28,8 +28,8 @@ export const unseal = async (root: string): Promise<void> => void (await start({
 
 /** Deletes as much of a sealed tree as it can, and throws if anything is left. */
 export async function erase(root: string): Promise<void> {
-  // GNU rm is safe if another user swaps a directory for a link during the delete, but BusyBox rm is not. The first
-  // attempt passes --preserve-root, which BusyBox rejects. BusyBox therefore deletes only on the second attempt, after
+  // GNU rm is safe if another user swaps a directory for a link during the delete, but BusyBox rm is not. So the first
+  // attempt passes --preserve-root, which BusyBox rejects. BusyBox rm deletes only on the second attempt, after
   // `unseal` has locked other users out.
   if ((await isMissing(root)) || (await remove(root, '--preserve-root')) === undefined) return
   await unseal(root).catch(() => undefined)
@@ -37,7 +37,7 @@ export async function erase(root: string): Promise<void> {
   if (failure !== undefined) throw new Error(`cannot delete ${root}: ${failure}`)
 }
 
-/** Runs `rm -rf`. Resolves to its first error line if it fails, or else to undefined. */
+/** Runs `rm -rf`. Resolves to undefined on success, and to the first line of the error output on failure. */
 function remove(root: string, ...flags: string[]): Promise<string | undefined> {
   return new Promise(resolve => {
     const child = spawn('/bin/rm', ['-rf', ...flags, '--', root], { stdio: ['ignore', 'ignore', 'pipe'] })

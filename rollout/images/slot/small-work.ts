@@ -10,7 +10,10 @@ const SLICE_MS = 10
 
 export const isSmall = ({ size }: ImageLayout): boolean => size <= MAX_IMAGE_BYTES
 
-/** Whether a tree has at most FEW_ENTRIES, counting its root. Stops reading at the limit; false on any error. */
+/**
+ * Whether a tree has at most FEW_ENTRIES entries, including its root. Stops reading at that limit, and returns false on
+ * any error.
+ */
 export function hasFewEntries(root: string): boolean {
   const directories = [root]
   let count = 1

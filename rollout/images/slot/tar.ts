@@ -40,7 +40,7 @@ export interface TarHeader {
 
 type Overrides = Partial<Pick<TarHeader, 'name' | 'target'>>
 
-/** Yields each entry's header, with its extension headers applied. Throws `refused`. */
+/** Yields each entry's header, with its extension headers applied. Throws `refused` for an invalid archive. */
 export async function* tarHeaders(reader: ContentReader): AsyncGenerator<TarHeader> {
   const block = Buffer.alloc(BLOCK)
   let overrides: Overrides = {}

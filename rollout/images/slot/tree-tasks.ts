@@ -41,7 +41,7 @@ async function seal(root: string): Promise<boolean> {
     if (info.isSymbolicLink()) continue
     // In a large tree, start syncing the content during the walk, so that the final sync only has to write modes.
     if (count === FEW_ENTRIES) earlySync = syncFileSystem(root)
-    // Keep the owner's read access, which running, scanning and syncing the slot need. Clear a directory's setgid bit,
+    // Keep the owner's read access, which is needed to run, scan and sync the slot. Clear a directory's setgid bit,
     // which would count as drift.
     const mode = info.isDirectory() ? (info.mode & 0o555) | 0o500 : (info.mode & 0o7555) | 0o400
     if ((info.mode & 0o7777) !== mode) fs.chmodSync(path, mode)
@@ -90,7 +90,8 @@ function takeBack({ path, info }: PathHandle): void {
     if (!isOurs(info)) fs.chownSync(path, process.geteuid!(), -1)
     fs.chmodSync(path, 0o700)
   } catch (error) {
-    // Ignore EPERM: a program running as another user created this directory, and the rest can still be removed.
+    // Ignore EPERM, which means that a program running as another user created this directory. The rest of the tree can
+    // still be removed.
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
   }
 }

@@ -1,7 +1,7 @@
 import { closeSync, fdatasync } from 'node:fs'
 
 const MIN_BYTES = 1024 * 1024
-/** The maximum number of concurrent flushes: half of libuv's thread pool, which the daemon needs too. */
+/** The maximum number of concurrent flushes. Leaves half of libuv's thread pool free for the rest of the daemon. */
 const MAX_FLUSHING = 2
 
 /** Flushes large files while others are being written, so that the sync that seals a slot has little left to do. */
@@ -22,7 +22,7 @@ export class WriteBehind {
     }
   }
 
-  /** Waits for all flushes and throws the first error, because the kernel would not report it to a later sync. */
+  /** Waits for all flushes. Throws the first flush error, which the kernel would not report again on a later sync. */
   async finish(): Promise<void> {
     await Promise.all(this.#flushing)
     if (this.#failure !== undefined) throw this.#failure

@@ -49,7 +49,8 @@ type RolloutAction = Exclude<
 const MAX_BYTES_TO_GRANT = LIMITS.ledgerValue - 24 * 1024
 const MAX_BYTES_TO_START = MAX_BYTES_TO_GRANT - 8 * 1024
 /**
- * The ledger size above which an undeploy is refused. It is higher than for other plans, as undeploying frees space.
+ * The ledger size above which an undeploy is refused. This limit is higher than the one for other plans, because
+ * undeploying frees space.
  */
 const MAX_BYTES_TO_UNDEPLOY = MAX_BYTES_TO_GRANT - 2 * 1024
 

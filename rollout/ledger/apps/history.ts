@@ -14,7 +14,7 @@ export function endOf(app: App): NonNullable<HistoryEntry['end']> {
   return { phase: app.phase, reason, ...countSettled(app), at: app.progressAt }
 }
 
-/** Moves the current rollout into the history. Operator orders can no longer change it after that. */
+/** Moves the current rollout into the history, where operator orders can no longer change it. */
 export const archived = <T extends App>(app: T): T => ({
   ...app,
   ...NO_ROLLOUT,

@@ -34,7 +34,8 @@ function withUsed(used: Job['used'], due: number): Job['used'] {
 }
 
 /**
- * Stores a job at the end of the list. Beyond MAX_JOBS, it evicts the least recently changed job that is not running.
+ * Stores a job at the end of the app's job list. If the list then exceeds MAX_JOBS, evicts the least recently changed
+ * job that is not running.
  */
 function withJob<T extends App>(app: T, job: Job): T {
   const jobs = [...(app.jobs ?? []).filter(({ name }) => name !== job.name), job]
@@ -98,6 +99,6 @@ export function finish(before: AppState, plan: Plan | undefined, action: ActionO
   if (!decides || plan === undefined || !isForward(activePhase(before))) return recorded
   const app = { ...unstalled(recorded, plan), progressAt: now }
   if (hasSucceeded(action)) return advance(app, plan)
-  // End the rollout without denying the image: a migration can also fail just because its database is down.
+  // End the rollout, but do not deny the image, which may be fine: a migration also fails if its database is down.
   return giveUpForGood(app, plan, { code: 'pre-deploy-failed', node, detail: '', result: { outcome, code } })
 }

@@ -28,7 +28,7 @@ import { completed, held, rolledBack } from './target.ts'
 /** The maximum stored length of a host's failure reason, in characters. */
 const MAX_DETAIL = 512
 
-/** Advances the phase if its condition is met. */
+/** Moves the rollout to its next phase if the current phase is complete. */
 export function advance(app: AppState, plan: Plan): AppState {
   if (app.phase === 'reversing')
     return isReversed(app, plan) ? { ...app, phase: 'rolled-back', target: rolledBack(app.before, app.terms!) } : app
@@ -43,8 +43,8 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   const going = { ...app, soakUntil: 0 as Millis, resumeTo: null, reason: operatorReason(plan.reason) }
   if (!isLastStage(app, plan))
     return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
-  // Fail the rollout if no host succeeded. Marking it done would stop the app on its old hosts, or let hosts update
-  // later without preDeploy having run.
+  // Fail the rollout if no host succeeded. Marking the rollout done would stop the app on its old hosts, or let hosts
+  // update later without preDeploy having run.
   const needsHost = (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan)
   if (needsHost && countSettled(app).ok === 0) {
     return giveUpForGood({ ...going, phase: 'rolling' }, plan, { code: 'no-host', detail: '' })
@@ -78,7 +78,7 @@ export const withoutFenced = (app: AppState, { roster }: Plan): AppState => ({
   writtenOff: roster.reduce((bits, node, index) => (isFenced(app, node) ? setBit(bits, index) : bits), app.writtenOff),
 })
 
-/** Starts rolling back a failed rollout. If there is no image to roll back to, stops the app or pauses. */
+/** Starts rolling back a failed rollout. With no image to roll back to, stops the app or pauses the rollout instead. */
 export function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
   const phase = activePhase(app)
   if (!isForward(phase)) return app
@@ -127,7 +127,9 @@ export const unstalled = (app: AppState, plan: Plan): AppState =>
 const isStepOf = (app: AppState, { kind, generation }: Permit): boolean =>
   (kind === 'replace' || kind === 'revert') && generation === app.generation
 
-/** Records the outcome of a permit that was just released. A permit of an earlier generation records no outcome. */
+/**
+ * Records the outcome that a host reported when releasing its permit, unless the permit is of an earlier generation.
+ */
 export function released(before: AppState, plan: Plan, permit: Permit, action: ActionOf<'release'>): AppState {
   const { outcome } = action
   if (!isStepOf(before, permit)) return advance(before, plan)
@@ -157,7 +159,7 @@ export function writtenOff(
 /**
  * Updates a rollout after reclaiming `permits` from a dead node. The image may have killed the node, so the rollout
  * gives up once more than K (`maxUnavailable`) hosts have died. Since at most K hosts update at once, a bad image kills
- * at most 2K.
+ * at most 2 * K hosts.
  */
 export function reclaimed(app: AppState, plan: Plan, permits: readonly Permit[], node: NodeId): AppState {
   const index = plan.roster.indexOf(node)

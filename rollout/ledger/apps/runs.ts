@@ -1,7 +1,7 @@
 import { hasSucceeded, type Plan, PRE_DEPLOY } from '../../../protocol/index.ts'
 import type { App, Job, JobRun } from '../state.ts'
 
-// Reads the runs of an app's jobs. jobs.ts changes them.
+// Read-only queries on the runs of an app's jobs. The code that updates runs is in jobs.ts.
 
 type WithJobs = Pick<App, 'jobs' | 'generation'>
 

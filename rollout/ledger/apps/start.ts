@@ -18,8 +18,8 @@ import { settled, termsOf } from './target.ts'
  */
 const KEPT_UNDEPLOYED = { any: 8, pinned: 32 }
 /**
- * How many names of undeployed apps are remembered after the apps are dropped from the ledger, so that a host that was
- * offline still stops them.
+ * The maximum number of undeployed apps whose names the ledger keeps after dropping their state. The names tell a host
+ * that was offline which apps to stop.
  */
 export const MAX_REMOVED = 1024
 /** The encoded size of all apps above which their history is trimmed, to leave room for permits and the next plan. */

@@ -25,7 +25,10 @@ function lift(hold: Hold | null, { select }: Terms): Hold | null {
   return { ...hold, lifted: [...hold.lifted.filter(each => !covers(select, each)), select].slice(-MAX_TARGET_ENTRIES) }
 }
 
-/** Returns the target after a rollout completes. If the image is unchanged, the plan's hosts are added to its scope. */
+/**
+ * Returns the app's target after a rollout completes. If the image is unchanged, the plan's hosts are added to the
+ * existing target's scope.
+ */
 export function completed(target: Target | null, terms: Terms): Target {
   const { image, select, isRestart } = terms
   if (target?.image !== image || select?.length === 0) return { image, scopes: [terms], undone: [], hold: null }
@@ -53,8 +56,8 @@ export function held(
 }
 
 /**
- * Returns the app with a running local rollout marked as done, so that the next plan can start. A local rollout does
- * not wait for offline nodes: its image becomes the target, and they catch up when they return.
+ * Marks the app's running local rollout, if any, as done, so that the next plan can start. A local rollout does not
+ * wait for offline nodes: its image becomes the target, and those nodes catch up when they return.
  */
 export function settled<T extends App>(app: T): T {
   if (!app.local || app.terms === null || (app.phase !== 'rolling' && app.phase !== 'soaking')) return app

@@ -56,13 +56,14 @@ export function genesis(group: string, voters: readonly NodeId[]): LegacyValue {
 }
 
 /**
- * The reducer of fleetd 0.1 and 0.2, whose daemons may be among the voters. It is frozen.
+ * The reducer of fleetd 0.1 and 0.2. Its behaviour must not change, because some voters may run those versions.
  *
  * A voter accepts only if its own result is deeply equal to the proposed value. Any `reason` text that the reducer puts
  * into a value is therefore part of the protocol: rewording it makes voters of different versions reject each other's
  * proposals. The text of a refusal is not stored and may change.
  *
- * `plan` is the plan that the value names, or for `start` the new plan. Actions that need it are refused without it.
+ * `plan` is the plan that the value names, or the new plan for a `start` action. If `plan` is undefined, actions that
+ * need a plan are refused.
  */
 export function applyLegacy(value: LegacyValue, action: FormatAction, plan: Plan | undefined): LegacyValue | Refusal {
   const result = refuseIfStale(value, action) ?? refuseIfUsed(value, action) ?? transition(value, action, plan)

@@ -9,8 +9,8 @@ const WRITTEN_OFF = ' failed: it was written off while it was being replaced: '
 
 /**
  * Keeps the legacy reducer from denying an image when a host was only partitioned or written off (invariant I12). That
- * reducer denies nothing after a rollout has ended, so the voter ends the rollout first. Returns the action to commit
- * next. If that is an inserted `abort` or `undo`, the caller must commit the original `action` afterwards.
+ * reducer denies no image once a rollout has ended, so this function ends the rollout first by inserting an `abort` or
+ * `undo`. Returns the action to commit next. After an inserted action, the caller must still commit `action`.
  */
 export function withoutDenial(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerAction {
   const isInconclusive = action.type === 'write-off' || ('inconclusive' in action && action.inconclusive)

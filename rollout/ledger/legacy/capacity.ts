@@ -11,7 +11,8 @@ export const MAX_TARGETS = 256
 
 /**
  * The ledger size above which permits are refused. The remaining space is reserved for actions that must never be
- * refused: a release that denies an image, an operator's order with the longest reason, and a change of voters.
+ * refused: a permit release that denies an image, an operator's order with a maximum-length reason, and a change of
+ * voters.
  */
 const MAX_BYTES_TO_GRANT = MAX_LEGACY_BYTES - 5 * 1024
 /**

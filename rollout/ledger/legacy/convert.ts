@@ -8,8 +8,8 @@ import type { App, AppLedger, AppState, HistoryEntry, Permit, PlanLookup, Reason
 import { generationsOf } from './history.ts'
 import type { Generation, LegacyValue, PlanSummary } from './value.ts'
 
-// Converts a ledger of fleetd 0.1 or 0.2 to the per-app format. Reads convert a copy in memory, until a write converts
-// the stored ledger permanently.
+// Converts a ledger of fleetd 0.1 or 0.2 to the per-app format. Until a write converts the stored ledger permanently,
+// readers work on a converted copy in memory.
 
 type Summaries = ReadonlyMap<Digest, PlanSummary>
 
@@ -87,7 +87,8 @@ function entryOf({ phase, ...past }: Generation, history: LegacyValue['history']
 }
 
 /**
- * Sets `app` on a rollout step's permit. Other permits do not identify their layer, so they still cover the whole host.
+ * Sets `app` on a permit for a rollout step. Other legacy permits do not identify their layer, so they continue to
+ * cover the whole host.
  */
 function withApp(permit: Permit, generations: readonly Generation[]): Permit {
   const app = generations.find(({ generation }) => generation === permit.generation)?.layer
@@ -95,7 +96,8 @@ function withApp(permit: Permit, generations: readonly Generation[]): Permit {
 }
 
 /**
- * Parses the legacy reducer's failure text, which gives a roster position, into a reason with a node id. Display only.
+ * Parses the legacy reducer's failure text, which gives a roster position, into a reason with a node id. The result is
+ * used only for display.
  */
 export function withFailedHost({ reason, failed }: Pick<App, 'reason' | 'failed'>, { roster }: Plan): Reason {
   const [lead, position] = /^(?:node (\d+) of the roster|the canary) failed: /.exec(reason.detail) ?? []

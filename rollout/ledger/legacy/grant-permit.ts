@@ -75,8 +75,8 @@ function hostPermitOf({
 }
 
 /**
- * Grants a reboot or drain permit. A reboot waits for the rollout to end, because it would look like a failure of the
- * new image. A drain need not wait: the rollout skips drained hosts (see `forward` in stages.ts).
+ * Grants a reboot or drain permit. A reboot must wait for the rollout to end, or the downtime would look like a failure
+ * of the new image. A drain need not wait: the rollout skips drained hosts (see `forward` in stages.ts).
  */
 function grantHost(
   value: LegacyValue,

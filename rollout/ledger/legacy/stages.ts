@@ -4,14 +4,17 @@ import type { LegacyValue } from './value.ts'
 
 /**
  * Explains why a plan cannot be rolled back. Voters store and compare this text, so do not reword it (see
- * `applyLegacy`). Refusals use `cannotRollBack`.
+ * `applyLegacy`). For the text of a refusal, which is not stored, use `cannotRollBack` instead.
  */
 export const storedNoRollbackText = ({ reversible, version }: Plan): string =>
   reversible
     ? 'there is no image before it to go back to'
     : `there is no way back past ${version}, which says so of itself`
 
-/** Advances the phase if its condition is met. `progressAt` must be the time of the action being applied. */
+/**
+ * Moves the rollout to its next phase if the current phase is complete. `progressAt` must be the time of the action
+ * being applied.
+ */
 export function advance(value: LegacyValue, plan: Plan): LegacyValue {
   switch (value.phase) {
     case 'canary':
@@ -56,8 +59,8 @@ function backward(value: LegacyValue, plan: Plan): LegacyValue {
 }
 
 /**
- * Returns the value with a running local rollout marked as done, so that the next plan can start. A local rollout does
- * not wait for offline nodes: its image becomes the group's target, and they catch up when they return.
+ * Marks the running local rollout, if any, as done, so that the next plan can start. A local rollout does not wait for
+ * offline nodes: its image becomes the group's target, and those nodes catch up when they return.
  */
 export function settled(value: LegacyValue): LegacyValue {
   const newest = value.history.at(-1)

@@ -10,8 +10,8 @@ export interface LegacyValue extends Register, Progress {
   /** Recent generations of all layers, oldest first. */
   readonly history: readonly HistoryEntry<string>[]
   /**
-   * Generations that have dropped out of `history` but still decide a layer's target, oldest first. fleetd 0.1 drops
-   * this field when it writes. Hosts then keep their current image of those layers until the next plan.
+   * Generations that have left `history` but still determine a layer's target, oldest first. A write by fleetd 0.1
+   * drops this field, after which hosts keep their current image of the affected layers until the next plan.
    */
   readonly older?: readonly Generation[] | undefined
 }

@@ -8,8 +8,9 @@ import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
 import { singleNodePlan } from './single-node-plan.ts'
 
 /**
- * A node's local ledger for one app. The node is the only voter and proposer, so a write to its own disk commits. The
- * ledger holds one rollout and one permit at a time, so the format and the reducer of fleetd 0.1 are sufficient.
+ * A node's local ledger for one app. The node is the only voter and proposer, so a change is committed once it is on
+ * the node's disk. The ledger holds one rollout and one permit at a time, so the format and the reducer of fleetd 0.1
+ * are sufficient.
  */
 export interface LocalLedger {
   readonly value: LegacyValue
@@ -85,7 +86,8 @@ function beginAgain({ value, plan, retries }: LocalLedger, now: Millis, node: No
 }
 
 /**
- * Starts a plan in the local ledger, aborting any older one that still runs: the node may have missed several plans.
+ * Starts a plan in the local ledger. Aborts any older plan that is still running, because a node that was offline may
+ * be several plans behind.
  */
 function begin(
   { value, plan: before }: LocalLedger,
@@ -103,7 +105,7 @@ function begin(
           before === null ? undefined : singleNodePlan(before, node).body,
         )
   if (isRefusal(over)) return over
-  // Trust the signed plan about the previous image: this node may have missed that rollout too.
+  // Take the previous image from the signed plan, because this node may have missed that image's rollout.
   const { [layer]: _, ...others } = over.targets
   const targets = previous === null ? others : { ...others, [layer]: previous }
   const part = singleNodePlan(plan, node)

@@ -21,9 +21,9 @@ export interface LocalView {
 }
 
 /**
- * Whether a plan applies to this node; undefined while its selector is being compiled. An intermittent device only has
- * to match the selector, since rosters omit devices that were never online or were reaped. Any other host must be in
- * the roster. A host that is left out updates later, with a permit from the group's ledger.
+ * Whether a plan applies to this node; undefined while the plan's selector is being compiled. An intermittent device
+ * only has to match the selector, since rosters omit devices that were never online or were reaped. Any other host must
+ * be in the roster; otherwise it updates later, with a permit from the group's ledger.
  */
 export const binds = ({ roster, select }: Plan, { node, isIntermittent, matches }: LocalView): boolean | undefined =>
   roster.includes(node) || (isIntermittent && select !== undefined && matches(select))
@@ -84,7 +84,7 @@ function isLeftBehind(plan: Statement<Plan>, view: LocalView): boolean {
 export const isDismissed = (plan: Statement<Plan>, view: LocalView): boolean =>
   view.state.dismissed.includes(plan.id) || isTakenOver(plan, view) || isLeftBehind(plan, view)
 
-/** The local ledgers that this node follows, oldest first. Its other apps follow the group's. */
+/** Returns the local ledgers that this node follows, oldest first. For all other apps it follows the group's ledger. */
 export const followedLedgers = (view: LocalView): LocalLedger[] =>
   view.state.ledgers.filter(
     ({ plan }) =>
@@ -106,8 +106,8 @@ export function localKeyOf(view: LocalView, layer: string): string | undefined {
 const isWithdrawn = (phase: RolloutPhase | undefined): boolean => isUndone(phase) || phase === 'aborted'
 
 /**
- * Returns the new `dismissed` list, or undefined if it has no new entry. A withdrawn plan that has already started on
- * this node is not dismissed: the group's abort or undo is applied to the local ledger instead.
+ * Returns the updated `dismissed` list, or undefined if there is nothing to add. A withdrawn plan that has already
+ * started on this node is not dismissed: the group's abort or undo is applied to the local ledger instead.
  */
 export function plansToDismiss(view: LocalView): Digest[] | undefined {
   const { state, group, plans } = view

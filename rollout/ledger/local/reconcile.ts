@@ -58,7 +58,9 @@ function nextStep(input: ReconcileInput, layer: string): ReconcileStep | undefin
   return orderToApply(own, phase, describeReason(rollout.reason), input) ?? report(node, own, rollout, own.plan.body)
 }
 
-/** Why this node will not start a local plan, if there is a reason. The signatures have already been verified. */
+/**
+ * Returns why this node refuses to start a local plan, or undefined. Assumes that the plan's signatures are verified.
+ */
 export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal | undefined {
   const { node, state, group, plans, now } = input
   const { generation, layer, coordination, notAfter } = plan.body
@@ -118,7 +120,8 @@ function orderToApply(
     case 'soaking':
     case 'done':
       if (isPostponed(value)) return mayRetry(own, input) ? order('resume') : undefined
-      // A rollout that paused because it failed on this node stays paused, even if the group continues.
+      // If the local rollout paused after a failure on this node, keep it paused even when the group's rollout
+      // continues.
       return value.phase === 'paused' && !hasBit(value.failed, 0) ? order('resume') : undefined
     case 'aborted':
       return isOver(value.phase) ? undefined : order('abort')

@@ -1,11 +1,11 @@
 import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
 
-/** A hundred years. A local rollout must never pause as stalled, because no operator may be there to resume it. */
+/** A hundred years. A local rollout must never pause as stalled, because there might be no operator to resume it. */
 const NEVER_MS = 100 * 365 * 86_400_000
 
 /**
- * Narrows a plan with `coordination: local` to a group of one node. It keeps the full plan's digest and signatures, and
- * its windows, health settings, barriers, expiry and rollback image.
+ * Narrows a plan with `coordination: local` to a group of one node. The result keeps the full plan's digest,
+ * signatures, windows, health settings, barriers, expiry and rollback image.
  */
 export function singleNodePlan(plan: Statement<Plan>, node: NodeId): Statement<Plan> {
   const { select: _, ...rosterOnly } = plan.body

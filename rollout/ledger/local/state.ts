@@ -15,7 +15,7 @@ import { type LocalLedger, localGenesis } from './ledger.ts'
 
 /** All that a node stores about the local plans of one group. */
 export interface LocalState {
-  /** The starting state for each app's local ledger. Plans at or below its generation are refused. */
+  /** The starting state for each app's local ledger. A plan is refused unless its generation is above this state's. */
   readonly initial: LocalLedger
   /** One local ledger per app, in ascending order of generation. */
   readonly ledgers: readonly LocalLedger[]
@@ -57,8 +57,8 @@ type Stored = [...Packed, { initial: Packed; others: Packed[]; dismissed: Digest
 const pack = ({ value, plan }: LocalLedger): Packed => [encodeValue(value), plan?.bytes ?? null]
 
 /**
- * Encodes the local state with the active ledger first. fleetd 0.1 and 0.2 read only that one, so a host can be
- * downgraded in the middle of a replacement.
+ * Encodes the local state with the active ledger first, because fleetd 0.1 and 0.2 read only the first ledger. This
+ * lets a host be downgraded in the middle of a replacement.
  */
 export function encodeLocal(state: LocalState): Uint8Array {
   const { initial, ledgers, dismissed } = state

@@ -3,12 +3,18 @@ import { appState } from '../read.ts'
 import type { LedgerValue } from '../value.ts'
 
 const HOUR_MS = 3_600_000
-/** The longest deadline that a deployer may set. A host keeps its permit until the deadline, even after an abort. */
+/**
+ * The longest deadline that a deployer may set. The deadline is capped because a host can keep its permit that long,
+ * even after an abort.
+ */
 const MAX_DEADLINE_MS = HOUR_MS
-/** The longest soak that a deployer may set. The app's hosts cannot reboot during a soak. */
+/** The longest soak that a deployer may set. Soaks are capped because the app's hosts cannot reboot during one. */
 const MAX_SOAK_MS = 24 * HOUR_MS
 
-/** Describes the first fixed limit that a deployer's plan exceeds. The limits stop a deployer blocking other apps. */
+/**
+ * Describes the first built-in limit that a deployer's plan exceeds, if any. These limits keep a deployer from blocking
+ * other apps.
+ */
 export function overDeployerLimits({ coordination, deadline, minHealthy, soak, analysis }: Plan): string | undefined {
   if (coordination === 'local') return "bypass the group's ledger with coordination: local"
   if (Math.max(deadline, minHealthy) > MAX_DEADLINE_MS) return 'set a deadline or minHealthy of more than 1h'

@@ -34,13 +34,13 @@ export interface PlanValidationContext {
   readonly members: readonly { readonly id: NodeId; readonly name: string; readonly group: string }[]
   /** The last known value of the group's ledger, if any. */
   readonly value: LedgerValue | undefined
-  /** `value` was just read from a quorum, so it is not behind. */
+  /** Whether `value` was just read from a quorum, and is therefore up to date. */
   readonly isCurrent?: boolean
 }
 
 /**
- * Returns why a plan may not start, or undefined. `openPlan` has already verified the signatures, and the reducer
- * checks for conflicts such as another active generation. An active plan always passes.
+ * Returns why a plan must not start, or undefined. A plan that is already active always passes. Signatures are verified
+ * earlier by `openPlan`, and conflicts such as another active generation are checked later by the reducer.
  */
 export function validatePlan(plan: Statement<Plan>, around: PlanValidationContext): PlanRejection | undefined {
   const { generation, group, notAfter } = plan.body
@@ -100,7 +100,8 @@ export function overPolicy(
       refused: 'wrong-group',
       reason: `plan ${generation} for group ${group} names ${stranger.name}, which is in group ${stranger.group}; a plan can cover only one group`,
     }
-  // The budget is based on the whole group's size. The roster is a lower bound, as some members may be unknown here.
+  // The budget depends on the whole group's size. This node may not know every member, so use the roster's size as a
+  // lower bound.
   const size = Math.max(roster.size, members.filter(member => member.group === group).length)
   const allowed = budgetOf(policy, group, size)
   if (allowed === undefined || plan.maxUnavailable <= allowed) return undefined

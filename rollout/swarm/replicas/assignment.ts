@@ -4,7 +4,9 @@ import { pickReplicaHolders, type ZonedNode } from './rendezvous.ts'
 /** An image that needs replicas. */
 export interface WantedCopies {
   readonly image: Digest
-  /** The image's name without its version. Versions share most chunks, so they are placed on the same members. */
+  /**
+   * The image's name without its version. All versions are placed on the same members, since they share most chunks.
+   */
   readonly name: string
   readonly copies: number
   /** The member that received the push, which keeps the image in addition to the replicas. */
@@ -13,7 +15,7 @@ export interface WantedCopies {
 
 /** A member that is eligible to hold replicas. */
 export interface ReplicaCandidate extends ZonedNode {
-  /** Whether the member's image store is full. It then keeps its complete replicas but is assigned no new ones. */
+  /** Whether the member's image store is full. If so, the member keeps its complete replicas but gets no new ones. */
   readonly full: boolean
   holds(image: Digest): boolean
 }
@@ -45,17 +47,17 @@ export function createAssignment(
 }
 
 // A health report can list only a few images, but a member may hold thousands. Every node can compute the member's
-// assignment, so the member reports only a digest of that assignment and the images that it still lacks.
+// assignment, so the report contains only a digest of the assignment, plus a list of the images still missing.
 
 const digestOf = (assigned: readonly Digest[]): Digest => sha256(Buffer.from(assigned.toSorted().join('')))
 
-/** Summarises a holder's assigned images. Undefined if it lacks more images than a health report can list. */
+/** Summarises a holder's assigned images. Returns undefined if more are missing than a health report can list. */
 export function inventoryOf(assigned: readonly Digest[], isWhole: (image: Digest) => boolean): Inventory | undefined {
   const lacking = assigned.filter(image => !isWhole(image)).sort()
   return lacking.length > LIMITS.lackingCopies ? undefined : { of: digestOf(assigned), lacking }
 }
 
-/** The assigned images that a holder reports as complete. Empty if it computed a different assignment. */
+/** Returns the assigned images that a holder reports as complete, or none if the holder computed another assignment. */
 export const vouchedFor = (assigned: readonly Digest[], inventory: Inventory | null): readonly Digest[] =>
   inventory !== null && inventory.of === digestOf(assigned)
     ? assigned.filter(image => !inventory.lacking.includes(image))

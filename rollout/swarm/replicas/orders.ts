@@ -2,9 +2,9 @@ import type { CopiesOrder, Digest, Statement } from '../../../protocol/index.ts'
 
 type Order = Statement<CopiesOrder>
 
-/** The newest replica order per image. The result does not depend on arrival order or on duplicates. */
+/** Keeps the newest replica order for each image, even if orders arrive out of sequence or more than once. */
 export interface CopyOrders {
-  /** Merges an order. Returns false if it, or a newer one, is already known. */
+  /** Records an order. Returns false if the same order, or a newer one for that image, is already known. */
   take(order: Order): boolean
   get(image: Digest): Order | undefined
   all(): readonly Order[]

@@ -1,3 +1,3 @@
-// Merges registry pushes into one map from tag to image. Pure; daemon/images/tags stores and gossips them.
+// Pure logic that merges registry pushes into a tag-to-image map. daemon/images/tags stores and gossips the pushes.
 
 export { createTagRegister, type TagRegister } from './register.ts'

@@ -10,8 +10,8 @@ export interface PushMergeResult {
 }
 
 /**
- * A last-writer-wins map from `repository:reference` to its newest push. Below the limits, the result does not depend
- * on arrival order or on duplicates.
+ * A last-writer-wins map from `repository:reference` to its newest push. Unless a size limit forces evictions, the
+ * map's content does not depend on arrival order or on duplicates.
  */
 export interface TagRegister {
   /** Whether a push is newer than the one known for its reference. */
@@ -86,7 +86,7 @@ export function createTagRegister(limits: { readonly pushes: number; readonly of
       add(push)
       const ofNode = byNode.get(node)!
       const overLimit = ofNode.size > limits.ofNode ? [...ofNode] : byId.size > limits.pushes ? [...byId.values()] : []
-      // Do not evict a deletion that has just replaced a push, because it must still be stored and gossiped.
+      // Do not evict a deletion record that has just replaced a push: the deletion has yet to be stored and gossiped.
       const deletions = overLimit.filter(each => isDeletedDigest(each) && (each !== push || before === undefined))
       const surplus = oldest(deletions) ?? oldest(overLimit)
       if (surplus !== undefined) {

@@ -5,8 +5,8 @@ export * from '../../../rollout/ledger/apply.ts'
 
 /**
  * Simulates a newer rollout/ledger/apply.ts that adds a `quota` field to the ledger and prints that field on each
- * action. The field is added only while this node is the sole voter. If another voter drops it later, it stays missing,
- * and the test detects that.
+ * action. The field is added only while this node is the sole voter, so if another voter later drops the field, the
+ * loss is permanent and the test can detect it.
  */
 export const apply: typeof applyAsToday = (value, action, plan) => {
   const { quota } = value as { quota?: unknown }

@@ -9,7 +9,7 @@ let dir: string
 let warnings: string[]
 const log = { warn: (_: unknown, message: string) => warnings.push(message) } as unknown as Logger
 
-/** Writes a fake `systemd-notify` that runs `script`. Its directory comes first on PATH. */
+/** Writes a fake `systemd-notify`, which runs `script`, into the first directory on PATH. */
 const program = (script: string): void => {
   writeFileSync(join(dir, 'systemd-notify'), `#!/bin/sh\n${script}\n`)
   chmodSync(join(dir, 'systemd-notify'), 0o755)

@@ -44,6 +44,6 @@ it.each(['json', 'pretty'])('does not crash when %s logs are written to a full d
   })
   const [code, signal] = await once(child, 'exit')
   closeSync(full)
-  // SIGKILL means that logging did not crash the child: it kills itself only after its last log line.
+  // The child sends itself SIGKILL only after its last log line, so this signal proves that logging did not crash.
   expect({ code, signal }).toEqual({ code: null, signal: 'SIGKILL' })
 })

@@ -7,8 +7,8 @@ import { plan } from '../../rollout/ledger/fixtures.ts'
 import { soon } from '../network/support.ts'
 import { diskWith, ids, ledgerPeers, now, type Peer } from './peers.ts'
 
-// Tests voter discovery and ledger recovery after the fleet loses its first node (the founder), which is the only
-// initial voter that the policy names.
+// Tests voter discovery and ledger recovery after the fleet loses its first node (the founder). The policy names the
+// founder as the only initial voter.
 
 const FOUNDER = ids[0]!
 const closed: LedgerValue = { ...genesis('web', [FOUNDER]), version: 7, generation: 3, successors: ids.slice(1, 4) }

@@ -22,7 +22,7 @@ export const now = () => millis(Date.now())
 const keys = Array.from({ length: 6 }, generateKeyPair)
 export const ids = keys.map(({ publicKey }) => nodeIdOf(publicKey))
 
-/** Builds the files of a voter that has accepted `value`. `first` is the initial ledger value of that epoch. */
+/** Builds the files of a voter that has accepted `value`. `first` is the value with which the ledger's epoch began. */
 export function diskWith(value: LedgerValue, first = value, round = 1) {
   const ballot = { round, node: ids[0]! }
   return new Map([['ledger/web', encodeState({ first, promised: ballot, accepted: ballot, value, plan: null })]])

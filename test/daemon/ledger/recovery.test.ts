@@ -37,8 +37,8 @@ const signed = (body: Recovery, key = peers.fleet.operator) =>
   openRecovery(authority, sign(RECOVERY, authority.fleet, now(), body, [key]).bytes)
 
 /**
- * Starts a host whose member list shows every running member as alive, and gives the nodes in `failed` the status
- * `listedAs`. `knew` is the peer list stored on the host's disk.
+ * Starts a host. In its member list, running members are alive and the nodes in `failed` have the status `listedAs`.
+ * `knew` is the peer list stored on the host's disk.
  */
 async function host(
   at: number,
@@ -176,8 +176,8 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
 })
 
 /**
- * Restarts the founder after it has voted, either with its ledger file deleted or with a disk that holds only a damaged
- * ledger file.
+ * Lets the founder vote, and then restarts it with data loss. Depending on `loss`, either the ledger file is deleted or
+ * the disk holds nothing but a damaged ledger file.
  */
 async function forgetfulFounder(loss: string) {
   const before = await peers.start(0)

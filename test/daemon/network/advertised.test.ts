@@ -10,8 +10,8 @@ import {
 import { type DefaultRoute, parseDefaultRoutes } from '../../../daemon/network/routes.ts'
 
 /**
- * Builds a host network with loopback and the given addresses. Each is written like `eth0 10.0.0.1/24`, and listed in
- * the order that the kernel would report.
+ * Builds a host network with loopback and the addresses in `lines`. Each line has the form `eth0 10.0.0.1/24`, and the
+ * lines are in the order in which the kernel would report them.
  */
 function hostWith(lines: readonly string[], routes: readonly DefaultRoute[] = []): HostNetwork {
   const addresses = ['lo 127.0.0.1/8', 'lo ::1/128', ...lines].map(line => {

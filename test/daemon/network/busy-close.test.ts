@@ -22,8 +22,8 @@ async function member(options: Parameters<typeof libp2pMember>[1] = {}) {
 }
 
 /**
- * Marks the receiver as busy and sends it each message as a link frame, gossip, an RPC reply and a channel frame.
- * Returns a function that lists the messages received.
+ * Marks the receiver as busy, and sends each of MESSAGES in four ways: as a link frame, as gossip, as an RPC reply and
+ * as a channel frame. Returns a function that lists the messages received.
  */
 async function sendEverything(sender: Libp2pMember, receiver: Libp2pMember) {
   const [replies, channelFrames, answers] = [[] as string[], [] as string[], [] as ((body: Uint8Array) => void)[]]

@@ -34,7 +34,7 @@ export function conforms({ name, create }: Implementation): void {
     await Promise.all(running.splice(0).map(network => network.stop()))
   })
 
-  /** Starts a node, which has no credentials if `fleet` is null. `prepare` registers services before the start. */
+  /** Starts a node, without credentials if `fleet` is null. `prepare` can register services before the node starts. */
   async function member(fleet: string | null = 'fleet-one', prepare: (network: Network) => void = () => {}) {
     const key = generateKeyPair()
     const admission = admissionOf(key, fleet ?? undefined)

@@ -22,7 +22,7 @@ test('sockets of closed connections are garbage-collected', async () => {
     expect(dialled).toHaveLength(5)
     setFlagsFromString('--expose-gc')
     const collectGarbage: () => void = runInNewContext('gc')
-    // Run the GC on its own timer, because deref() keeps its target alive until the current task ends.
+    // Run the GC in a separate task from the check below, because deref() keeps a socket alive until the task ends.
     const collecting = setInterval(collectGarbage, 50)
     // Allow one socket to survive, because a variable may still reference the most recent socket.
     await eventually('the sockets to be collected', () => dialled.filter(socket => socket.deref()).length <= 1)

@@ -11,7 +11,7 @@ interface Reader {
   handleReceivedRpc(peer: unknown, rpc: RPC): Promise<void>
 }
 const made = vi.hoisted(() => ({ reader: undefined as unknown }))
-// Capture the gossipsub instance, which the daemon does not expose, by mocking a function that receives it.
+// The daemon does not expose its gossipsub instance, so capture the instance by mocking a function that receives it.
 vi.mock('../../../daemon/network/latecomers.ts', () => ({
   announceToNewMeshPeers() {},
   announceToNewSubscribers(pubsub: unknown) {

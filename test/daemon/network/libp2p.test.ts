@@ -243,7 +243,7 @@ describe('dialling', () => {
     const [a, b] = [await member(), await member()]
     const old = `/ip4/127.0.0.1/tcp/${(mute.address() as { port: number }).port}` as Address
     expect(await failureOf(a.network.connect(b.id, [old], AbortSignal.timeout(200)))).toBe('aborted')
-    // The dial to the old address hangs for LIMITS.admission ms. The new dial must succeed without waiting for it.
+    // The dial to the old address hangs for LIMITS.admission ms. The new dial must succeed before the old one ends.
     await a.network.connect(b.id, b.addresses, AbortSignal.timeout(LIMITS.admission / 2))
   })
 

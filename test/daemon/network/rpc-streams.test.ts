@@ -9,7 +9,10 @@ import { soon } from './support.ts'
 
 const EMPTY = new Uint8Array()
 
-/** Fakes a connection to a server that answers every request with `response`, or never answers if it is undefined. */
+/**
+ * Fakes a connection to a server that answers every request with `response`. If `response` is undefined, the server
+ * never answers.
+ */
 function connectionTo(response: Uint8Array | undefined) {
   const streams: { isEnded: boolean; wasReset: boolean; end(): void }[] = []
   async function newStream() {

@@ -10,7 +10,7 @@ type Message =
   | { type: 'open'; id: string; after: readonly string[] }
   | { type: 'answer'; id: string; accepted: boolean }
 
-/** The state of one peer in a simplified model of the link setup in links.ts, which omits streams. */
+/** The state of one peer in a simplified model of how links.ts sets up a link. The model omits streams. */
 interface Side {
   readonly self: NodeId
   readonly peer: NodeId
@@ -76,7 +76,7 @@ function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
   const loseAt = (at: 0 | 1) => {
     sides[at].current = undefined
   }
-  /** Fails the pending link attempt of side `at`: its messages are lost, and any link that it created is reset. */
+  /** Fails the pending link attempt of side `at`. Drops the attempt's messages, and resets its link if one exists. */
   const loseOpening = (at: 0 | 1) => {
     const id = sides[at].opening
     if (id === undefined) return

@@ -1,7 +1,10 @@
 import { connect, createServer, type Socket } from 'node:net'
 import type { Address } from '../../../protocol/index.ts'
 
-/** Starts a loopback TCP proxy in front of a member. A test can reset either side while the other side stays open. */
+/**
+ * Starts a loopback TCP proxy in front of a member. A test can reset the dialler's or the listener's socket while the
+ * other socket stays open.
+ */
 export async function createProxy([target]: readonly Address[]) {
   const pairs: { dialer: Socket; listener: Socket }[] = []
   const server = createServer(dialer => {

@@ -111,7 +111,7 @@ async function attack(daemon: Daemon, prepare: Prepare, random: Random, seconds:
   return counts
 }
 
-/** Closes a connection, resets it, or leaves it open until the daemon should have timed it out. */
+/** Randomly closes the connection, resets it, or leaves it open past the daemon's timeout. */
 function endLater(random: Random, socket: Socket): void {
   const how = random.int(10)
   const end = () => (how < 4 && !socket.connecting && socket.writable ? socket.resetAndDestroy() : socket.destroy())

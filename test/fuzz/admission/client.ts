@@ -53,7 +53,7 @@ export function listenerProof(victim: Victim, { id }: Identity, theirProof: Uint
 
 export const credentials = (victim: Victim, { id }: Identity): Uint8Array => encode([victim.certificateFor(id), 'boot'])
 
-/** Joins as a member and returns the connection. Rejects if the daemon does not admit it. */
+/** Joins the fleet as `identity` and returns the connection. Rejects if the daemon refuses admission. */
 export async function admitted(socket: Socket, victim: Victim, identity: Identity): Promise<Pipe> {
   const connection = await afterYamux(socket, identity)
   const stream = await openStream(connection, 1, ADMISSION_PROTOCOL)

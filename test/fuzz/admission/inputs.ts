@@ -17,7 +17,10 @@ export const noise = (random: Random, bytes: number): Buffer =>
 export const mutated = (random: Random, valid: Uint8Array, maxBytes = 16_384): Uint8Array =>
   mutate(random, valid, [valid, DER_CLAIM], maxBytes)
 
-/** Repeats `unit` to a random size, either just under a limit of the daemon (the costliest case) or far above it. */
+/**
+ * Repeats `unit` to fill a randomly chosen size. Each size is either just under one of the daemon's limits, which is
+ * the most expensive case for the daemon, or far above the limits.
+ */
 export const flood = (random: Random, unit: Uint8Array): Buffer =>
   repeated(unit, random.pick([200, 200, 1_000, 1_000, 3_900, 15_000, 60_000, 1_000_000])!)
 
@@ -77,7 +80,7 @@ export function yamuxInput(random: Random): Uint8Array {
     () => flood(random, yamuxHeader(YAMUX.ping, YAMUX.syn, 0, 1)),
     () => flood(random, yamuxData(1, Buffer.alloc(random.int(2)), random.pick([1, 5, 9])!)),
     () => Buffer.concat(Array.from({ length: random.pick([7, 100, 1_300, 5_000])! }, opening)),
-    // A frame for a stream that does not exist, which yamux reads whole before dropping it.
+    // A frame for a nonexistent stream. Yamux reads the entire frame before dropping it.
     () => join(yamuxHeader(YAMUX.data, 0, 9, 0xffff_ffff), flood(random, Buffer.of(0))),
   )
 }

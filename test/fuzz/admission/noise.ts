@@ -33,7 +33,7 @@ export function newIdentity(): Identity {
   return { id: nodeIdOf(raw.toString('hex') as Parameters<typeof nodeIdOf>[0]), publicKey: raw, privateKey }
 }
 
-/** libp2p's protobuf form of a public key. Types: 0 RSA, 1 Ed25519, 2 secp256k1, 3 ECDSA. */
+/** Encodes a public key in libp2p's protobuf format. `type` is 0 (RSA), 1 (Ed25519), 2 (secp256k1) or 3 (ECDSA). */
 export const keyMessage = (type: number, data: Uint8Array): Buffer => join([8, type], field(2, data))
 
 function cipher(key: Buffer) {

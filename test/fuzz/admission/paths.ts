@@ -90,8 +90,8 @@ const admission: Path =
   }
 
 /**
- * Fuzzes TLS handshakes. The daemon accepts TLS only while it has offered a member a bulk transfer connection, so the
- * fuzzer joins as a member and keeps requesting such offers.
+ * Fuzzes TLS handshakes. The daemon accepts TLS only while an offer of a bulk transfer connection to a member is
+ * outstanding, so the fuzzer joins as a member and keeps requesting such offers.
  */
 const tls: Path = async ({ victim, random }) => {
   const member = await client.admitted(wire.dial(victim.port), victim, newIdentity())
@@ -166,7 +166,10 @@ const mdns: Path = async ({ victim, random }) => {
   }
 }
 
-/** Fuzzes the daemon's outgoing connections: anyone on the LAN can announce an address and reply with any data. */
+/**
+ * Fuzzes the daemon's outgoing connections. Anyone on the LAN can announce an address, wait for the daemon to dial it,
+ * and reply with arbitrary data.
+ */
 const dial: Path = async context => {
   const send = await multicaster()
   // Each fuzzing attempt announces one of these addresses, and answers the daemon's next dial to any of them. Dials

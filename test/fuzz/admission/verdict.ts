@@ -34,7 +34,7 @@ const MAX_PEAK_BYTES = 256 * MB
 
 export const longestStallMs = ({ start, end }: Outcome): number => Math.max(start.stallMs, end.stallMs)
 
-/** Why a run failed; empty if it passed. */
+/** Returns the reasons why a run failed, or an empty list if the run passed. */
 export function faultsOf(outcome: Outcome): string[] {
   const { inputs, missed, start, end, errors } = outcome
   const growth = (of: keyof Reading): number => end[of] - start[of]

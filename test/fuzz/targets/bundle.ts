@@ -83,7 +83,7 @@ export const bundle: Target = {
     for (const { digest, bytes } of chunks)
       if (sha256(bytes) !== digest) throw new Broken(`chunk ${digest} is not what it says`)
   },
-  /** Makes the header match the manifest that follows it, so that the input passes the first check. */
+  /** Rewrites the bundle's header to match its manifest, so that a mutated input passes the first check. */
   mend(input) {
     const { frames, rest } = framesOf(input)
     const named = frames.find(([letter]) => letter === 'm')

@@ -74,7 +74,7 @@ export const linkOpen: Target = {
 const proof = (parts: readonly (string | Uint8Array)[]): Uint8Array =>
   createHmac('sha256', AUTHORITY.fleet).update(encode(parts)).digest()
 
-/** A scripted peer that builds each frame on demand and closes its side when the script ends. */
+/** A fake peer that builds each frame by calling the next function in `script`, and then ends its stream. */
 function saying(script: readonly ((sent: readonly Uint8Array[]) => Uint8Array)[]): Frames {
   const sent: Uint8Array[] = []
   return {
@@ -134,7 +134,9 @@ export const handshake: Target = {
 
 const MAX_FRAME = 8 * 1024
 
-/** Fuzzes stream framing. The first byte sets the size of each read, which must not affect the decoded frames. */
+/**
+ * Fuzzes stream framing. The input's first byte sets the read size. The decoded frames must not depend on that size.
+ */
 export const framing: Target = {
   name: 'framing',
   maxBytes: 64 * 1024,

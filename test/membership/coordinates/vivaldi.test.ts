@@ -44,8 +44,8 @@ function learn(truth: Truth, seed: number): { average: number; largest: number }
   return { average: errors.reduce((sum, each) => sum + each, 0) / errors.length, largest: Math.max(...errors) }
 }
 
-// The topologies and error bounds come from Serf's performance tests. Those use a single random seed, and other seeds
-// can give errors that are a few times larger.
+// The topologies and error bounds come from Serf's performance tests, which use a single random seed. Other seeds can
+// give errors that are a few times larger, so these tests take the median of five seeds.
 describe.each([
   ['a line of 10, 10 ms apart', () => world(10, (i, j) => 10 * (j - i)), 0.0031, 0.013],
   [

@@ -362,7 +362,7 @@ describe('an intermittent node', () => {
 })
 
 describe('TCP probes', () => {
-  /** Sets the baseline: the subject is alive, and its first TCP probe returns `answer`. */
+  /** Teaches the detector that a TCP probe of the subject normally returns `answer` while the subject is alive. */
   const usually = (answer: TcpProbeResult): void => {
     world.measurements = 20
     world.heardAt = world.now + 2 * profile.probeInterval

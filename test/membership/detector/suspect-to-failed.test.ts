@@ -18,7 +18,8 @@ const SUBJECT = nodeNumber(1)
 const [A, B, C, STRANGER] = [nodeNumber(11), nodeNumber(12), nodeNumber(13), nodeNumber(14)]
 const profile = lan()
 /**
- * Returns the suspicion timeout in milliseconds when `observers` observers agree. Timers may fire up to 20 ms early.
+ * Returns the nominal suspicion timeout in milliseconds when the given number of observers suspect the subject. The
+ * actual timer may fire up to 20 ms earlier.
  */
 const lasts = (observers: number): number => Math.round(suspicionTimeout(profile, SIZE, observers - 1))
 

@@ -42,8 +42,8 @@ test('accepts each query at most once despite duplicates and reordering', () => 
           .filter(each => inbox.hear(now, each) === 'take')
           .map(({ id }) => id)
         expect(new Set(taken).size).toBe(taken.length)
-        // Expect every query to be accepted unless one from a newer epoch arrived first. The sequence number never
-        // causes a rejection here, because all generated numbers fit in the replay window.
+        // Expect every query to be accepted unless a query from a newer epoch arrived first. No query is rejected for
+        // its sequence number, because all generated sequence numbers fit in the replay window.
         const expected = new Set(
           asked
             .filter(({ epoch }, at) => asked.slice(0, at).every(before => before.epoch <= epoch))

@@ -1,6 +1,6 @@
 /**
- * The recorded history of a group, including both sides of every partition. It is the checker's only input. Times are
- * in milliseconds on the wall clock that all processes share.
+ * The checker's only input: the recorded history of a group, including both sides of every partition. Times are in
+ * milliseconds on the wall clock that all processes share.
  */
 export interface Trace {
   /** The budget: how many hosts may be down at once. */
@@ -44,10 +44,13 @@ export interface Interval {
   readonly end: number
 }
 
-/** How long a host may rely on its last read of its permit. Mirrors `PERMIT_READ_VALID_MS` in rollout/replacement. */
+/**
+ * How long a host may act on a permit after last reading that permit from the ledger. Mirrors `PERMIT_READ_VALID_MS` in
+ * rollout/replacement.
+ */
 const PERMIT_READ_VALID_MS = 5_000
 
-/** Returns the violations in a trace. Each starts with the name of the invariant. */
+/** Returns one message per violation in the trace. Each message starts with the name of the violated invariant. */
 export function examine(trace: Trace): string[] {
   return [...budget(trace), ...tokens(trace), ...outages(trace), ...history(trace), ...acknowledged(trace)]
 }
@@ -101,7 +104,9 @@ export function mostAtOnce(list: readonly Pick<Interval, 'node' | 'begin' | 'end
   return most
 }
 
-/** Checks the budget (invariant I1): at most K hosts are down at once, according to both daemons and programs. */
+/**
+ * Checks the budget (invariant I1): neither the daemons' nor the apps' logs may show more than K hosts down at once.
+ */
 function* budget(trace: Trace): Generator<string> {
   const disrupted = mostAtOnce(disruptionsOf(trace))
   if (disrupted.count > trace.k)

@@ -7,7 +7,10 @@ import { on } from '../support.ts'
 
 export const GROUP = 'web'
 
-/** The HTTP server on every host. It responds with the status code in its image, and logs when it starts serving. */
+/**
+ * The HTTP server that every host runs. Responds with the code in the image's `status` file. If that code is 200, also
+ * logs the time at which serving started.
+ */
 const SERVER = `
 import { createServer } from 'node:http'
 import { appendFileSync, readFileSync } from 'node:fs'
@@ -104,7 +107,8 @@ export function cloudOn(world: World, lan: Lan, box: Sandbox, invite: string): C
   }
 
   /**
-   * Handles a launch or terminate request. Like a cloud API, it launches each name only once, even after termination.
+   * Handles a launch or terminate request. As in a cloud API, launching the same name again does nothing, even if that
+   * host has since been terminated.
    */
   const serve = async (asked: string): Promise<void> => {
     const [, what, name] = /^(launch|terminate)-(.+)\.ask$/.exec(asked)!
@@ -118,7 +122,7 @@ export function cloudOn(world: World, lan: Lan, box: Sandbox, invite: string): C
     if (what === 'terminate') {
       const gone = hosts.get(name!)
       hosts.delete(name!)
-      // Kill all its processes at once, as terminating a machine does.
+      // Kill all of the host's processes at once, as terminating a real machine would.
       for (const pid of gone?.host.pids() ?? []) {
         try {
           process.kill(pid, 'SIGKILL')

@@ -12,10 +12,10 @@ import { createRecorder, type Recorder } from './recorder.ts'
 /** The disruption budget of every rollout in these tests. */
 export const K = 2
 const GROUP = 'web'
-/** The rollout timeout, in seconds. Only a broken run reaches it. */
+/** The rollout timeout, in seconds. Long enough to expire only if something is broken. */
 const PATIENCE = 150
 
-/** The app. It logs the wall-clock time, in milliseconds, when it starts and when it is told to stop. */
+/** The test app. Logs a wall-clock timestamp in milliseconds on startup and on receiving a stop signal. */
 const PROGRAM = `
 t() { date +%s%3N; }
 trap 'echo "stopped $(t)" >> "$TRACE"; exit 0' TERM
@@ -30,9 +30,9 @@ export interface RolloutFleet {
   readonly daemons: Daemon[]
   readonly recorder: Recorder
   readonly box: Sandbox
-  /** Builds a new image on this daemon, and returns its unique name. */
+  /** Builds a new image on daemon `at`, and returns the image's unique name. */
   image(at: number): Promise<string>
-  /** Starts a rollout of a new image on this daemon, and resolves once it is under way. */
+  /** Starts a rollout of a new image from daemon `at`, and resolves once the rollout is under way. */
   begin(at: number): Promise<string>
   /** Runs `fleetctl rollout start` on daemon `at`. The disruption budget is K unless `flags` override it. */
   start(at: number, image: string, ...flags: string[]): Promise<CtlResult>
@@ -56,7 +56,7 @@ export interface RolloutFleet {
   powerOff(index: number): Promise<void>
   /** Restarts the host's daemon on its existing data directory. */
   powerOn(index: number): Promise<void>
-  /** Writes off a host as permanently lost. Pass `node` to select it by id if its name has since been reused. */
+  /** Writes off host `index` as permanently lost. If another node has reused the name, pass the old id as `node`. */
   writeOff(at: number, index: number, node?: NodeId): Promise<void>
   /**
    * Asserts that the invariants hold, that at least `replacements` updates ran, and that the number of concurrent
@@ -84,7 +84,7 @@ export async function rolloutFleet(count: number, options: { program?: string } 
         command: ['sh', '-c', PROGRAM],
         env: { TRACE: traceOf(hosts[index]!.name) },
         stopTimeout: '2s',
-        // The drain hook sleeps so that a test can stop a host while it is draining.
+        // The drain hook sleeps to give a test time to stop a host in mid-drain.
         hooks: { drain: `sleep 0.3; while [ -e ${stallFile} ]; do sleep 1; done` },
         // Check only once a second: each check starts a process, and nine daemons could overload a busy machine.
         checks: [{ name: 'runs', exec: 'true', interval: '1s', timeout: '5s', failures: 3 }],

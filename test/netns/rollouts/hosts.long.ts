@@ -6,7 +6,8 @@ import { eventually } from '../../support/wait.ts'
 import { on, passed } from '../support.ts'
 import { type RolloutFleet, rolloutFleet, wipe } from './fleet.ts'
 
-// These tests share one fleet, which loses two hosts and a disk. Each test ends by checking the rollout invariants.
+// These tests share one fleet, and between them destroy two of its hosts and one disk. Each test ends by checking the
+// rollout invariants.
 
 describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts, budget of two)', () => {
   let here = [0, 1, 2, 3, 4, 5, 6, 7, 8]
@@ -42,7 +43,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     await holder
     await lose(initiator!)
     await allButOne()
-    // Write off the lost host even if the rollout is done, or it would count against the budget of later rollouts.
+    // Write off the lost host even if the rollout is done, so that the host does not use up later rollouts' budget.
     await fleet.writeOff(0, initiator!)
     await fleet.done(0)
     // Expect only one update at a time, because the lost host uses half of the budget.
@@ -98,7 +99,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     for (const index of voters) fleet.daemons[index]!.kill('SIGKILL')
     for (const index of voters) await fleet.daemons[index]!.exited()
     await passed(3)
-    // Restart the voters in parallel. Otherwise the last could stay down past the deadline and be skipped.
+    // Restart the voters in parallel, or the last voter could stay down past the deadline and be skipped.
     await Promise.all(voters.map(index => fleet.powerOn(index)))
     expect(await fleet.done(0)).toMatchObject({ ok: here.length, failed: 0 })
     judged(here.length)

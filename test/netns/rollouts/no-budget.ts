@@ -1,4 +1,5 @@
-// Replaces rollout/ledger/budget.ts, so that the voters grant any number of permits. Named exports win over `export *`.
+// Replaces rollout/ledger/budget.ts, so that the voters grant any number of permits. The named exports below override
+// the originals from `export *`.
 export * from '../../../rollout/ledger/budget.ts'
 
 export const overBudget = (): undefined => undefined

@@ -13,7 +13,7 @@ const EVENTS = ['permit-taken', 'permit-returned', 'disrupt-begin', 'disrupt-end
 
 /** Builds a trace from the logs of a fleet's processes and from periodic ledger reads. */
 export interface Recorder {
-  /** Adds a daemon process to the trace. Call it again after each restart. */
+  /** Adds a daemon process to the trace. Must be called again each time the daemon restarts. */
   follow(daemon: Daemon): void
   /** Adds an event that the test itself caused, such as a write-off, to the trace. */
   note(happening: Happening): void

@@ -71,7 +71,10 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
         { seconds: 120, everyMs: 500 },
       )
 
-    /** Disconnects the device once no permit is held. Disconnecting it mid-update would leave its permit held. */
+    /**
+     * Waits until no permit is held, and then disconnects the device. A device cut off mid-update would keep its
+     * permit.
+     */
     async function goOutOfRange(): Promise<void> {
       const isIdle = async () =>
         (await daemons[0]!.json<{ permits: unknown[] }>('ledger', 'show', 'web')).permits.length === 0

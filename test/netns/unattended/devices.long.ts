@@ -60,7 +60,9 @@ async function ships(rollout: object) {
   return { box, shore, devices, stored, release }
 }
 
-/** Keeps toggling a host's link: up for 20 to 40 s, then down for 60 to 180 s. It is online a fifth of the time. */
+/**
+ * Keeps toggling a host's link: up for 20 to 40 s, then down for 60 to 180 s, so the host is online 20% of the time.
+ */
 function comeAndGo({ cable }: Host, seed: number): void {
   const random = seededRandom(seed)
   let timer: NodeJS.Timeout

@@ -159,7 +159,7 @@ describe.skipIf(lacks(...NEEDS))(
       await expect
         .poll(async () => (await here.json('members')).members, POLL)
         .toContainEqual(expect.objectContaining({ health: 'failing' }))
-      // Exclude the failing host from the rollout. If selected, it would be updated first and block nothing.
+      // Exclude the failing host, because the rollout would otherwise update that host first and never be blocked.
       const others = ['--select', 'ring=first', '--max-unavailable', '1', '--min-healthy', '1s']
       const deploy = here.ctl('rollout', 'start', '--layer', 'shop', '--image', 'shop:v1', ...others)
       const diagnosis = { cause: 'n2 fails its checks', remedy: 'fleetctl status', about: victim, deploy }

@@ -25,7 +25,10 @@ export interface Release {
   readonly rollout?: object
 }
 
-/** Starts group `web` on one LAN for the current test. Its app `shop` is a busybox httpd that serves its version. */
+/**
+ * Starts group `web` on one LAN for the current test. The group's app, `shop`, is a busybox httpd that responds with
+ * the release's version.
+ */
 export async function lanFleet(count: number, flags: readonly string[] = [], { hasLauncher = false } = {}) {
   const world = createWorld()
   const lan = world.lan()
@@ -34,7 +37,7 @@ export async function lanFleet(count: number, flags: readonly string[] = [], { h
     await box.close()
     world.close()
   })
-  /** The machines that have not been terminated. Commands run on the first. */
+  /** The machines that have not been terminated. Commands run on the first machine in this list. */
   const live: Machine[] = []
   let added = 0
 
@@ -86,7 +89,7 @@ export async function lanFleet(count: number, flags: readonly string[] = [], { h
       machine.host.cable('eth0', 'down')
       machine.kill('SIGKILL')
     },
-    /** Waits for the first machine that serves a version, and moves it to the end of `live`. */
+    /** Waits until any machine serves `version`, and moves that machine to the end of `live`. */
     async firstOn(version: string): Promise<Machine> {
       const machine = await eventually(
         `a host to serve ${version}`,

@@ -14,7 +14,7 @@ import { addressOf, fleetOn, hostsOn, on, passed } from '../support.ts'
 const NEW_LEASE = '10.77.0.50'
 const WAIT = { seconds: 90, everyMs: 500 }
 
-/** Returns the command for a web server. Each start appends the listen address to the page that it serves. */
+/** Returns a command that appends the listen address to index.html and then starts a web server for that page. */
 const serverOn = (address: string, port: number): string =>
   `echo ${address} >> $FLEET_DATA/index.html; exec busybox httpd -f -p ${address}:${port} -h $FLEET_DATA`
 const BOUND = { command: serverOn('$FLEET_ADDRESS', 8080), checks: [httpCheck(8080)] }

@@ -26,8 +26,8 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
   })
 
   /**
-   * Starts public hosts and two NAT sites. No host has a zone, and both sites use the same private subnet, as routers
-   * do by default.
+   * Starts public hosts and two NAT sites. No host has a zone configured. Both sites use the same private subnet, as
+   * happens when routers keep their default settings.
    */
   async function startFleet(publicCount: number, siteSize: number) {
     const wan = world.lan()

@@ -74,8 +74,8 @@ test('rolls back only the broken app, even if another app was deployed after it'
   await kill(device)
   await deploy('nav', 'v3', { check: 'false', rollout: IMPATIENT })
   await deploy('radio', 'v3')
-  // These commands need no --app: rollouts that are only waiting for offline devices do not make the choice of app
-  // ambiguous.
+  // These commands need no --app, because the default choice of app skips rollouts that are only waiting for offline
+  // devices.
   await order('pause')
   await order('resume')
   device = await device.restart()

@@ -7,7 +7,8 @@ import { getJson } from '../../support/http.ts'
 import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
 import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
 
-// Tests several apps on five hosts. The drain test must run first, because every deployed app's budget limits drains.
+// Tests several apps on five hosts. The drain test must run first, because a drain has to respect the budget of every
+// deployed app, including apps that other tests leave behind.
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 

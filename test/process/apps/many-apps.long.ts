@@ -17,7 +17,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-/** Runs fleetctl and expects success. Runs it in-process, to avoid starting Node hundreds of times. */
+/** Runs fleetctl in-process, to avoid starting Node hundreds of times, and expects success. */
 async function ctl(...args: string[]): Promise<void> {
   const output = new PassThrough()
   const terminal = { stdout: output, stderr: output, stdin: process.stdin, env: { HOME: box.dir } }

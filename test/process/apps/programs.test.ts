@@ -18,7 +18,7 @@ afterAll(() => box?.close())
 const release = (name: string, run: object, files: Record<string, string> = {}, rollout: object = PATIENT) =>
   deploy(host, writeFiles(join(box.dir, name), { name, ...files }), { name, run, rollout })
 
-/** Returns a server script that responds with its app's name. If the port is taken, it runs without listening. */
+/** Returns a server script that responds with the app's name. If the port is taken, the script keeps running anyway. */
 const server = (port: number): Record<string, string> => ({
   'server.cjs': `require('http').createServer((_, response) => response.end(process.env.FLEET_LAYER))
     .listen(${port}, '127.0.0.1').on('error', () => setInterval(() => {}, 1000))`,

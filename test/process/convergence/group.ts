@@ -20,16 +20,19 @@ export interface Group {
   /** Waits until each host runs the version at its index in `versions`, and no host holds a permit. */
   untilRunning(...versions: string[]): Promise<void>
   untilMember(name: string, holds: (member: MemberView) => boolean): Promise<void>
-  /** Waits until the host sees all members as healthy, then drains it. Failing members would use up the budget. */
+  /**
+   * Drains a host. First waits until the host sees all members as healthy, because failing members would use up the
+   * disruption budget.
+   */
   drain(name: string): Promise<void>
-  /** Makes a host's check fail until it is repaired, or until its layer is next drained. */
+  /** Makes a host's health check fail until `repair` is called or the host's drain hook next runs. */
   breakCheck(name: string): Promise<void>
   repair(name: string): void
 }
 
 /**
- * Waits until `host` sees all members healthy on the same image. With these tests' short `minHealthy`, a rollout can
- * end before its health reports arrive.
+ * Waits until `host` sees all members healthy on the same image. Needed because these tests use a short `minHealthy`,
+ * so a rollout can end before the members' health reports arrive.
  */
 async function untilAllPass(host: Daemon): Promise<void> {
   await eventually(`${host.name} to see every member healthy on one image`, async () => {

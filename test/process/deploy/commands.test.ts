@@ -97,7 +97,7 @@ test('an env-only change creates a release that transfers no content and can be 
 test('a failed deploy prints its cause once and confirms that the previous release is healthy', LONG, async () => {
   const app = await appNamed('reported')
   expectExit(await app.deploy('up', {}, '--version', 'v1'), 0)
-  // Use a longer deadline, because it also limits the wait for the previous release to become healthy again.
+  // Use a longer deadline, because the same deadline applies to the previous release becoming healthy again.
   const rollout = { ...IMPATIENT, deadline: '10s' }
   const failed = await app.deploy('', { run: { command: 'echo no database; exit 7' }, rollout })
   expectExit(failed, 3)

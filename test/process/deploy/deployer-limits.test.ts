@@ -46,7 +46,8 @@ let fleet: DeployerFleet
 let daemon: Daemon
 let fleetId: FleetId
 /**
- * `remote` connects over TLS with the deployer key. `local` uses the Unix socket, where only signatures are checked.
+ * `remote` connects over TLS and authenticates with the deployer key. `local` uses the Unix socket, where the daemon
+ * checks only the signatures on statements and not the caller's identity.
  */
 let remote: ApiClient
 let local: ApiClient

@@ -13,7 +13,9 @@ import { deploy, PATIENT, webFleet } from './fleet.ts'
 export type EngineKind = 'podman' | "podman's socket" | 'docker' | 'docker with userns-remap'
 
 export interface ContainerRelease {
-  /** The shell script that the container runs. Unless it exits, the container then waits for SIGTERM. */
+  /**
+   * The shell script that the container runs. If the script does not call `exit`, the container then waits for SIGTERM.
+   */
   readonly script?: string
   readonly files?: Files
   readonly config?: object

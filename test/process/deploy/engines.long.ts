@@ -1,5 +1,5 @@
-// To test another podman version (4.0 or later), put it first in PATH. Versions differ: since 4.4, podman forwards
-// SIGTERM twice when it is used through its socket.
+// To test another podman version (4.0 or later), put it first in PATH. The version matters: for example, 4.4 and later
+// forward SIGTERM twice when podman is used through its API socket.
 import { describe, expect, test } from 'vitest'
 import { PODMAN_NEEDS } from '../../support/containers.ts'
 import { DOCKER_NEEDS } from '../../support/docker.ts'

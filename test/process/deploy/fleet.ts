@@ -37,7 +37,9 @@ export function writeFiles(directory: string, files: Record<string, string>): st
   return directory
 }
 
-/** A good release gets a deadline long enough for a busy machine. A broken one gets a short deadline. */
+/**
+ * Rollout settings. PATIENT gives a good release enough time on a busy machine. IMPATIENT fails a broken one quickly.
+ */
 export const PATIENT = { minHealthy: '200ms', deadline: '60s' }
 export const IMPATIENT = { minHealthy: '1s', deadline: '2s' }
 /** Rollout settings that give a broken release enough time to start its interpreter and print an error. */

@@ -9,7 +9,7 @@ import { fetchFrom } from '../../support/http.ts'
 export type Places = Map<string, string | Buffer>
 
 /**
- * Returns the strings that reveal a value: its plain text, and its base64 form at each of the three byte alignments.
+ * Returns the forms in which a leaked value could appear: plain text, and base64 at each of the three byte alignments.
  */
 function formsOf(value: string): string[] {
   const inner = [0, 1, 2].map(skipped => Buffer.from(value.slice(skipped)).toString('base64').slice(0, -4))
@@ -19,7 +19,9 @@ function formsOf(value: string): string[] {
 export const placesWith = (values: readonly string[], places: Places): string[] =>
   [...places].filter(([, content]) => values.flatMap(formsOf).some(form => content.includes(form))).map(([at]) => at)
 
-/** Reads a file, or returns an empty buffer if the file or its process has disappeared during the search. */
+/**
+ * Reads a file. Returns an empty buffer if the file has disappeared, e.g. a /proc file of a process that has exited.
+ */
 function readIfThere(path: string): Buffer {
   try {
     return statSync(path).isFile() ? readFileSync(path) : Buffer.alloc(0)

@@ -132,7 +132,7 @@ make_server(os.environ["FLEET_ADDRESS"], ${port}, app).serve_forever()
 `,
         })
         sh(directory, 'venv/bin/python -m compileall -fq .')
-        // -v makes Python say for each module whether its bytecode is current.
+        // With -v, Python logs whether each module's cached bytecode is up to date.
         return { run: { command: `venv/bin/python ${version === 'v1' ? '-v' : ''} app.py`, checks: [httpCheck(port)] } }
       },
       afterFirst() {

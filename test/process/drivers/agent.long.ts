@@ -73,7 +73,7 @@ async function everybodyIs(status: string): Promise<void> {
     })
 }
 
-/** Waits for a rollout phase. The queried daemon may itself be restarting. */
+/** Waits until the rollout reaches `phase`. Tolerates a restart of the daemon being polled. */
 function reaches(phase: RolloutStatusView['phase']): Promise<RolloutStatusView> {
   let seen: RolloutStatusView | undefined
   return eventually(

@@ -7,7 +7,7 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { heldOf, verify } from './support.ts'
 
-// Replicates an image to three members, then kills its holders one by one.
+// Replicates an image to three members, and then kills the members that hold a replica, one by one.
 
 const ZONES = ['a', 'a', 'b', 'b', 'c']
 let box: Sandbox

@@ -32,7 +32,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receiv
 
   test('completes without the seed once the receivers collectively hold every chunk', async () => {
     const image = await site.build(0, 'spread', noise(MIB))
-    // Slow the receivers further, to leave time to kill the seed before any of them completes, even on a busy machine.
+    // Slow the receivers further, so that the seed is killed before any download completes, even on a busy machine.
     receiveAt('2mbit')
     const before = receivers().map(({ dir }) => storedChunks(dir).names)
     const fetches = receivers().map(daemon => fetchImage(daemon, image))

@@ -12,7 +12,10 @@ import { fetchImage, verify } from './support.ts'
 const GIB = 2 ** 30
 /** The maximum resident memory of a daemon during a transfer, in bytes. */
 const RESIDENT = 160_000_000
-/** The maximum CPU time to open the index of a 4 GiB image, in milliseconds. Wall time would depend on load. */
+/**
+ * The maximum CPU time, in milliseconds, to open the index of a 4 GiB image. CPU time is used because wall time depends
+ * on the machine's load.
+ */
 const OPENING = 200
 
 describe('an image of 2 GiB', () => {

@@ -1,7 +1,7 @@
 import { serve as serveHonestly } from '../../../daemon/images/transfer/upload.ts'
 import { decodeMessage } from '../../../daemon/images/transfer/wire.ts'
 
-// Named exports override those of `export *`.
+// Re-export the real module. The named exports below override the originals.
 export * from '../../../daemon/images/transfer/upload.ts'
 
 /** Replaces daemon/images/transfer/upload.ts, so that the daemon accepts chunk requests but never answers. */

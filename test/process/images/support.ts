@@ -83,8 +83,8 @@ export async function createSite(
 export const noise = (mib: number): Buffer => randomBytes(mib * 2 ** 20)
 
 /**
- * Fetches an image through the API, and returns a result like fleetctl's. Real fleetctl processes start seconds apart
- * on a busy machine, so one receiver could finish before another begins.
+ * Fetches an image through the API, and returns a result like fleetctl's. Avoids fleetctl itself because on a busy
+ * machine its processes start seconds apart, so one receiver could finish before another begins.
  */
 export async function fetchImage(daemon: Daemon, image: string): Promise<Pick<CtlResult, 'code' | 'stderr'>> {
   try {
@@ -102,7 +102,10 @@ export interface Held {
   readonly held: number
 }
 
-/** A daemon's progress on an image, or undefined if the image is unknown. Avoids fleetctl, which is slow to start. */
+/**
+ * Returns a daemon's download progress for an image, or undefined if the image is unknown. Calls the API directly,
+ * because fleetctl is slow to start.
+ */
 export async function heldOf(daemon: Daemon, image: string): Promise<Held | undefined> {
   const { images } = JSON.parse((await fetchFrom(daemon.socket, '/v1/images')).body) as { images: Held[] }
   return images.find(({ digest }) => digest === image)
@@ -121,11 +124,11 @@ export function toHold(daemon: Daemon, image: string, part: number, seconds = 12
   )
 }
 
-/** Verifies every chunk. Returns 0 if the image is complete and intact. */
+/** Runs `fleetctl image verify` and returns the exit code, which is 0 if every chunk is present and intact. */
 export const verify = async (daemon: Daemon, image: string): Promise<number> =>
   (await daemon.ctl('--timeout', '120s', 'image', 'verify', image)).code
 
-/** Returns how many bytes of an image the daemon has received from peers since it started. */
+/** Returns the number of bytes of an image that the daemon has received from peers since the daemon started. */
 export async function receivedOf(daemon: Daemon, image: string): Promise<number> {
   const { peers } = await daemon.json<{ peers: { bytes: number }[] }>('--timeout', '60s', 'image', 'peers', image)
   return peers.reduce((sum, { bytes }) => sum + bytes, 0)

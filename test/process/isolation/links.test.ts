@@ -20,7 +20,7 @@ describe.skipIf(lacks('root'))('a root daemon with links that an app has planted
   const asApp = (script: string, cwd: string): void => void execFileSync('/bin/sh', ['-ec', script], { ...NOBODY, cwd })
   const slotOf = (app: string): string => join(host.dir, 'layers', app, 'slots/a')
 
-  /** Deploys an app whose directories `private` and `private/inner` belong to its user. */
+  /** Deploys an app with the directories `private` and `private/inner`, both owned by the user that the app runs as. */
   async function deployWithPrivateFiles(name: string, run: object = {}): Promise<void> {
     const source = writeFiles(join(box.dir, name), { 'private/inner/key': 'the key of the app' })
     for (const path of ['private', 'private/inner']) chmodSync(join(source, path), 0o700)
@@ -57,7 +57,7 @@ describe.skipIf(lacks('root'))('a root daemon with links that an app has planted
     expect(readFileSync(join(vault, 'key'), 'utf8')).toBe(SECRET)
   })
 
-  // The test creates hard links as root. With fs.protected_hardlinks off, the app could create them itself.
+  // The test creates hard links as root, to simulate what the app itself could do if fs.protected_hardlinks were off.
   it('omits the content of a hard-linked root-owned file from drift evidence', async () => {
     await deployWithPrivateFiles('linked')
     linkSync(join(vault, 'linked'), join(slotOf('linked'), 'private/added'))

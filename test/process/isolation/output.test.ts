@@ -11,7 +11,7 @@ const FILE_LIMIT = 16 * 1024 * 1024
 /** The number of lines that FLOOD prints. Each is 1 KiB and starts with its line number, for 200 MiB in total. */
 const LINES = 200 * 1024
 const FLOOD = `awk 'BEGIN { for (i = 1; i <= ${LINES}; i++) printf "%-1023d\\n", i }'`
-/** Runs each script that appears in FLEET_DATA, and then deletes it. */
+/** A program that polls for the file $FLEET_DATA/script, and runs and deletes that file whenever it appears. */
 const PROGRAM = 'cd $FLEET_DATA; while :; do if [ -e script ]; then sh script; rm script; fi; sleep 0.05; done'
 
 describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program", { timeout: 120_000 }, () => {

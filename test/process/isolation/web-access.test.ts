@@ -13,7 +13,10 @@ import { deploy, expectExit, IMPATIENT, untilAlive, writeFiles } from '../deploy
 
 const ROOT = 0
 const NOBODY = 65_534
-/** A marker for private data. It appears in the app's output, its `env`, its check's output and an event's payload. */
+/**
+ * A string that stands for private data. It is planted in the app's output, the app's `env`, the health check's output
+ * and an event's payload.
+ */
 const PRIVATE = 'hunter2'
 
 describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () => {

@@ -11,12 +11,13 @@ import { type Fault, PretendDisk, type Slot, writeSystem } from '../../support/p
 import { deployOf, POLL } from '../apps/support.ts'
 import { expectExit, untilAlive } from '../deploy/fleet.ts'
 
-// Real daemons on simulated machines. A boot is a new set of namespaces with its own boot id and kernel command line.
+// Runs real daemons on simulated machines. Each simulated boot creates new namespaces, with a new boot id and kernel
+// command line.
 
 /**
- * Selects how the machine's system layer is configured. `script` is an `exec` layer in the style of release 0.2, which
- * cannot identify the booted image. `serf` is like `commands`, with Serf's `leave_on_terminate` and a reboot that stops
- * the daemon cleanly.
+ * Selects how the machine's system layer is configured. `script` is an `exec` layer as written for fleetd 0.2; such a
+ * layer cannot identify the booted image. `serf` is like `commands`, but sets Serf's `leave_on_terminate` and stops the
+ * daemon cleanly on reboot.
  */
 export type Kind = 'systemd-boot' | 'commands' | 'serf' | 'exec' | 'script'
 

@@ -5,7 +5,7 @@ import { type Daemon, sandbox } from '../../support/daemons.ts'
 import { deployOf, POLL, running } from '../apps/support.ts'
 import { expectExit } from '../deploy/fleet.ts'
 
-/** Restarts a daemon with 300 fake stored peers. Above 256 peers, a daemon uses its scheduling for large fleets. */
+/** Restarts a daemon with 300 fake stored peers, which exceeds the 256-peer threshold for large-fleet scheduling. */
 async function restartWithManyPeers(daemon: Daemon) {
   daemon.kill('SIGKILL')
   await daemon.exited()

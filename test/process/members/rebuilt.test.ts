@@ -14,7 +14,10 @@ test("a rebuilt host's new ID takes over its name without failure events", async
   let lb = await box.start({ name: 'lb', init: true, flags: ['--event-handler', handler] })
   const token = await invite(lb)
   const build = (dir: string) => box.start({ name: dir, join: [token], flags: ['--name', 'web'] })
-  /** Triggers a member event and waits for it. Handlers run in order, so all earlier events have then arrived. */
+  /**
+   * Waits until all earlier events are handled, by triggering a member event and waiting for its handler. This works
+   * because handlers run in order.
+   */
   const settled = async (turn: string): Promise<void> => {
     const before = told().length
     await eventually('the join', () => told().slice(restartedAt).includes('member-join web'), { seen: told })

@@ -22,7 +22,7 @@ test('a former member can rejoin even though its invite has expired', async () =
   b = await b.restart()
   await lists(a, 'a:alive', 'b:alive')
 
-  // While `b` is away, replace `a`, the only member that has met it, with the new member `c`.
+  // While `b` is offline, replace `a` with the new member `c`, so that no remaining member has ever seen `b`.
   await stop(b, 'SIGINT')
   await lists(a, 'a:alive')
   a = await a.restart()

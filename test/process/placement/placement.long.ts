@@ -6,7 +6,7 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { appView, fleetWithDns, inDns, SOON, type TestApp, testApp } from './support.ts'
 
-// The tests share four hosts, and each continues where the one before it ended.
+// The tests share four hosts, and each test depends on the state left by the previous test.
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 const FAILOVER_MS = 2_000

@@ -14,7 +14,7 @@ export const SOON = { timeout: 40_000, interval: 100 }
 export const fleetWithDns = (box: Sandbox, count: number): Promise<[Daemon, ...Daemon[]]> =>
   webFleet(box, count, index => (index === 0 ? { flags: ['--dns', '127.0.0.1:0'] } : {}))
 
-/** Resolves a service in DNS, and returns the indexes of its hosts. */
+/** Resolves a service in DNS, and returns the indexes of the hosts in the answer. */
 export async function inDns(through: Daemon, service: string): Promise<number[]> {
   const resolver = new Resolver()
   resolver.setServers([/DNS is served on (127\.0\.0\.1:\d+)/.exec(through.log())![1]!])
@@ -30,7 +30,10 @@ export async function appView(through: Daemon, app: string): Promise<AppView> {
   return (JSON.parse(body) as { apps: AppView[] }).apps[0]!
 }
 
-/** An HTTP server that returns its app's name, or its pid on /pid. It delays listening while the file $HOLD exists. */
+/**
+ * An HTTP server that responds with the app's name, or with the process id on /pid. The server does not start listening
+ * while the file $HOLD exists.
+ */
 const SERVER = `
 const { FLEET_ADDRESS, FLEET_LAYER, HOLD, PORT } = process.env
 const server = require('node:http').createServer(({ url }, reply) => reply.end(url === '/pid' ? String(process.pid) : FLEET_LAYER))

@@ -7,7 +7,7 @@ import {
 
 import { open, PLAN, type Plan, type Statement } from '../../../protocol/index.ts'
 
-// Named exports override those of `export *`.
+// Re-export the real module. The named exports below override the originals.
 export * from '../../../daemon/rollout/operator/rollouts.ts'
 
 /** The timeout for a ledger proposal, in milliseconds. */
@@ -29,7 +29,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
         const soon = AbortSignal.any([signal, AbortSignal.timeout(PATIENCE)])
         await init.ledger.propose(plan.body.group, { type: 'start', plan, now: node.now() }, soon)
       } catch {
-        // The plan could not be opened, or the voters rejected it.
+        // The plan could not be decoded and verified, or the voters rejected it.
       }
       return honest.status(node.labels().group, signal)
     },

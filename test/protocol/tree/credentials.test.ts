@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { type FileEntry, Warnings, withoutKeys } from '../../../protocol/tree/index.ts'
 
-/** Runs the private key scan over fake files of the given sizes. Returns the files and a live count of reads. */
+/** Runs the private key scan over fake files of the given sizes. Returns the files and a counter of file reads. */
 async function searched(sizes: number[]) {
   const reads = { count: 0 }
   const read = (into: Uint8Array, position: number) => {

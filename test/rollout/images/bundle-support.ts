@@ -7,9 +7,7 @@ export interface MemorySource extends BundleSource {
   readonly largest: number
 }
 
-/**
- * Creates an in-memory bundle source. With `sizeKnown` it reports its size like a file; otherwise it acts as a stream.
- */
+/** Creates an in-memory bundle source that has a known size, like a file, or an unknown size, like a stream. */
 export function memorySource(bytes: Uint8Array, sizeKnown = true): MemorySource {
   let at = 0
   let given = 0

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { type Digest, seededRandom } from '../../../protocol/index.ts'
 import { type BuiltImage, buildImage, type ImageStore, type Metadata } from '../../../rollout/index.ts'
 
-/** In-memory metadata that records its removals. */
+/** An in-memory metadata store that records which keys were removed. */
 export interface MemoryMetadata extends Metadata {
   readonly values: Map<string, Uint8Array>
   /** Names of the values that were removed, in order. */

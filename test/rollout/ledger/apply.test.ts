@@ -74,7 +74,7 @@ test('writing off a canary that holds a permit triggers a rollback; other writte
   const ran = ledgerWith({ app: image('v1') })
   const canary = plan({ roster, canary: 1, previous: image('v1'), maxFailed: 2 })
   const lost = applied(ran, start(canary), grant(a), writeOff(a))
-  // Only the legacy format adds the image to the deny list here, because its reducer must match that of older voters.
+  // Only the legacy format deny-lists the image here, because the legacy reducer must behave as older voters do.
   const denied = FORMAT === 'legacy' ? [image('v2')] : []
   expect(view(lost)).toMatchObject({ phase: 'rolled-back', denied, targets: { app: image('v1') } })
   expect(view(applied(ran, start(canary), writeOff(a))).phase).toBe('rolling')

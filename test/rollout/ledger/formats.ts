@@ -31,7 +31,7 @@ export const inFormat = (value: LegacyValue, format: Format = FORMAT): LedgerVal
 export const ledgerWith = (targets: Record<string, Digest> = {}, format: Format = FORMAT): LedgerValue =>
   inFormat({ ...genesis('web', NODES.slice(0, 3)), targets }, format)
 
-/** Applies an action with the ledger reducer. A grant without an app defaults to the app of the newest rollout. */
+/** Applies an action with the ledger reducer. If a grant names no app, the newest rollout's app is used. */
 export function attempt(
   value: LedgerValue,
   action: LedgerAction,

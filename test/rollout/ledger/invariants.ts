@@ -5,7 +5,7 @@ import { appsOf } from '../../../rollout/ledger/read.ts'
 import { coversHost } from '../../../rollout/ledger/state.ts'
 import type { LedgerValue } from '../../../rollout/ledger/value.ts'
 
-/** Describes each invariant that the value violates. Empty for a valid value. */
+/** Returns a description of each invariant that the ledger value violates, or an empty list if there are none. */
 export function invariants(value: LedgerValue): string[] {
   const broken: string[] = []
   if (value.permits.some(permit => permit.token >= value.nextToken))
@@ -31,7 +31,10 @@ export function invariants(value: LedgerValue): string[] {
   return broken
 }
 
-/** The zones with more permits than the plan allows. Always empty if every permit was granted under this plan. */
+/**
+ * Returns the zones that hold more permits than `plan` allows. A zone can exceed its cap only through permits that were
+ * not granted under `plan`.
+ */
 export function crowdedZones(value: Pick<LedgerValue, 'permits'>, plan: Plan): string[] {
   const counts = new Map<string, number>()
   for (const { node, zone } of value.permits) {

@@ -95,7 +95,7 @@ describe('absence tracking', () => {
   }
   const unlisted = { node: d, tokens: [7] }
 
-  test('tracks failed members and permit holders missing from the member list', () => {
+  test('counts a host as absent if it has failed, or holds a permit without being a member', () => {
     expect(goneSinceStart('alive alive failed', 'alive alive failed')).toEqual([{ node: c, tokens: [] }, unlisted])
   })
 

@@ -54,7 +54,7 @@ function ledger(under: Statement<Plan>) {
     did,
     refused,
     grant,
-    /** Grants the node a permit and releases it with this outcome. */
+    /** Grants node `at` a permit, and then releases the permit with `outcome`. */
     replace(at: number, outcome: 'ok' | 'rolledback' = 'ok', now = NOW) {
       did(grant(at, now))
       const { token } = value.permits.at(-1)!
@@ -313,8 +313,8 @@ test('staged rollout invariants hold for any action sequence', () => {
         expect(next.permits.length).toBeLessThanOrEqual(under.body.maxUnavailable)
         expect(crowdedZones(next, under.body)).toEqual([])
         if (taken.do === 'soaked') expect(now).toBeGreaterThanOrEqual(view(value).soakUntil)
-        // A wave ends when its soak is over or an operator promotes it. If the plan has no soak or no hosts remain, the
-        // wave ends as soon as its last host finishes.
+        // A wave ends when its soak period is over or an operator runs `promote`. If the plan has no soak period or no
+        // hosts remain, the wave ends as soon as its last host finishes.
         const left = under.body.roster.some(
           (_, at) => ![view(next).ok, view(next).failed, view(next).writtenOff].some(bits => hasBit(bits, at)),
         )

@@ -57,9 +57,9 @@ interface Host {
 }
 
 /**
- * Runs one random schedule and returns the first violation. The schedule stays within docs/internals/threat-model.md:
- * one member lies, a key is misused only after every host has learned of its revocation, and one honest member is up to
- * date.
+ * Runs one random schedule and returns the first violation. The schedule follows the assumptions of
+ * docs/internals/threat-model.md: one member lies, a key is misused only after every host knows that the key is
+ * revoked, and one honest member is up to date.
  */
 function run(seed: number, accepts: typeof mayExtend): string | undefined {
   const random = seededRandom(seed)

@@ -26,7 +26,7 @@ const grow = (
   gone: readonly number[] = [],
 ) => nextVoters({ ...electorate(voters, candidates, gone), group })
 const DELAY_MS = 120_000
-/** Builds the input for voter selection. `absent` maps a node index to the milliseconds it has been unreachable. */
+/** Builds the input for voter selection. `absent` gives, by node index, how long a node has been unreachable, in ms. */
 const electorate = (
   voters: readonly NodeId[],
   candidates: readonly VoterCandidate[],

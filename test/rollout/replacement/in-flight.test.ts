@@ -6,7 +6,7 @@ import { labels } from '../ledger/formats.ts'
 import { grant, group } from '../ledger/group.ts'
 import { stepper } from './stepper.ts'
 
-/** Creates the replacement machine of a host outside every roster. Each input advances the clock by 10 s. */
+/** Creates the replacement state machine for a host that is in no plan's roster. Each input advances the clock 10 s. */
 function outsider(current: string | null) {
   const machine = createReplacement({
     ...{ node: NODES[6]!, layer: 'app', intent: null, random: seededRandom(1) },

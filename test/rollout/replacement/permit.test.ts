@@ -13,7 +13,7 @@ import {
 import { image, knownPlans, NODES, NOW, plan } from '../ledger/fixtures.ts'
 import { applied, ledgerWith, withRollout } from '../ledger/formats.ts'
 
-// A permit can outlive its plan, so a node checks the ledger again before it goes down.
+// A permit can outlive the plan under which it was granted, so a node rereads the ledger before going down.
 
 const p = plan({ previous: image('v1'), maxFailed: 1 })
 const ran: LedgerValue = ledgerWith({ app: image('v1') })

@@ -5,8 +5,8 @@ import { labels } from '../ledger/formats.ts'
 import type { Group } from '../ledger/group.ts'
 
 /**
- * Creates the replacement machine of the first node, which runs v1. `step` returns the types of the resulting effects,
- * except status updates and timers.
+ * Creates the replacement state machine for the first node, which runs v1. `step` applies an input and returns the
+ * types of the resulting effects, except status updates and timers.
  */
 export function stepper(removable = true, intent: Intent | null = null) {
   const machine = createReplacement({

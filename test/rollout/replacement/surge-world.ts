@@ -183,7 +183,7 @@ export function createCloud(
       after(random.int(ms), () => {
         if (!instance.up || !instance.exists || instance.life !== life) return
         const result = run()
-        // The effect persists even if the daemon crashes before it gets the result.
+        // The effect has already taken place, even if the daemon crashes before receiving the result.
         if (random.float() < cloud.crash) kill(instance)
         else if (result !== undefined) input(instance, result)
       })

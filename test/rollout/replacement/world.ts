@@ -41,7 +41,7 @@ export interface Host {
   machine: Replacement
   current: Digest | null
   intent: Intent | null
-  /** Why the slot must be reinstalled. Survives a restart and is cleared by a flip. */
+  /** Why the slot must be reinstalled. The mark survives a restart, and is cleared when the host switches slots. */
   mark: Mark | null
   /** Counts of started drains and completed flips. */
   drains: number
@@ -82,7 +82,7 @@ export interface World {
   /** Sets the image that another layer of the host runs. */
   beside(host: Host, layer: string, image: Digest): void
   act(action: LedgerAction): ReturnType<typeof apply>
-  /** Runs until `done` holds or `seconds` of virtual time pass. Returns whether it held. */
+  /** Runs until `done` returns true or `seconds` of virtual time pass. Returns false on timeout. */
   run(done: () => boolean, seconds: number): boolean
   setFaults(faults: Faults): void
   maxDisrupted: number

@@ -8,8 +8,8 @@ test('incremental chunk counts match a full recount as peers join, leave, gain a
   const act = fc.record({
     what: fc.constantFrom('join', 'leave', 'gained', 'lost'),
     /**
-     * The peer's chunk bitmap. It is often full, because counting errors are most likely when a peer changes between
-     * having all chunks and having only some.
+     * The peer's chunk bitmap. Full bitmaps are generated often, because counting errors are most likely when a peer
+     * switches between having all chunks and having only some.
      */
     bits: fc.oneof(fc.constant([0xff, 0xff]), fc.constant([0xff, 0x03]), fc.tuple(fc.nat(255), fc.nat(255))),
     near: fc.boolean(),

@@ -220,6 +220,7 @@ test('downloaders request different chunks from the only peer that has them', ()
     return swarm.step(millis(1), ...known).flatMap(effect => (effect.type === 'request' ? effect.indexes : []))
   })
   expect(new Set(asked).size).toBe(24)
-  // Allow a few duplicates: a downloader whose share of the chunks is empty still requests one, to avoid idling.
+  // Allow a few duplicate requests. The downloaders divide the chunks among themselves, and a downloader that is
+  // assigned none still requests one chunk to avoid idling.
   expect(asked.length).toBeLessThan(24 + ids.length)
 })

@@ -78,7 +78,9 @@ function switchOff(world: World, host: Host): void {
   restartLater(world, host, 1_000 + world.random.int(11_000))
 }
 
-/** Terminates a host, unless that would cost a current or proposed voter set its majority and so require a recovery. */
+/**
+ * Terminates a host, unless a current or proposed voter set would lose quorum, which would require a ledger recovery.
+ */
 function terminate(world: World, host: Host): void {
   const survives = (voters: readonly Host['node'][]): boolean =>
     members(world).filter(({ node }) => node !== host.node && voters.includes(node)).length >= majorityOf(voters.length)

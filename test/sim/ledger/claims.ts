@@ -13,7 +13,10 @@ export function adopt(world: World, host: Host, value: LedgerValue): void {
   reconcile(world, host, value)
 }
 
-/** Asks some neighbours and the compromised member for the voter set. A forged notice can trigger this at any time. */
+/**
+ * Asks some neighbours and the compromised member for the current voter set. May run at any time, because a forged
+ * notice can trigger discovery.
+ */
 export function discover(world: World, host: Host): void {
   const { random, broken } = world
   const { voters, epoch } = believedBy(host)

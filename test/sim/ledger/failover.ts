@@ -10,8 +10,8 @@ import type { Host, World } from './types.ts'
 
 const INTERVAL_MS = 500
 /**
- * The delay between voters' turns to move replicas. It is shorter than the daemon's, so that voters with different
- * member lists race.
+ * The delay between successive voters' attempts to move replicas. Shorter than in the daemon, to provoke races between
+ * voters that have different member lists.
  */
 const TURN_MS = 500
 

@@ -35,8 +35,8 @@ export function hear(world: World, host: Host, value: LedgerValue): void {
   if (world.broken === 'deaf' || !isOfEra(host, value)) return
   const hasChurn = world.schedule.churn !== undefined
   if (world.rogue !== undefined) adopt(world, host, value)
-  // Drop outdated values, as the daemon's cache does. Schedules without churn deliver them anyway, to show that the
-  // state machines tolerate them.
+  // Drop outdated values, as the daemon's cache does. Schedules without churn skip this filter, to test that the state
+  // machines tolerate outdated values.
   if (hasChurn && host.heard !== undefined && value.version < host.heard.version) return
   host.heard = value
   const plans = (id: Digest) => asHeard(world, world.plan(id))

@@ -45,7 +45,7 @@ export interface Options {
   /** Adds scheduled jobs and pre-deploy commands. The ledger then uses the per-app format from its first plan. */
   readonly jobs?: boolean
   readonly broken?: Broken
-  /** `harshReleases` and `always` each force a race that is otherwise too rare for a quick test. See `Schedule`. */
+  /** `harshReleases` and `always` each force a race condition that a short run would rarely hit. See `Schedule`. */
   readonly harshReleases?: boolean
   readonly always?: RarePause | undefined
   /** Keeps running until a violation with this prefix occurs, instead of stopping at the first violation. */
@@ -62,7 +62,7 @@ const ROGUE_FOR = 7_000
 const PATIENCE = 240_000
 /** How often a run with churn checks whether it has finished. Checking after every event would be too slow. */
 const END_CHECK_MS = 200
-/** The number of events at one virtual instant that counts as a busy loop. A few dozen are normal. */
+/** Report a busy loop after this many events at the same virtual time. Normal runs reach only a few dozen. */
 const BUSY = 10_000
 
 export function runSchedule(

@@ -22,7 +22,7 @@ import { seesAlive } from './world.ts'
 
 const TIMEOUT_MS = 4_000
 const JOBS = { tick: { schedule: '* * * * * *', timezone: 'UTC', timeout: TIMEOUT_MS } }
-/** The delay between hosts' attempts to claim a job run. It is shorter than the daemon's, so that hosts race. */
+/** The delay between successive hosts' attempts to claim a job run. Shorter than in the daemon, to provoke races. */
 const TURN_MS = 30
 const CHECK_MS = 1_000
 

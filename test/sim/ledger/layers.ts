@@ -143,7 +143,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
     case 'ask-permit':
       return askPermit(world, host, layer, effect)
     case 'persist-intent':
-      // Writes to one file happen in the order in which they were asked for.
+      // Writes to the same file complete in the order in which they were issued.
       host.intentFreeAt = Math.max(host.intentFreeAt, world.now) + random.int(5)
       return later(host.intentFreeAt - world.now, () => {
         if (effect.intent === null) {
@@ -164,7 +164,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       layer.wasEmpty = layer.current === null
       if (layer.isSystem) tally['system-replaced'] += 1
       world.onTurn?.(host, 'down')
-      // Sometimes pause the process at the worst moment: it holds a permit and is about to use it.
+      // Sometimes pause the process at the worst moment: between receiving a permit and using it.
       if (faulty && happens(world, 'pause-after-grant', 30))
         pauseFor(world, host, 6_000 + random.int(14_000), 'pause-after-grant')
       return later(random.int(50), () => {
@@ -223,7 +223,8 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       // already have cleared `disrupted`.
       if (outcome !== 'skipped' || inconclusive || layer.wasEmpty) layer.disrupted = false
       world.onTurn?.(host, 'up')
-      // Sometimes crash at the worst moment: the release has been sent, and any proposer may commit it later.
+      // Sometimes crash at the worst moment: the request to release the permit has been sent, and any proposer may
+      // commit that request later.
       if (faulty && random.int(world.schedule.harshReleases ? 1 : 4) === 0)
         world.at(host, random.int(80), () => {
           tally['crash-at-release'] += 1
@@ -317,8 +318,8 @@ function permitOf({ node, heard, clock }: Host, { intent }: Layer, token: number
 }
 
 /**
- * Proposes a layer's report to the ledger. With churn, a report is dropped while another is in flight. That is safe,
- * because the machine repeats the report on every ledger value until the ledger records it.
+ * Proposes a layer's report to the ledger. With churn, a report is dropped if another is in flight. Dropping is safe,
+ * because the replacement machine resends an unrecorded report whenever it receives a ledger value.
  */
 function report(world: World, host: Host, layer: Layer, effect: Report): void {
   if (layer.reporting && world.schedule.churn !== undefined) return

@@ -2,7 +2,8 @@ import type { Digest } from '../../../protocol/index.ts'
 import { imagesOf, versionOf } from './fleet.ts'
 import type { Host, World } from './types.ts'
 
-// Memory sizes of hosts and releases. Simulated operators ignore them when deploying, so hosts get overcommitted.
+// Memory capacities of hosts and memory limits of releases. Simulated operators deploy without checking these, so hosts
+// get overcommitted.
 
 /** Host memory in arbitrary units. The smallest host fits one small release; the largest fits two large releases. */
 const HOST_SIZES = [3, 5, 6, 2, 4]

@@ -20,8 +20,8 @@ import type { World } from './types.ts'
 // Simulates operators, who submit plans, give orders, write off absent hosts, and end stuck rollouts after the faults.
 
 /**
- * How long a host must be absent before it is written off. By then, the quorum read that last confirmed its permit is
- * too old to act on.
+ * How long a host must be absent before it is written off. Exceeds PERMIT_READ_VALID_MS, so that the host can no longer
+ * use its permit without rereading the ledger.
  */
 const AWAY = PERMIT_READ_VALID_MS + 1_000
 
@@ -168,7 +168,10 @@ export function writeOffs(world: World): void {
   world.agenda.add(world.now + 500 + world.random.int(1_500), () => writeOffs(world))
 }
 
-/** After the faults: undrains and repairs hosts, resumes a paused rollout, and ends one that cannot finish. */
+/**
+ * Acts as the operator once fault injection has ended: undrains and repairs hosts, resumes paused rollouts, and ends
+ * rollouts that cannot finish.
+ */
 export function tendToEnd(world: World): void {
   world.agenda.add(world.now + 2_000 + world.random.int(1_000), () => tendToEnd(world))
   for (const host of world.all)

@@ -7,8 +7,8 @@ const CONTACT_CHECK_MS = 200
 const RECLAIM_CHECK_MS = 1_000
 
 /**
- * Sometimes takes a host offline just after a flip, for up to three health deadlines. A host that has had one outage
- * gets another after every flip.
+ * Sometimes takes a host offline just after it switches slots, for up to three times the health deadline. Once a host
+ * has had an outage, every later slot switch causes another.
  */
 export function mayLoseNetwork(world: World, host: Host, deadlineMs: number, runChecks: () => void): void {
   const { schedule, random, agenda } = world

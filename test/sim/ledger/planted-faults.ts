@@ -1,4 +1,6 @@
-/** Bugs that the simulator injects to prove that its checks detect them. None exists in production code. */
+/**
+ * Bugs that the simulator can inject, to prove that the invariant checks detect each one. None is in production code.
+ */
 export const PLANTED = {
   'permits-expire': 'voters drop permits after a while',
   'voters-forget': 'a restarted voter has lost its state',

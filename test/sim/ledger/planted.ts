@@ -18,7 +18,7 @@ export function asJudged({ broken }: World, plan: Statement<Plan>): Statement<Pl
   return plan
 }
 
-/** Returns the plan to pass to a host, altered if the injected bug makes hosts ignore part of it. */
+/** Returns the plan to pass to a host, altered if the injected bug makes hosts ignore part of the plan. */
 export function asHeard(world: World, plan: Statement<Plan> | undefined): Statement<Plan> | undefined {
   const { broken } = world
   if (broken === 'pre-deploy-ignored') return plan && asJudged(world, plan)
@@ -29,7 +29,7 @@ export function asHeard(world: World, plan: Statement<Plan> | undefined): Statem
 export const waitsForOtherApp = ({ broken }: World, { heard }: Host): boolean =>
   broken === 'pause-shared' && heard !== undefined && rolloutsOf(heard).some(({ phase }) => phase === 'paused')
 
-/** Returns the permit that a host grants itself under an injected bug, or undefined if it must ask the ledger. */
+/** Returns the permit that an injected bug lets a host grant itself, or undefined if the host must ask the ledger. */
 export function ownPermit(world: World, host: Host, layer: Layer): Permit | undefined {
   const heard = world.broken && host.heard && rolloutOf(host.heard, layer.name)
   if (heard === undefined) return undefined

@@ -37,8 +37,8 @@ type Done = (outcome: ProposerOutcome) => void
 
 /**
  * Runs one proposal, or a read if `action` is null, as daemon/ledger/quorum.ts does. Proposals are forwarded to a
- * voter. A read is forwarded if it fails locally, or immediately if the host would have to dial the other voters. If
- * `inTurn` is false, the request bypasses the host's proposal queue.
+ * voter. A read runs on this host and is forwarded only on failure, except that a host that would have to dial the
+ * voters tries forwarding first. If `inTurn` is false, the request bypasses the host's proposal queue.
  */
 export function propose(
   world: World,
@@ -170,7 +170,8 @@ export function serve(
   if (from === voter || request.type === 'read') return vote()
   const decide = (hasVerified: boolean): void => {
     const verdict = admission(world, from, voter, request)
-    // Delay the vote on an attacker's request: in the daemon, other requests can run between admission and voting.
+    // Delay the vote on an attacker's request, to model the daemon handling other requests between authorizing a
+    // request and voting on it.
     if (verdict === 'vote') return from === world.rogue ? world.at(voter, world.random.int(20), vote) : vote()
     if (verdict === 'verify') {
       if (hasVerified) return reply({ type: 'illegal', reason: 'unconfirmed' })
@@ -184,7 +185,7 @@ export function serve(
     if (action !== undefined && action?.type !== 'batch') proposeFor(world, from, voter, action, () => undefined)
   }
   if (request.type === 'install' || voter.memory?.first.epoch === request.epoch) return decide(false)
-  // Read first, which makes the voter apply any recovery that it has received.
+  // Send the voter a read request first, to make it apply any recovery that it has received.
   answerOnceCaughtUp(world, voter, { type: 'read', group: request.group, epoch: request.epoch }, own =>
     own.type === 'moved' ? reply(own) : decide(false),
   )
@@ -312,7 +313,7 @@ function runProposer(
       }
     }
   }
-  // With churn the voters may be gone permanently. Time out so that the next proposal can find the new ones.
+  // With churn, the known voters may be gone permanently. Time out so that the next proposal can find the new voters.
   if (world.schedule.churn !== undefined) world.at(host, CHANGE_TIMEOUT_MS, () => over || fail('timed out'))
   input({ type: 'begin' })
 }

@@ -5,7 +5,8 @@ import { proposeFor, serve } from './proposals.ts'
 import type { World } from './types.ts'
 import { believedBy } from './world.ts'
 
-// A compromised non-voter sends arbitrary ledger messages. claims.ts has its false claims about the voters.
+// Simulates a compromised non-voter that sends arbitrary ledger messages. For its lies about who the voters are, see
+// claims.ts.
 
 const MEAN_PAUSE_MS = 200
 const group = 'web'

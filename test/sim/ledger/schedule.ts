@@ -5,7 +5,7 @@ export interface AppSpec {
   readonly name: string
   /** The app's disruption budget in the per-app ledger format. */
   readonly k: number
-  /** True for an app that is deployed, placed and stopped by plans. False for a layer configured on every host. */
+  /** True for an app, which plans deploy, place and stop. False for a layer declared in every host's fleetd.yaml. */
   readonly isRelease: boolean
   /** Whether this is the system layer, whose replacement takes down all the apps on the host. */
   readonly isSystem?: boolean
@@ -39,7 +39,7 @@ export interface Schedule {
   readonly maxFailed: number
   /** Share of messages that are lost while there are faults. */
   readonly loss: number
-  /** The group has had no plan before: there is no image to go back to. */
+  /** Whether the run starts with the group's first-ever plan, so that there is no image to roll back to. */
   readonly firstEver: boolean
   /** When the first plan expires, in milliseconds from the start. If undefined, the plan outlasts the run. */
   readonly notAfter: number | undefined
@@ -51,7 +51,10 @@ export interface Schedule {
   readonly drains: boolean
   /** Wall clocks jump while there are faults. */
   readonly clocksJump: boolean
-  /** If true, all hosts forward proposals to the same voter. Otherwise they pick random voters, which then compete. */
+  /**
+   * If true, all hosts forward proposals to the same voter. If false, each host picks a random voter, so several voters
+   * compete as proposers.
+   */
   readonly delegates: boolean
   /** How often a host polls the ledger; 1 s by default. */
   readonly readEvery?: number
@@ -86,8 +89,8 @@ const drawApps = (random: Random, k: number, names: readonly string[]): AppSpec[
   }))
 
 /**
- * Picks a run's parameters. `apart` is a second random stream for newly added parameters, so that adding one does not
- * change the schedules of known seeds.
+ * Picks a run's parameters. Newly added parameters draw from a separate random stream, `apart`, so that they do not
+ * change the schedules that existing seeds produce.
  */
 export function drawSchedule(random: Random, wanted: number | undefined, apart: Random): Schedule {
   const voters = wanted ?? [1, 3, 3, 3, 5, 5, 7][random.int(7)]!
@@ -133,7 +136,9 @@ export function withChurn(schedule: Schedule, random: Random): Schedule {
   return { ...schedule, hosts, k, apps, drains, churn, losesOne: false, losesMajority: false, notAfter: undefined }
 }
 
-/** Adds a compromised member and voters that lose their files. At least one other host is a non-voter. */
+/**
+ * Adds a compromised member, and makes voters lose their files. Ensures that at least one honest host is a non-voter.
+ */
 export function withRogue(schedule: Schedule, wanted: number | undefined, random: Random): Schedule {
   const voters = wanted ?? [1, 3, 3, 3, 3, 3, 3, 5][random.int(8)]!
   const rogue = { posesAsOld: random.int(2) === 0 }

@@ -1,6 +1,4 @@
-/**
- * The events that a run counts, with descriptions. The counts reveal faults that never occurred and so went untested.
- */
+/** The events that a run counts, with descriptions. A count of zero shows that the run never tested that case. */
 export const EVENTS = {
   crash: 'a process was killed',
   'crash-at-release': 'a process was killed just after it had proposed to give its permit back',

@@ -68,7 +68,7 @@ export interface Layer {
   drained: boolean
   /** Makes the layer's health checks fail with any image, until the layer is replaced or repaired. */
   faulty: boolean
-  /** Whether an operator has repaired the layer, which makes it healthy with any image. */
+  /** Whether an operator has repaired the layer. A repaired layer is healthy with any image. */
   repaired: boolean
   /** When the layer's health checks began to fail, or Infinity while they pass. */
   failingSince: number
@@ -97,9 +97,11 @@ export interface Member {
 
 /** Tracks a voter's lost state and its progress in catching up with the other voters. */
 export interface Recall {
-  /** The newest epoch whose state the voter knows it has lost, or 0. */
+  /** The newest epoch for which the voter knows that its stored state was lost, or 0 if there is none. */
   lostUpTo: number
-  /** The voter's state from before a snapshot restore, kept until it catches up. Hidden from the simulated daemon. */
+  /**
+   * The state that a snapshot restore overwrote, kept until the voter catches up. The simulated daemon cannot see it.
+   */
   forgotten: VoterState | undefined
   /** The epoch in which the voter has caught up with the other voters since its daemon started. */
   caughtUp: number
@@ -109,7 +111,7 @@ export interface Recall {
 
 export interface Host {
   readonly recall: Recall
-  /** A ledger value that other members have reported, from a later epoch than `first`. It has not been verified. */
+  /** An unverified ledger value that other members have reported, from a later epoch than `first`. */
   hearsay: LedgerValue | undefined
   readonly node: NodeId
   readonly layers: readonly Layer[]
@@ -148,16 +150,16 @@ export interface Host {
   heard: LedgerValue | undefined
   /** The first value of a recovered ledger, once the recovery is on this host's disk. */
   recovered: LedgerValue | undefined
-  /** The initial ledger value of the newest epoch known to this host. It lists the voters to contact. */
+  /** The initial ledger value of the newest epoch known to this host. The host contacts the voters in this value. */
   first: LedgerValue
   round: number
   busy: boolean
-  /** Maps each unresponsive voter to the time until which this host avoids forwarding proposals to it. */
+  /** For each unresponsive voter, the time at which this host may resume forwarding proposals to that voter. */
   readonly passedOver: Map<NodeId, number>
   /** The last value that this host saw committed while proposing on behalf of other members. */
   committed: { readonly value: LedgerValue; readonly at: Millis } | undefined
   waiting: Queued[]
-  /** The ballot that the host's last write prepared for its next write. */
+  /** The ballot prepared during the host's last write, which lets the next write skip the prepare phase. */
   prepared: Prepared | undefined
 }
 
@@ -187,7 +189,7 @@ export interface World {
   readonly begin: LedgerValue
   readonly watch: Watch
   readonly checks: Checks
-  /** The compromised member, if there is one. Plans name it, but it is not among `hosts` and runs no daemon. */
+  /** The compromised member, if any. This member appears in plan rosters, but is not in `hosts` and runs no daemon. */
   rogue: Host | undefined
   readonly steering: SteeringCheck
   /** The orders that operators have signed. */
@@ -213,7 +215,7 @@ export interface World {
   /** The plans that have been distributed to the hosts, by ID. */
   readonly plans: Map<Digest, Statement<Plan>>
   plan(id: Digest | null): Statement<Plan> | undefined
-  /** Schedules an event at a host. It waits while the host is paused, and is dropped by a restart. */
+  /** Schedules `run` on a host. The call is deferred while the host is paused, and cancelled if the host restarts. */
   at(host: Host, delay: number, run: () => void): void
   /** Sends a message, which may be delayed, lost, duplicated or blocked by a partition. */
   deliver(from: Host, to: Host, run: () => void): void
@@ -271,13 +273,13 @@ export interface Checks {
   readonly leaves: LeaveCheck
   readonly denials: DenialCheck
   readonly jobs: JobCheck
-  /** Runs the checks on a committed value. Call it only with a value that is newer than all previous ones. */
+  /** Runs the checks on a committed value. `value` must be newer than every value passed before. */
   committed(before: LedgerValue, value: LedgerValue): void
   /** Returns a violation if an app other than `neglected` has not settled yet. Used in schedules with churn. */
   unsettled(): string | undefined
 }
 
-/** Checks invariant I1: disrupted hosts never exceed an app's budget or the group's cap. */
+/** Checks invariant I1: the number of disrupted hosts never exceeds an app's budget or the group's cap. */
 export interface DisruptionCheck {
   isDown(layer: Layer): boolean
   /** Records a proposal to reclaim these permits. Like a write-off, a reclaim exempts the host from the budget. */
@@ -298,7 +300,7 @@ export interface TargetCheck {
   /** Returns a violation if a host is not on the app's target image and gives no valid reason. */
   straggler(app: string): string | undefined
   countOffTarget(): number
-  /** Whether the plan ever completed and made its image the target, even if it was later undone or aborted. */
+  /** Whether the plan ever completed and set the target image, even if the plan was later undone or aborted. */
   hadCompleted(plan: Plan): boolean
   /** Whether any committed value in the per-app format has shown the plan as done. */
   wasDonePerApp(plan: Plan): boolean
@@ -309,8 +311,8 @@ export interface TargetCheck {
 }
 
 /**
- * Checks invariant I9: a serving host gets no permit while its app's budget is used up by permit holders and hosts
- * known to be unavailable.
+ * Checks invariant I9: a serving host gets no permit for an app whose budget is used up. Both permit holders and hosts
+ * known to be unavailable count against the budget.
  */
 export interface BudgetCheck {
   /** Records a permit request. The granted permit will carry the same timestamp, `at`. Omit `layer` for a drain. */
@@ -350,7 +352,9 @@ export interface SteeringCheck {
   proposedForRogue(action: LedgerAction): LedgerAction
   /** Checks a voter's new state. `request` is the request that caused the change, if any. */
   stored(state: VoterState, request?: VoterRequest): void
-  /** Checks for forgery when a host treats a value as committed, or contacts the voters listed in it. */
+  /**
+   * Checks that `value` is not forged. Called when a host treats it as committed, or contacts the voters that it lists.
+   */
   believed(value: LedgerValue, as: 'committed' | 'voters'): void
   committed(value: LedgerValue): void
 }

@@ -25,7 +25,10 @@ const UPKEEP_INTERVAL_MS = 2_000
 
 type Choose = (electorate: Electorate, silent: readonly NodeId[]) => readonly NodeId[] | undefined
 
-/** Sends a request to each node. After all replies or a timeout, passes the agreeing and silent nodes to `done`. */
+/**
+ * Sends a request to each node, and waits for all replies or a timeout. Then calls `done` with the nodes that agreed
+ * and the nodes that did not reply.
+ */
 function askAll(
   world: World,
   host: Host,
@@ -123,7 +126,7 @@ function changeVoters(
   attempt()
 }
 
-/** Installs a committed value on each of its voters that the host sees as alive. */
+/** Installs the committed value `first` on every voter that is listed in `first` and that the host sees as alive. */
 export function install(world: World, host: Host, first: LedgerValue, done: () => void): void {
   const request = { type: 'install', group: first.group, first } as const
   const give = (voter: Host, reply: (agrees: boolean) => void) => serve(world, host, voter, request, () => reply(true))

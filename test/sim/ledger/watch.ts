@@ -117,7 +117,8 @@ export function createWatch(begin: LedgerValue): Watch {
       const isNewest = (value: LedgerValue): boolean => rolloutOf(value, plan.body.layer)?.plan === plan.id
       const hasFailed = (value: LedgerValue): boolean =>
         isNewest(value) && isPastFailureLimit(rolloutOf(value, plan.body.layer)!, plan.body)
-      // A converging host may follow an older or expired plan. checks/targets.ts verifies its choice of plan.
+      // A converging host may follow an older or expired plan. checks/targets.ts verifies that the plan is the right
+      // one.
       if (intent.converges === true) {
         const { image, force } = plan.body
         if (intent.kind !== 'replace') return
@@ -189,7 +190,7 @@ function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]
     const leftBehind = (past: Rollout): boolean =>
       isSet(past.failed, at) || past.phase === (isSet(past.ok, at) ? 'rolled-back' : 'done')
     if (phase === 'rolled-back' && earlier.some(leftBehind)) return false
-    // A drained host waits for the next plan if this one has expired or reached its failure limit.
+    // A host that was drained waits for the next plan if the current plan has expired or reached its failure limit.
     const late = phase === 'done' && !isSet(ok, at) && schedule.drains
     if (late && (isPastFailureLimit(rollout, plan) || world.now > plan.notAfter)) return false
     return (

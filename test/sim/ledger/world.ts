@@ -92,7 +92,7 @@ export const isUpgraded = ({ now, schedule }: World): boolean => now >= schedule
 export const isOfEra = ({ recovered }: Host, { epoch }: LedgerValue): boolean =>
   eraOf(epoch) <= eraOf(recovered?.epoch ?? 0)
 
-/** Returns the ledger value that lists the voters the host believes to be current. It may be unverified. */
+/** Returns the ledger value from which the host takes the current voter set. That value may be unverified. */
 export const believedBy = ({ first, hearsay }: Host): LedgerValue =>
   hearsay !== undefined && hearsay.epoch > first.epoch ? hearsay : first
 
@@ -118,7 +118,7 @@ export function clockOf(world: World, host: Host): () => Millis {
 export const happens = ({ random, schedule }: World, pause: RarePause, oneIn: number): boolean =>
   random.int(oneIn) === 0 || schedule.always === pause
 
-/** Stops a host's process for a while, unless it is stopped already. */
+/** Pauses a host's process for `long` milliseconds, unless the process is already paused. */
 export function pauseFor(world: World, host: Host, long: number, why: 'pause' | 'long-pause' | RarePause): void {
   // Check `faulty` here too, because an event delayed by an earlier pause may run after the faults have stopped.
   if (host.pausedUntil > world.now || !world.faulty) return
@@ -154,7 +154,9 @@ function newLayer({ name, isRelease, isSystem = false }: AppSpec, current: Diges
   }
 }
 
-/** Adds a host without starting its daemon. Its configured layers run `version`, or are empty if `version` is 0. */
+/**
+ * Adds a host without starting its daemon. Layers declared in fleetd.yaml run `version`, or are empty for version 0.
+ */
 export function addHost(world: World, node: NodeId, version: number): Host {
   const layers = world.schedule.apps.map(app =>
     newLayer(app, app.isRelease ? null : (imagesOf(app.name)[version - 1] ?? null)),

@@ -2,7 +2,9 @@ import { type Digest, INSTALLED_SYSTEM, type Random, seededRandom } from '../../
 import { image, later } from '../../rollout/ledger/fixtures.ts'
 import { type Group, group } from '../../rollout/ledger/group.ts'
 
-/** Bugs that the simulator injects to prove that its checks detect them. None exists in production code. */
+/**
+ * Bugs that the simulator can inject, to prove that the invariant checks detect each one. None is in production code.
+ */
 export const PLANTED = {
   'blessed-at-boot': 'a system is marked good as soon as its kernel has started',
   'no-timer': 'only fleetd ends a trial',
@@ -16,7 +18,7 @@ export type Planted = keyof typeof PLANTED
 export const BEHAVIOURS = ['good', 'panic', 'no-fleetd', 'no-network', 'breaks-app'] as const
 export type Behaviour = (typeof BEHAVIOURS)[number]
 
-/** Returns an image's simulated behaviour, which is given by its name. */
+/** Returns an image's simulated behaviour. Each test image is named after its behaviour. */
 export const behaviourOf = (digest: Digest): Behaviour => BEHAVIOURS.find(name => image(name) === digest) ?? 'good'
 export const nameOf = (digest: Digest | null): string =>
   digest === INSTALLED_SYSTEM

@@ -46,7 +46,7 @@ export function createAgreement(
         const { machine } = judged[differed]!.process!
         if (others.some(other => differs(other, first, machine))) return false
       }
-      // All views equal the first, so compare only that one with the true state.
+      // All views are identical at this point, so only the first needs to be compared with the true state.
       return others.every(other => untrue(judged[0]!, other) === undefined)
     },
     disagreements(most = Number.POSITIVE_INFINITY) {

@@ -40,7 +40,7 @@ export interface FloodsInit {
 /** Flood gossip: each node forwards a new message once over every link. */
 export interface Floods {
   begin(from: Process, message: Uint8Array): void
-  /** Clears a restarted host's seen cache and the messages in flight to it. */
+  /** Clears a restarted host's cache of seen messages, and drops the messages in flight to that host. */
   forget(host: Host): void
 }
 
@@ -75,8 +75,8 @@ export function createFloods(init: FloodsInit): Floods {
     return kept
   }
   /**
-   * Forwards the messages in one bitset word. `spared` is the number of neighbours left out of the traffic count: 1 for
-   * the neighbour that sent the messages, or 0 if they originate here.
+   * Forwards the messages whose bits are set in `bits`. `spared` is the number of neighbours to leave out of the
+   * traffic count: 1 if the messages came from a neighbour, which gets no copy back, or 0 if they originate here.
    */
   const send = (from: Process, convoy: Convoy, word: number, bits: number, spared: 0 | 1): void => {
     const copies = Math.max(0, from.peers.length - spared)

@@ -2,7 +2,7 @@ interface Indexed {
   readonly index: number
 }
 
-/** A set of hosts, stored as a bitset to save memory: each of 10,000 nodes may list 5,000 others as failed. */
+/** A set of hosts. Uses a bitset to save memory, because each of 10,000 nodes may list 5,000 others as failed. */
 export class HostSet {
   size = 0
   readonly #words: Int32Array

@@ -15,16 +15,16 @@ const LARGE = 50
 interface Plan {
   /** Loss rates for frames, gossip hops and dials. Each schedule picks one. */
   readonly losses: readonly number[]
-  /** One in this many schedules bootstraps the fleet. The others start with a converged fleet. */
+  /** One in this many schedules starts with the nodes joining each other. The rest start with a converged fleet. */
   readonly assembles: number
   /** One in this many schedules also gossips the health reports of non-intermittent members. */
   readonly vitals: number
-  /** One in this many schedules encodes and decodes its frames. Doing so takes a third of a schedule's run time. */
+  /** One in this many schedules encodes and decodes frames. The rest skip this, as it takes a third of the run time. */
   readonly coded: number
   readonly steps: number
   /** The maximum random wait after a step: usually `brief`, but `long` for one in `seldom` steps. */
   readonly waits: { readonly brief: number; readonly seldom: number; readonly long: number }
-  /** How long to keep running after convergence before checking it again. */
+  /** How long to keep running after the views converge, before checking that they still agree. */
   readonly rest: number
 }
 const SMALL_PLAN: Plan = {
@@ -37,8 +37,8 @@ const SMALL_PLAN: Plan = {
   rest: 30_000,
 }
 /**
- * Large fleets get fewer steps and shorter waits. The CPU time of a step is quadratic in the fleet size, and most of
- * its effects end within seconds.
+ * Large fleets get fewer steps, because a step's CPU time is quadratic in the fleet size. They also get shorter waits,
+ * because most effects of a step end within seconds.
  */
 const LARGE_PLAN: Plan = {
   losses: [0, 0, 0, 0, 0, 0, 0, 0, 0.01, 0.05, 0.1, 0.3],
@@ -69,8 +69,9 @@ export function sizeBetween(least: number, most: number, seed: number): number {
 }
 
 /**
- * Runs one seeded schedule: assembles a fleet, injects faults, ends them and checks that views converge. The other
- * membership invariants are checked throughout. Returns the violations with the seed.
+ * Runs one seeded schedule: assembles a fleet, injects faults, stops the faults and checks that views converge. The
+ * other membership invariants are checked throughout. If any check fails, returns the seed, the violations and a log of
+ * the actions.
  */
 export function runSchedule(options: Partial<WorldOptions> & { seed: number }): string[] {
   const random = generatorOf(options.seed ^ 0x5eed)
@@ -107,7 +108,7 @@ export function runSchedule(options: Partial<WorldOptions> & { seed: number }): 
     : [`seed ${options.seed}`, ...new Set(world.violations.slice(0, 20)), log.join(', ')]
 }
 
-/** Performs a random action and describes it. Tries another if no host is eligible. */
+/** Performs a random action and returns its description. Picks a different action if no host is eligible for it. */
 function happen(world: World, random: Random): string {
   for (let tries = 0; tries < 20; tries++) {
     const did = attempt(world, random)

@@ -16,7 +16,7 @@ import type { Host, WorldOptions } from './types.ts'
 
 const KINDS = ['record', 'vitals', 'suspicion', 'dismissal'] as const
 
-/** Simulated signed statements. They need no real signature, because the simulation creates them only in `signer`. */
+/** Simulates signed statements. Real signatures are unnecessary, because only `signer` can create a statement. */
 export interface Statements {
   signer(host: Host, clock: () => number): <T>(kind: StatementKind<T>, content: T) => Statement<T>
   /** Returns the statement for these bytes. */
@@ -38,7 +38,8 @@ export function createStatements(
     <T>(kind: StatementKind<T>, content: T): Statement<T> => {
       // To suppress a health report, blank its node ID, so that even the host's own member table ignores it.
       const unsaid = options.vitals === 'never' && kind.domain === VITALS.domain && host.class !== 'intermittent'
-      // Copy field by field like a decoder: spreading gives each object its own V8 shape, which slows reads.
+      // Copy field by field, as a decoder does. Object spread would give each copy its own V8 shape and slow down
+      // reads.
       const body = Object.fromEntries(Object.entries(unsaid ? { ...content, node: '' } : (content as object))) as T
       const words = encode([kind.domain, host.id, clock(), body])
       const id = sha256(words)

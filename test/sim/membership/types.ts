@@ -6,7 +6,7 @@ import type { HostSet } from './host-set.ts'
 export type Fault =
   /** A node reuses its epoch after a restart, and ignores what its peers have stored about it. */
   | 'epoch-not-persisted'
-  /** A node never dials failed members, or peers that it knew before a restart. */
+  /** A node never dials failed members, and never redials the peers that it knew before a restart. */
   | 'forgets-the-dead'
   /** A node ignores revocations. */
   | 'ignores-revocations'
@@ -53,14 +53,17 @@ export interface Host {
   revoked: boolean
   left: boolean
   /**
-   * Whether the host was pruned at its latest incarnation and has not restarted since. Such a host must not reappear on
-   * nodes that dropped it.
+   * Whether the host was pruned at its latest incarnation and has not restarted since. Once a node has removed such a
+   * host from its member list, the host must not reappear there.
    */
   pruned: boolean
   /** The newest node record that the host has signed. */
   said: NodeRecord | undefined
   tags: Record<string, string>
-  /** When a fault or repair last affected the host or its links. Peers may list it as failed for a while after. */
+  /**
+   * When a fault or repair last affected the host or its links. For a while after this time, peers are allowed to list
+   * the host as failed.
+   */
   disturbedAt: number
   /** Inbound traffic is blocked, but outbound traffic is not. */
   deaf: boolean
@@ -97,14 +100,19 @@ export interface Way {
 export interface World {
   readonly hosts: readonly Host[]
   readonly now: number
-  /** The violations so far: lasting false failures (M2), resurrected members (M3) and broken internal invariants. */
+  /**
+   * The violations so far: live members listed as failed for too long (M2), removed members that reappear (M3) and
+   * broken internal invariants.
+   */
   readonly violations: readonly string[]
   /** Traffic counters: link frames and bytes, gossiped statements, and gossip copies and bytes. */
   readonly sent: { frames: number; bytes: number; statements: number; gossip: number; gossipBytes: number }
   /** Schedules a callback in virtual time. */
   later(milliseconds: number, run: () => void): void
   run(milliseconds: number): void
-  /** Runs until the condition holds and returns the elapsed time. Throws with the seed on a timeout. */
+  /**
+   * Runs until the condition holds and returns the elapsed time. On timeout, throws an error that includes the seed.
+   */
   until(what: string, holds: () => boolean, within: number): number
   start(host: Host): void
   /** Starts hosts (all by default) as an already converged fleet. */

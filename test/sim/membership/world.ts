@@ -90,7 +90,9 @@ export function createWorld(options: WorldOptions): World {
     tell,
   })
 
-  /** Returns a frame as the receiver gets it. In `coded` mode, throws if a daemon would reject it as malformed. */
+  /**
+   * Returns the frame that the receiver would get. In `coded` mode, throws if the daemon's decoder rejects the frame.
+   */
   const carried = (frame: Frame): Frame => {
     if (options.frames === 'handed') return frame
     const bytes = encodeFrame(frame)

@@ -20,7 +20,10 @@ type Entries = Map<string, ContentBlob | string>
 
 const normal = (path: string): string => posix.resolve('/', path)
 
-/** Extracts a tar archive into the store. Files are named by digest, so entry names never become local paths. */
+/**
+ * Extracts a tar archive into the store. The store names files by digest, so the archive's entry names are never used
+ * as local paths.
+ */
 export async function extract(path: string, store: BlobStore): Promise<Files> {
   const compression = await compressionOfFile(path)
   const entries: Entries = new Map()

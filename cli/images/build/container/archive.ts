@@ -49,7 +49,10 @@ async function locate(location: string, directory: string): Promise<{ path: stri
   throw new FleetError('bad-input', `there is no file ${resolve(directory, file)}`)
 }
 
-/** Normalizes an image name: Docker's `nginx:1` is `docker.io/library/nginx:1` or `localhost/nginx:1` in podman. */
+/**
+ * Normalizes an image name to Docker's short form. For example, podman's `docker.io/library/nginx:1` and
+ * `localhost/nginx:1` both become `nginx:1`.
+ */
 const shortName = (name: string): string =>
   name.replace(/^(docker\.io\/(library\/)?|library\/|localhost\/)/, '').replace(/:latest$/, '')
 
@@ -85,7 +88,10 @@ class ImageArchive {
     private readonly store: BlobStore,
   ) {}
 
-  /** Whether the archive has a blob. Checks only the file name, so that a corrupt blob is not treated as omitted. */
+  /**
+   * Whether the archive has a blob. Checks only the file name, so that a corrupt blob is not mistaken for one that was
+   * left out of the archive.
+   */
   has({ digest }: BlobDescriptor): boolean {
     return this.files(`blobs/${digest.replace(':', '/')}`) !== undefined
   }

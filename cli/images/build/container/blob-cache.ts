@@ -14,8 +14,8 @@ const RESERVE_BYTES = 256 * 1024 ** 2
 const ignore = (): undefined => undefined
 
 /**
- * Caches downloaded blobs by digest. It is only an optimization, so its methods never reject. Each deploy uses its own
- * verified copies, so other processes can safely change or delete entries at any time.
+ * Caches downloaded blobs by digest. The cache is only an optimization, so its methods never reject. A deploy copies
+ * and verifies each blob before use, so other processes can safely change or delete cache entries at any time.
  */
 export class BlobCache {
   private readonly directory: string | undefined
@@ -28,7 +28,7 @@ export class BlobCache {
     this.directory = cacheDirectory(env, 'blobs')
   }
 
-  /** Copies an object into the store, if the cache has it intact. */
+  /** Copies a blob from the cache into the store. Returns undefined if the cached blob is missing or corrupt. */
   async load({ digest, size }: BlobDescriptor): Promise<ContentBlob | undefined> {
     if (this.directory === undefined) return undefined
     const path = join(this.directory, digest.slice('sha256:'.length))

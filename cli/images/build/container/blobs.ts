@@ -15,7 +15,7 @@ export interface BlobStore {
   add(bytes: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, maxBytes?: number): Promise<ContentBlob>
   get(digest: string): ContentBlob | undefined
   pathOf(blob: ContentBlob): string
-  /** Parses a blob. `what` names it in errors. */
+  /** Parses a blob as JSON. `what` describes the blob in error messages. */
   json(blob: ContentBlob, what: string): Promise<unknown>
   close(): Promise<void>
 }

@@ -6,7 +6,7 @@ const PROGRESS_SHARE = 0.01
 
 export interface DownloadOptions extends RetryOptions {
   readonly size: number
-  /** Requests the object. The answer has the status 200, or 206 or 416 if a range was asked for. */
+  /** Requests the blob. The response status is 200; for a range request it may also be 206 or 416. */
   get(headers: Record<string, string>): Promise<Response>
   onBytes(count: number): void
 }

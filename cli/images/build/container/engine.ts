@@ -108,7 +108,10 @@ export async function problemOf(caller: Caller, engine: Engine): Promise<string 
   }
 }
 
-/** Inspects a local image. Returns undefined if it is missing or the engine fails; `problemOf` detects the latter. */
+/**
+ * Inspects a local image. Returns undefined if the image is missing or the engine fails. Use `problemOf` to tell the
+ * two cases apart.
+ */
 export async function inspect(caller: Caller, engine: Engine, name: string): Promise<LocalImage | undefined> {
   try {
     const [answer] = JSON.parse(await query(caller, engine, ['image', 'inspect', '--', name]))

@@ -41,7 +41,7 @@ export function assertAllowed(url: URL, registry: URL): void {
   throw new FleetError('refused', `the registry points to ${url.protocol}//${url.host}, which ${why}`)
 }
 
-/** The connections to a registry, its token server and its storage. `signal` closes them. */
+/** Holds the connections to a registry and to its token and storage servers. Aborting `signal` closes them. */
 export class HttpClient {
   private readonly proxy: ProxySettings | undefined
   private readonly direct: Dispatcher

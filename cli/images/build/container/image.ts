@@ -74,8 +74,8 @@ export interface ContainerOrigin {
   /** Whether a manifest's configuration and layers are available. An archive may contain only the manifest. */
   isComplete?(descriptor: BlobDescriptor): Promise<boolean>
   /**
-   * The digest of the archive's first manifest with the requested name. It is needed to reproduce releases of fleetctl
-   * 0.2, which used only that manifest and ignored the other platforms.
+   * The digest of the archive's first manifest with the requested name. fleetctl 0.2 used only that manifest and
+   * ignored the other platforms, so the digest is needed to reproduce releases built by 0.2.
    */
   readonly firstNamed?: string | undefined
   /** Fetches a manifest or blob. Throws if its bytes do not match the digest. */
@@ -227,8 +227,8 @@ async function listImages(
 }
 
 /**
- * Lists the platform images whose blobs are all present. If no Linux image is complete, lists all images, so that the
- * later error names the missing blob.
+ * Lists the per-platform images whose blobs are all present. If no Linux image is complete, lists the incomplete images
+ * too, so that a later step fails with an error that names the missing blob.
  */
 async function offersOf(origin: ContainerOrigin, store: BlobStore): Promise<Offer[]> {
   const listed = await listImages(origin, store, origin.root, { depth: 0, visited: new Set() })

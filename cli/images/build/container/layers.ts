@@ -13,8 +13,9 @@ export interface UnpackOptions {
 }
 
 /**
- * Provides an image's layers as uncompressed tars, which share chunks between versions. In a compressed layer, one
- * changed file alters all later bytes. Each read decompresses the layer again, to save memory and disk space.
+ * Provides an image's layers as uncompressed tars, so that versions of a layer can share chunks. Compressed layers
+ * cannot, because one changed file alters all later bytes. To save memory and disk space, a layer is decompressed again
+ * on each read.
  */
 export class PlainLayers {
   private readonly tars = new Map<Digest, ContentBlob>()
@@ -25,7 +26,10 @@ export class PlainLayers {
     private readonly options: UnpackOptions,
   ) {}
 
-  /** Returns a layer's uncompressed tar. Throws `corrupt` unless its digest is the image configuration's `diffId`. */
+  /**
+   * Returns a layer's uncompressed tar. Throws `corrupt` if the tar's digest differs from `diffId`, which comes from
+   * the image configuration.
+   */
   async tarOf(layer: ContentBlob, diffId: string): Promise<ContentBlob> {
     if (diffId === `sha256:${layer.digest}`) return layer
     const tar = this.tars.get(layer.digest) ?? (await this.unpack(layer))

@@ -2,7 +2,10 @@ import { BlockList, isIP } from 'node:net'
 import { FleetError } from '../../../../protocol/index.ts'
 
 export interface ProxySettings {
-  /** The environment variable that set the proxy. Messages name it instead of the URL, which may contain a password. */
+  /**
+   * The name of the environment variable that set the proxy. Messages show this name instead of the URL, which may
+   * contain a password.
+   */
   readonly variable: string
   readonly url: string
   readonly noProxy: string

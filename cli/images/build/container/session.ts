@@ -34,7 +34,8 @@ export class Session {
   /** Sends a GET request without retrying. Throws `TransientError` if a retry may succeed. */
   async get(path: string, headers: Headers): Promise<Response> {
     let response = await (this.hasAnswered ? this.send(this.base, path, headers) : this.sendFirst(path, headers))
-    // Authenticate on a 401, which also renews an expired token. Never answer the challenge of a redirect target.
+    // On a 401, authenticate, or renew the expired token. Ignore a 401 from another origin that the registry redirected
+    // to.
     if (response.status === 401 && response.url.origin === this.base.origin) {
       response.discard()
       this.authorization = await this.authorize(response.header('www-authenticate') ?? '')

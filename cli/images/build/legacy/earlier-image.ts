@@ -23,7 +23,7 @@ export async function builtEarlier(context: Context, path: string, manifest: Man
   return { digest: earlier.digest, name, version, size, chunks, newChunks: 0, warnings: [earlier.warning] }
 }
 
-/** Computes the content's manifest fields and closes it, without uploading it or using the build cache. */
+/** Computes the manifest fields for `content`, then closes `content`. Uploads nothing and skips the build cache. */
 export async function measureOnce(context: Context, content: Content): Promise<ContentFields> {
   try {
     return (await measure(context, content.kind === 'oci' ? content : { ...content, location: undefined })).fields

@@ -7,8 +7,8 @@ import type { BlobWriter } from '../blob-writer.ts'
 import { RETENTION_MS, type Staging } from '../staging.ts'
 
 /**
- * Moves the blobs that fleetd 0.1 staged as whole files into the store. If one fails, the remaining files are left for
- * the next start.
+ * Moves the blobs that fleetd 0.1 staged as whole files into the chunk store. If a move fails, the remaining files are
+ * left until the daemon next starts.
  */
 export async function importStagedFiles(
   directory: string,

@@ -16,7 +16,7 @@ export interface Reply {
 export interface Command {
   /** The schema of the request body. Undefined for a command without a body. */
   readonly body: z.ZodType | undefined
-  /** The body to send with an error: clients that expect a body read one even then. */
+  /** The empty body to send with an error response, because clients read the command's response body even on error. */
   readonly empty: unknown
   run(body: unknown, client: SerfClient, seq: Seq): Reply | Promise<Reply>
 }

@@ -1,5 +1,5 @@
-// The commands of Serf's RPC protocol, version 1 (Serf's docs/agent/rpc), by their wire names. Each has a schema for
-// its body and one function, which can reach only its own client and the backend.
+// The commands of Serf's RPC protocol, version 1 (Serf's docs/agent/rpc), keyed by their wire names. Each command has a
+// schema for its body and a handler. A handler can access only the calling client and the backend.
 import type { Command } from './command.ts'
 import { event, monitor, stop, stream } from './events.ts'
 import {

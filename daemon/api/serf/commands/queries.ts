@@ -11,8 +11,8 @@ import { type Command, command } from './command.ts'
 const NS_PER_MS = 1_000_000
 
 /**
- * Serf's `query` command. `RelayFactor` is ignored, because responses use reliable connections and are relayed
- * automatically if there is no direct one.
+ * Serf's `query` command. `RelayFactor` is ignored, because fleetd sends responses over reliable connections, and
+ * relays them automatically when no direct connection exists.
  */
 export const query: Command = command(
   z.object({

@@ -2,7 +2,10 @@ import { distinctLosses, obstaclesOf, quorumLoss, quorumRemedy } from '../../../
 import type { GroupVoters, RolloutStatusView } from '../../../../protocol/index.ts'
 import { useAnswer } from './live.ts'
 
-/** The poll interval and request timeout for voter status. Unresponsive voters can delay the answer this long. */
+/**
+ * The poll interval and request timeout for voter status. If voters are unresponsive, the daemon can take this long to
+ * answer.
+ */
 const VOTERS_POLL_MS = 10_000
 
 /** Renders a banner for each lost quorum, above every view, since other problems cannot be fixed without a quorum. */

@@ -2,9 +2,9 @@ import { decode } from '@msgpack/msgpack'
 import type { Order, Plan, Policy } from '../../../../protocol/index.ts'
 import { plural, short, stampOf } from './format.ts'
 
-/** A summary of a document that was saved with `--sign`. The daemon verifies it, not the page. */
+/** A summary of a document that was saved with `--sign`. The page leaves verifying the document to the daemon. */
 export interface SignedDocument {
-  /** The API route that accepts it. */
+  /** The API route to which the document is submitted. */
   readonly path: string
   readonly statement: string
   /** A one-sentence description. */

@@ -15,7 +15,10 @@ export interface Fleet {
 
 export const NOBODY: Fleet = { members: new Map(), whole: false }
 
-/** Accumulates one connection's updates. The first lists every member and replaces any earlier state. */
+/**
+ * Returns a function that builds the member list from one connection's updates. The first update lists every member and
+ * replaces any earlier state.
+ */
 export function createFleetReader(): (change: MembersChange) => Fleet | undefined {
   const members = new Map<string, MemberView>()
   return ({ members: changed, gone, more }) => {
@@ -64,7 +67,7 @@ export const CHANGING: readonly LayerState[] = ['draining', 'starting', 'verifyi
 export function conditionOf({ status, health, drained, layers, isReplacing }: ListedMember): Condition {
   if (status === 'failed' || status === 'overdue') return 'failed'
   if (status === 'suspect' || status === 'away' || status === 'left') return status
-  // A member in maintenance is expected to fail its checks.
+  // Test for maintenance before health, because a member that is drained or updating is expected to fail its checks.
   if (drained !== null || layers.some(({ state }) => CHANGING.includes(state))) return 'changing'
   if (health === 'failing' || layers.some(({ state }) => state === 'failed')) return 'failing'
   if (isReplacing === true) return 'changing'

@@ -32,7 +32,7 @@ export function layerHealthOf(member: MemberView, layer: Layer | undefined): Lay
   if (layer === undefined) return 'empty'
   if (CHANGING.includes(layer.state)) return 'changing'
   if (runsNothing(layer)) return 'empty'
-  // An older daemon reports only the health of all its layers together.
+  // Fall back to the member's overall health, because an older daemon does not report health per layer.
   const health = layer.health ?? member.health
   if (health === 'failing' || (layer.health === undefined && layer.state === 'failed')) return 'failing'
   return health === 'passing' ? 'healthy' : 'unknown'

@@ -62,7 +62,7 @@ export function FleetMapView({ fleet }: { fleet: Fleet }) {
 /** Fleets up to this size are shown with member names. */
 const NAMED = 30
 
-/** One zone-and-group cell of the fleet map. Used for small fleets, it lists the members by name. */
+/** One zone-and-group cell of a small fleet's map, listing the members by name. */
 function NamedCell({ members }: { members: readonly MemberView[] }) {
   return (
     <ul class="named">
@@ -77,7 +77,7 @@ function NamedCell({ members }: { members: readonly MemberView[] }) {
   )
 }
 
-/** One zone-and-group cell of the fleet map. Used for large fleets, it draws one SVG with an icon per member. */
+/** One zone-and-group cell of a large fleet's map, drawn as a single SVG with an icon per member. */
 function CellView({ cell, pitch }: { cell: Cell; pitch: number }) {
   const { members, counts, zone, group } = cell
   const columns = Math.max(Math.min(members.length, 5), Math.ceil(Math.sqrt(members.length * 2.4)))

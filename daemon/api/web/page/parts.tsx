@@ -106,7 +106,7 @@ export function Legend({ parts }: { parts: readonly Part[] }) {
   )
 }
 
-/** A bar of the hosts that run an image, split by health. States other than healthy are also listed as text. */
+/** A bar of the hosts that run an image, split by health. Every state except healthy is also listed as text. */
 export function HealthBar({ parts, label }: { parts: readonly Part[]; label: string }) {
   const notable = parts.filter(({ kind }) => kind !== 'ok' && kind !== 'rest')
   return (

@@ -7,7 +7,7 @@ const keepsInvites = ({ features }: Member): boolean => features.includes('invit
 
 /**
  * Chooses the members to sync invite statements with, normally the neighbours. fleetd 0.1 does not forward these
- * statements, so while any member runs it, the newer daemons also sync along a ring ordered by node id.
+ * statements, so while any member runs that version, the newer daemons also sync along a ring ordered by node id.
  */
 export function invitePeers(self: NodeId, links: readonly NodeId[], members: readonly Member[]): NodeId[] {
   const old = new Set(members.filter(member => member.status !== 'left' && !keepsInvites(member)).map(({ id }) => id))

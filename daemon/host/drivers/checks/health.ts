@@ -20,7 +20,7 @@ export interface CheckTally {
   /** The number of consecutive successes. */
   readonly successes: number
   readonly verdict: 'waiting' | 'passing' | 'failing'
-  /** Why the check last failed. Empty once it passes. */
+  /** The reason for the check's last failure. Cleared when the check passes. */
   readonly problem: string
 }
 
@@ -46,7 +46,10 @@ export function addResult(before: CheckTally, problem: string | undefined, thres
   return { failures, successes: 0, verdict, problem }
 }
 
-/** Like `addResult`, for a result `elapsed` milliseconds after the start. `wait` is the time until the next probe. */
+/**
+ * Like `addResult`, for a result `elapsed` milliseconds after the program started. Also returns `wait`, the time until
+ * the next probe.
+ */
 export function advance(
   before: CheckTally,
   problem: string | undefined,
@@ -59,7 +62,10 @@ export function advance(
   return { tally, wait: tally.verdict === 'waiting' && startup !== undefined ? startup.interval : check.interval }
 }
 
-/** Combines the checks of a running program: passing if all have passed and none is failing, or if there are none. */
+/**
+ * Combines a running program's checks into one health status. The program is passing if it has no checks, or if every
+ * check has passed at least once and none is now failing.
+ */
 export function healthOf(checks: readonly { readonly name: string; readonly tally: CheckTally }[]): {
   health: Health
   reason: string

@@ -79,7 +79,7 @@ function orElse<T>(read: () => T, fallback: T): T {
   }
 }
 
-/** The inodes of a process's sockets. Empty if it is gone, or hidden from this user. */
+/** The inodes of a process's sockets. Empty if the process has exited or is hidden from the daemon's user. */
 export function socketsOf(pid: number): string[] {
   return orElse(() => readdirSync(`/proc/${pid}/fd`), [])
     .filter(fd => Number(fd) <= MAX_DESCRIPTOR)

@@ -25,8 +25,8 @@ export interface CheckedProgram extends PortUser {
 export interface Finding {
   readonly holder: { readonly name: string; readonly app: string | undefined; readonly isOlder: boolean }
   /**
-   * Where the program listens. `shared`: on the same address and port (SO_REUSEPORT). `same-port`: on the same port at
-   * another address.
+   * Where the program itself listens, relative to `holder`. `shared`: on the same address and port (SO_REUSEPORT).
+   * `same-port`: on the same port at another address.
    */
   readonly own: 'shared' | 'same-port' | 'elsewhere' | 'nothing'
 }

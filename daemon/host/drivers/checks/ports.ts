@@ -1,4 +1,5 @@
-// Infers from run settings which TCP ports a program uses on the host. Expand the settings' variables first.
+// Infers from run settings which TCP ports a program uses on the host. Callers must first expand any variables in the
+// settings.
 import { type CheckConfig, type RunSettings, splitHostPort } from '../../../../protocol/index.ts'
 import type { Workload } from '../workload.ts'
 

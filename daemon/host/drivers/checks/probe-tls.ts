@@ -18,7 +18,7 @@ export async function tlsOptionsOf(tls: CheckConfig['tls'], shell: Shell): Promi
   const { ca, serverName, skipVerify = false } = tls
   return {
     rejectUnauthorized: !skipVerify,
-    // The file is read for each check, so that a renewed one is picked up.
+    // Read the CA file for each check, to pick up a renewed certificate.
     ...(ca === undefined || skipVerify ? {} : { ca: await readCa(resolve(shell.cwd, ca), shell) }),
     ...(serverName === undefined
       ? {}

@@ -12,7 +12,7 @@ import { explainTlsError, tlsOptionsOf } from './probe-tls.ts'
 /** How much of an HTTP check's response body is read. The rest is ignored. */
 const MAX_BODY_BYTES = 16 * 1024
 
-/** Runs a check once, within its timeout. Resolves with the problem, or undefined if it passed. Never throws. */
+/** Runs a check once, within its timeout. Returns the failure reason, or undefined on success. Never throws. */
 export async function probe(check: Check, shell: Shell, signal: AbortSignal): Promise<string | undefined> {
   const { timeout } = check
   if (check.http !== undefined) {
@@ -33,7 +33,7 @@ export async function probe(check: Check, shell: Shell, signal: AbortSignal): Pr
   return result.answer === 'ok' ? undefined : `${check.exec}: ${result.reason}`
 }
 
-/** Passes on a complete 2xx or 3xx response within the deadline. Redirects are not followed. */
+/** Runs an HTTP check, which passes if a complete 2xx or 3xx response arrives in time. Redirects are not followed. */
 function probeHttp(
   check: CheckConfig & { http: string },
   tls: https.RequestOptions,

@@ -9,14 +9,14 @@ const EARLY_WAIT_SHARE = 1 / 8
 
 /**
  * A check's probe schedule. Until the check first succeeds or is marked failing, extra "early" probes run between the
- * regular ones to detect readiness sooner. Their failures do not count. Times are milliseconds since the program
+ * regular ones to detect readiness sooner. A failed early probe is ignored. Times are milliseconds since the program
  * started.
  */
 export interface CheckSchedule {
   readonly tally: CheckTally
   readonly hasPassed: boolean
   readonly nextAt: number
-  /** The time of the next regular probe. If `nextAt` is earlier, the next probe is an extra startup probe. */
+  /** The time of the next regular probe. If `nextAt` is before this time, an early probe runs first. */
   readonly regularAt: number
 }
 
@@ -39,7 +39,8 @@ export function afterProbe(before: CheckSchedule, check: Check, result: ProbeRes
   const regularAt = endedAt + wait
   const isStarting = !hasPassed && tally.verdict === 'waiting' && check.keepsInterval !== true
   const earlyWait = Math.max(MIN_EARLY_WAIT_MS, endedAt * EARLY_WAIT_SHARE)
-  // Schedule an early probe only if, judging by the last probe's duration, it would end before the regular one.
+  // Schedule an early probe only if it would end before the next regular probe is due, assuming that it takes as long
+  // as the last probe did.
   const fits = earlyWait + (endedAt - beganAt) < wait
   return { tally, hasPassed, regularAt, nextAt: isStarting && fits ? endedAt + earlyWait : regularAt }
 }

@@ -72,7 +72,8 @@ export class AppData {
   ) {}
 
   /**
-   * Makes the whole tree writable for a container, and returns its real path. The app's old container must be stopped.
+   * Makes all of the app's data writable for a container, and returns the directory's real path. The caller must stop
+   * the app's old container first.
    */
   async takeOver(access: Access): Promise<string> {
     const real = await this.open(access)
@@ -92,7 +93,10 @@ export class AppData {
     return real
   }
 
-  /** Prepares the directory for a one-off container, without changing existing owners. Returns its real path. */
+  /**
+   * Prepares the data directory for a one-off container, without changing the owners of existing files. Returns the
+   * directory's real path.
+   */
   async share(access: Access): Promise<string> {
     const { owner, rootOf } = access
     if (owner === undefined || rootOf !== undefined || !(await this.isOwnedBy(owner))) await this.forgetOwner()
@@ -133,8 +137,8 @@ function remapped({ uids, gids }: IdMap, { uid, gid }: Owner): Owner | undefined
 }
 
 /**
- * Changes owners recursively, without following symlinks. `top` is changed last, so that after an interruption its old
- * owner shows that the change must be repeated.
+ * Changes owners recursively, without following symlinks. `top` is changed last, so that an interrupted run can be
+ * detected and repeated: `top` then still has its old owner.
  */
 async function changeOwners(top: string, ownerFor: (found: Owner) => Owner | undefined): Promise<void> {
   const change = ({ path, info }: PathHandle): void => {

@@ -18,7 +18,9 @@ import { readLayout } from './layout.ts'
 import { limitProblem } from './limits.ts'
 import { checkSources, type Mount, planMounts } from './mounts.ts'
 
-/** Files that podman's monitor (conmon) creates in the slot, its working directory. Drift scans ignore them. */
+/**
+ * Files that podman's monitor (conmon) creates in its working directory, which is the slot. Drift scans ignore them.
+ */
 export const ENGINE_FILES = ['oom']
 
 /**
@@ -93,8 +95,8 @@ export class ContainerRuntime implements Runtime {
   }
 
   /**
-   * Creates a container for a one-off command, with `id` as its name's suffix. It publishes no ports and does not
-   * change the ownership of the app's data.
+   * Creates a container for a one-off command, with a name that ends in `id`. The container publishes no ports and does
+   * not change the ownership of the app's data.
    */
   oneOff(id: string, directory: string): OneOff {
     const container = new Container({ name: `${this.main.name}-run-${id}`, directory, data: this.data, isMain: false })
@@ -123,8 +125,8 @@ export class ContainerRuntime implements Runtime {
   }
 
   /**
-   * Stops the container through the engine. Signalling the client process would ignore STOPSIGNAL, and remote podman
-   * 4.4 and later would deliver the signal twice.
+   * Stops the container with the engine's `stop` command. Signalling the client process instead would bypass the
+   * image's STOPSIGNAL, and remote podman 4.4 and later would deliver the signal twice.
    */
   async stop({ stopTimeout }: RunSettings): Promise<void> {
     await stopContainer(await this.engine(), this.main.name, stopTimeout)
@@ -159,7 +161,7 @@ export class ContainerRuntime implements Runtime {
     return { engine, name: this.images.nameOf(image), layout: await this.images.ensure(engine, image, slot) }
   }
 
-  /** Reads which engine last ran this layer, so that installing a second engine does not switch the layer to it. */
+  /** Returns the engine that last ran this layer, so that the layer keeps using it if a second engine is installed. */
   private lastEngine(): Promise<string | undefined> {
     return readFile(join(this.directory, 'engine'), 'utf8').catch(() => undefined)
   }

@@ -66,14 +66,14 @@ export const stopArguments = (name: string, graceMs: number): string[] => [
   name,
 ]
 
-/** Sends a container its stop signal, and kills it after `graceMs`. Does nothing to one that is not running. */
+/** Sends a container its stop signal, then kills the container after `graceMs`. Does nothing if it is not running. */
 export async function stopContainer(engine: Engine, name: string, graceMs: number): Promise<void> {
   await call(engine, stopArguments(name, graceMs), { timeoutMs: graceMs + CALL_TIMEOUT_MS }).catch((error: Error) => {
     if (!NOT_RUNNING.test(error.message)) throw error
   })
 }
 
-/** Stops a container within `graceMs` and removes it. Throws if it may still be there. */
+/** Stops a container within `graceMs` and removes it. Throws if the removal cannot be confirmed. */
 export async function removeContainer(engine: Engine, name: string, graceMs: number): Promise<void> {
   const exists = async (): Promise<boolean> =>
     (await call(engine, ['ps', '--all', '--quiet', `--filter=name=^/?${name}$`])).toString().trim() !== ''

@@ -5,8 +5,8 @@ import { call, type Engine } from './engine.ts'
 import { remappedRanges } from './id-map.ts'
 
 /**
- * The minimum engine versions. Podman 3.0 is the first whose `info` says whether it is rootless, and whose `cp` works
- * through its socket. Docker 20.10 is the first with `run --pull`.
+ * The minimum engine versions. Podman 3.0 is the first to report rootless mode in `info` and to support `cp` over the
+ * API socket. Docker 20.10 is the first with `run --pull`.
  */
 const OLDEST = { podman: '3.0', docker: '20.10' } as const
 
@@ -32,7 +32,7 @@ const dockerInfo = z.object({
 
 function describePodman({ version, host }: z.infer<typeof podmanInfo>): Engine {
   const isRootless = host.security?.rootless === true
-  // Early podman versions do not list their cgroup controllers, so assume that they have all of them.
+  // Early podman versions do not list their cgroup controllers, so assume that every controller is available.
   const has = (controller: string): boolean =>
     !(isRootless && host.cgroupVersion === 'v1') &&
     (host.cgroupControllers === undefined || host.cgroupControllers?.includes(controller) === true)

@@ -12,7 +12,10 @@ const MAX_SHOWN_CHARS = 120
 const toMillis = (nanoseconds: number | null | undefined, otherwise: number): number =>
   nanoseconds != null && nanoseconds > 0 ? Math.min(MAX_TIME_MS, Math.ceil(nanoseconds / 1e6)) : otherwise
 
-/** The image's HEALTHCHECK, if it has one. `exec` is the command that runs a program in its container. */
+/**
+ * Converts the image's HEALTHCHECK, if any, to a check. `exec` is the command prefix that runs a program inside the
+ * container.
+ */
 export function imageChecks(
   { healthcheck, shell }: Pick<LayoutImage, 'healthcheck' | 'shell'>,
   exec: readonly string[],

@@ -22,7 +22,7 @@ export class EngineImages {
     return `localhost/${this.repository}:${image}`
   }
 
-  /** Loads the image unless the engine has it. */
+  /** Loads the image into the container engine, unless it is already loaded. */
   async ensure(engine: Engine, image: Digest, slot: string, signal?: AbortSignal): Promise<LayoutImage> {
     const layout = await readLayout(slot)
     if (await this.has(engine, image)) return layout
@@ -52,7 +52,10 @@ export class EngineImages {
       if (!held.some(([, other]) => other === each)) await this.remove(engine, each)
   }
 
-  /** Removes fleetd's tag of an image. Its layers stay while another tag or a container uses them. Never throws. */
+  /**
+   * Removes fleetd's tag from an image. The engine keeps the image's layers while another tag or a container uses them.
+   * Never throws.
+   */
   private async remove(engine: Engine, image: string): Promise<void> {
     try {
       if (await this.has(engine, image)) await call(engine, ['rmi', this.nameOf(image)])

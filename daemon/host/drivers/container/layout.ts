@@ -41,7 +41,7 @@ const configSchema = z.object({
     .nullish(),
 })
 
-/** The image for this host in an OCI layout. Paths are relative to the layout. */
+/** The image for this host's platform in an OCI layout. Paths are relative to the layout's directory. */
 export interface LayoutImage {
   readonly config: string
   readonly layers: readonly string[]
@@ -115,8 +115,8 @@ export async function readLayout(slot: string): Promise<LayoutImage> {
 }
 
 /**
- * Streams the image in `docker save` format, which every version of both engines can load. Its only tag is `name`, so
- * it cannot replace another image in the engine's store.
+ * Streams the image in `docker save` format, which every version of podman and Docker can load. The image is tagged
+ * only as `name`, so that loading it cannot replace another image in the engine's store.
  */
 export function savedArchive(slot: string, { config, layers }: LayoutImage, name: string): Readable {
   const pack = tar.pack()

@@ -4,7 +4,7 @@ import type { Engine } from './engine.ts'
 
 const CONTROLLERS = { memory: 'memory', cpus: 'cpu' } as const
 
-/** Which limits the engine cannot enforce, with the remedy. Undefined if there are none. */
+/** Describes the resource limits that the engine cannot enforce, and the fix. Undefined if all can be enforced. */
 export function limitProblem(engine: Engine, resources: RunSettings['resources'] = {}): string | undefined {
   const missing = (['memory', 'cpus'] as const).filter(key => resources[key] !== undefined && !engine.canLimit[key])
   if (missing.length === 0) return undefined

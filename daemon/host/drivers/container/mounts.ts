@@ -91,7 +91,10 @@ const stepsTo = (data: string, source: string): string[] =>
     .filter(Boolean)
     .map((_, depth, parts) => join(data, ...parts.slice(0, depth + 1)))
 
-/** Creates the directories and returns the engine's flags. No container that uses `places.scratch` may run meanwhile. */
+/**
+ * Creates the directories to mount, and returns the engine's mount flags. Must not be called while a running container
+ * uses `places.scratch`.
+ */
 export async function prepareMounts(mounts: readonly Mount[], places: MountPlaces, access: Access): Promise<string[]> {
   await checkSources(mounts, places.data)
   await clearScratch(places.scratch)
@@ -134,8 +137,8 @@ async function prepareVolume(
 }
 
 /**
- * True if only root can write to these directories. List parents first, so that no other user can swap a directory
- * after it has been checked.
+ * True if only root can write to these directories. The caller must list parents before their children, so that no
+ * other user can swap a directory after it has been checked.
  */
 async function onlyRootChanges(directories: readonly string[]): Promise<boolean> {
   for (const directory of directories) {

@@ -6,13 +6,13 @@ import { call, type Engine, removeContainer } from './engine.ts'
 /** The highest uid or gid that podman and Docker accept. */
 const MAX_ID = 2 ** 31 - 1
 
-/** Ids inside the container. The engine adds the supplementary groups itself. */
+/** A user's uid and gid inside the container. Supplementary groups are omitted, because the engine adds them. */
 export interface ContainerUser {
   readonly uid: number
   readonly gid: number
 }
 
-/** Reads a file of the image. Empty if it is missing. */
+/** Reads a file from the image. Returns '' if the file is missing. */
 export type ImageFile = (path: '/etc/passwd' | '/etc/group') => Promise<string>
 
 const numeric = (text = ''): number | undefined =>
@@ -33,9 +33,9 @@ function unknown(kind: 'user' | 'group', name: string): never {
 }
 
 /**
- * Resolves `[USER][:GROUP]` to a uid and gid as podman and Docker do. A number is always an id, and the first matching
- * entry wins. The group defaults to the user's primary group, or to 0 if the user has no passwd entry. Throws `refused`
- * for an unknown name.
+ * Resolves `[USER][:GROUP]` to a uid and gid as podman and Docker do. A number is always treated as an id, and lookups
+ * use the first matching line of /etc/passwd or /etc/group. The group defaults to the user's primary group, or to 0 if
+ * the user has no passwd entry. Throws `refused` for an unknown name.
  */
 export async function resolveUser(user: string, read: ImageFile): Promise<ContainerUser> {
   const [name = '', group = ''] = user.split(':')

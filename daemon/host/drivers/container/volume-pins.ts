@@ -18,8 +18,9 @@ const SCRIPT_TIMEOUT_MS = 60_000
 const CAP_SYS_ADMIN = 1n << 21n
 
 /**
- * The script that bind-mounts a volume and verifies that the right file was mounted. A directory is also verified
- * beforehand, because recursively mounting the wrong one would duplicate the host's mounts.
+ * The script that bind-mounts a volume, then verifies that it mounted the file or directory that fleetd checked. A
+ * directory is also verified before mounting, because recursively mounting the wrong directory would duplicate the
+ * host's mounts.
  */
 const PIN = `
   path=$1 checked=$2 pin=$3
@@ -57,8 +58,8 @@ const THROUGH_SYSTEMD = [
 const hasSystemd = (): boolean => existsSync('/run/systemd/system')
 
 /**
- * Whether this daemon can create mounts that the engine sees. This is inferred instead of tested with a mount, because
- * an app could make a test mount fail.
+ * Whether this daemon can create mounts that the engine sees. The answer is inferred without a test mount, because an
+ * app could make that mount fail and so disable the protection.
  */
 export function canPinVolumes(): boolean {
   const own = (file: string): string => readFileSync(`/proc/self/${file}`, 'latin1')
@@ -67,7 +68,10 @@ export function canPinVolumes(): boolean {
   return hasSystemd() || (BigInt(`0x${/^CapEff:\s*(\w+)/m.exec(own('status'))![1]}`) & CAP_SYS_ADMIN) !== 0n
 }
 
-/** The protective bind mounts of one container's volumes. They outlive the daemon, as the container does. */
+/**
+ * The bind mounts that protect one container's volumes from symlink races. They survive a daemon restart, as the
+ * container does.
+ */
 export class VolumePins {
   private readonly directory: string
 

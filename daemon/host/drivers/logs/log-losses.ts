@@ -1,4 +1,5 @@
-// PATH.lost counts the lines that were dropped from a log. It has a fixed size, so it can be rewritten on a full disk.
+// The file PATH.lost counts the lines dropped from the log at PATH. The counter file has a fixed size, so that it can
+// be rewritten on a full disk.
 import { constants } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 

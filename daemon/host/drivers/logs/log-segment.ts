@@ -8,7 +8,7 @@ import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 
 const HEADER_BYTES = 32
 const ENTRY_BYTES = 12
-/** How many leading bytes are hashed to identify a file. This detects a truncation even if the file has regrown. */
+/** How many leading bytes are hashed to identify a file. The hash reveals a truncation even if the file has regrown. */
 const HEAD_BYTES = 256
 /** The minimum run of zero bytes that counts as a hole in a sparse file. */
 const HOLE_BYTES = 1024 * 1024
@@ -181,8 +181,8 @@ export const moveIndex = (from: string, to: string): Promise<void> =>
   rename(indexOf(from), indexOf(to)).catch(() => rm(indexOf(to), { force: true }))
 
 /**
- * Loads a segment's index and returns a binary search for the first entry that passes `test`. All later entries must
- * pass `test` too.
+ * Loads a segment's index, and returns a function that finds the first entry that passes `test`. The search is binary,
+ * so once an entry passes `test`, all later entries must pass too.
  */
 export async function loadStamps(segment: LogSegment): Promise<(test: (stamp: Stamp) => boolean) => StampRange> {
   const { index, stampCount } = segment

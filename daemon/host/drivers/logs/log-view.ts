@@ -69,7 +69,7 @@ export class LogView {
     return Buffer.concat(await Promise.all(parts))
   }
 
-  /** How many lines have ended before a position, including those that rotation has deleted. */
+  /** Counts the complete lines before `position`, including lines that rotation has deleted. */
   async linesBefore(position: number): Promise<number> {
     let count = this.losses.rotated
     for (const { base, end } of this.segments)
@@ -83,7 +83,7 @@ export class LogView {
     if (count === 0) return to
     let left = count
     for (const { base, end } of this.segments.toReversed()) {
-      // Skip the last byte of a contiguous range, which always ends a line even if it is not a newline.
+      // Do not search the last byte of a contiguous range: that byte ends a line whether or not it is a newline.
       let high = Math.min(end, to - 1, this.stretchAt(base).to - 1)
       for (; high > base; high -= BLOCK_BYTES) {
         const low = Math.max(base, high - BLOCK_BYTES)

@@ -1,5 +1,5 @@
-// The process that copies a program's output from standard input to its log: `fleetd-log-writer.js PATH [--new-run]`.
-// It is separate from the daemon, so that the program can keep writing while the daemon is down or busy.
+// The process that copies a program's output from standard input to its log: `fleetd-log-writer.js PATH [--new-run]`. A
+// separate process lets the program keep writing while the daemon is down or busy.
 import { readSync } from 'node:fs'
 import { LogWriter } from './log-writer.ts'
 

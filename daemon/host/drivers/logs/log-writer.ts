@@ -6,7 +6,7 @@ import { countLines, withLog } from './log-view.ts'
 
 /** No log file grows beyond this size, in bytes. One rotated file is kept. */
 export const MAX_LOG_BYTES = 16 * 1024 * 1024
-/** A log is also rotated when its index has this many entries (3 MiB). */
+/** The maximum number of entries in a log's index (3 MiB). Reaching it also rotates the log. */
 export const MAX_STAMPS = 256 * 1024
 /** Lines that are written within this time may get the same timestamp. */
 export const STAMP_INTERVAL_MS = 100
@@ -18,7 +18,10 @@ export class LogWriter {
   private size = 0
   private stampedAt = Number.NEGATIVE_INFINITY
   private fileEndsMidLine = false
-  /** Set when the start of a line was dropped. The rest is dropped too, or a partial secret could escape redaction. */
+  /**
+   * Set when the start of a line was dropped. The rest of that line must be dropped too, because redaction would not
+   * recognise a partial secret.
+   */
   private isDroppingLine = false
 
   private constructor(
@@ -119,7 +122,7 @@ export class LogWriter {
     fchmodSync(this.file, LOG_MODE)
   }
 
-  /** Rotates the log. The current file does not exist during the rotation, which tells readers to retry. */
+  /** Rotates the log. During the rotation the current file is missing, and readers that find it missing retry. */
   private async rotate(): Promise<void> {
     await withLog(this.path, async view => {
       if (view === undefined) return

@@ -13,8 +13,9 @@ import { WriterProcess } from './writer-process.ts'
 export const PIPE_FILE = 'app.pipe'
 
 /**
- * An open(2) flag used only as a marker, to recognise the output descriptor that fleetd passes to a program. It is
- * visible in /proc and cannot be cleared, and a shell that opens the same file with `>>` does not set it.
+ * An open(2) flag that marks the output descriptor that fleetd passes to a program, so that the descriptor can be
+ * recognised in /proc. The program cannot clear the flag, and a shell that opens the same file with `>>` does not set
+ * it.
  */
 export const INHERITED_FLAG = constants.O_NOFOLLOW
 
@@ -27,11 +28,11 @@ export interface ProgramLog {
   open(uid?: number): Promise<number>
   /** Takes over the output of a program that an earlier daemon started. */
   adopt(pid: number): Promise<void>
-  /** Call after the program has exited. Resolves when its last output is in the log. */
+  /** Waits until all of the program's output is in the log. Call this after the program has exited. */
   close(): Promise<void>
   /** Stops supervising the log writer, and leaves both the writer and the program running. */
   release(): Promise<void>
-  /** The last `bytes` bytes of the log. Empty if there is none. */
+  /** Returns the last `bytes` bytes of the log, or '' if there is no log. */
   tail(bytes: number, redact?: Redact): Promise<string>
 }
 
@@ -57,7 +58,8 @@ export function createProgramLog(directory: string, log: Logger): ProgramLog {
       if (!(await makePipe(pipe, log))) return openSync('/dev/null', 'w')
       // Create the file now, so that readers find it while the log writer is still starting.
       await appendFile(path, '', { mode: LOG_MODE }).catch(() => undefined)
-      // Make the program's user own the pipe, because opening /dev/stdout reopens it with that user's permissions.
+      // Give the pipe to the program's user, because a program that opens /dev/stdout reopens the pipe and needs
+      // permission to do so.
       if (process.geteuid?.() === 0)
         await chown(pipe, uid ?? 0, -1).catch(error =>
           log.warn({ err: error, pipe }, "cannot make the program's user the owner of the output pipe"),

@@ -23,7 +23,7 @@ export class WriterProcess {
     private readonly log: Logger,
   ) {}
 
-  /** Adopts or starts the writer, and replaces it whenever it ends, until `release`. */
+  /** Adopts or starts the log writer, and restarts it whenever it exits, until `release` is called. */
   async supervise({ isNewRun }: { readonly isNewRun: boolean }): Promise<void> {
     // Hold the pipe open, so that the log writer sees no end of input and buffered output is not discarded.
     const held = openSync(this.pipe, 'r+')

@@ -3,7 +3,10 @@ import type { SlotName } from '../../../../rollout/index.ts'
 /** The configured name and the resolved device path of each of the two root partitions. */
 export type Partitions = Readonly<Record<SlotName, { readonly name: string; readonly device: string }>>
 
-/** What the `machine` driver needs of a boot loader. Every step is idempotent, and durable when it resolves. */
+/**
+ * The boot loader operations that the `machine` driver uses. Each is idempotent, and resolves only once its change is
+ * on disk.
+ */
 export interface BootLoader {
   /** Whether the boot loader can start only kernels that are EFI executables. */
   readonly needsEfi: boolean
@@ -18,7 +21,7 @@ export interface BootLoader {
   try(slot: SlotName, seconds: number): Promise<void>
   /** Makes the slot the default for all future boots. */
   commit(slot: SlotName): Promise<void>
-  /** Makes the slot the default, and disables booting the other slot so that it can be overwritten. */
+  /** Makes `slot` the default, and marks the other slot unbootable, and thus safe to overwrite. */
   back(slot: SlotName): Promise<void>
 }
 

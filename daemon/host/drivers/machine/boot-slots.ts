@@ -46,7 +46,7 @@ export class BootSlots {
       )
   }
 
-  /** Whether the slot still matches the image. Merely mounting a root file system read-write changes it. */
+  /** Whether the slot still matches the image. Even mounting the slot's file system read-write causes a mismatch. */
   async isIntact(slot: SlotName, image: Digest, signal: AbortSignal): Promise<boolean> {
     return this.files.compare(image, this.copiesOf(slot, await this.partsOf(image, signal)), signal)
   }

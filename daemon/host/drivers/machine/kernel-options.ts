@@ -31,7 +31,9 @@ export const timerScript = (seconds: number, init = '/sbin/init'): string =>
   `test -c /dev/null || mount -t devtmpfs dev /dev; (sleep ${seconds}; test -e ${COMMITTED} && exit; ` +
   `reboot & sleep ${SHUTDOWN_SECONDS}; echo b >/proc/sysrq-trigger) & exec ${init}`
 
-/** Returns the kernel options for a trial boot, which resets the machine unless it is committed within `seconds`. */
+/**
+ * Returns the kernel options for a trial boot. They reset the machine unless the trial is committed within `seconds`.
+ */
 export function trialOptions(words: readonly string[], seconds: number): string[] {
   // Put the timer's arguments last, because the kernel passes to init only the arguments that follow `init=`.
   const end = words.includes('--') ? words.indexOf('--') : words.length

@@ -37,8 +37,8 @@ function imageIn(state: BootState | undefined, slot: SlotName | undefined): Dige
 }
 
 /**
- * Creates the `machine` driver. Staging writes the idle partition, and a flip reboots into it for one trial. After the
- * reboot, the daemon resumes according to which slot has booted.
+ * Creates the `machine` driver. Staging writes the idle partition, and a flip reboots into that partition once, as a
+ * trial. After the reboot, the daemon checks which slot booted to decide how to continue.
  */
 export function createMachineDriver(config: MachineConfig, init: DriverInit): Driver {
   const { directory, layer, log } = init
@@ -66,7 +66,10 @@ export function createMachineDriver(config: MachineConfig, init: DriverInit): Dr
     const { answer, reason } = await hook('undrain', signal)
     if (answer !== 'ok') throw new FleetError('unavailable', reason)
   }
-  /** Runs the steps only if there is a trial. Otherwise returns at once, without queueing behind a partition write. */
+  /**
+   * Runs the steps only if a trial boot is recorded. Otherwise returns at once, without waiting for any partition write
+   * in progress.
+   */
   const forTrial = async (steps: (state: BootState) => BootStep[]): Promise<void> => {
     if (control.state().trial !== null) await inTurn(undefined, () => control.run(steps(control.state())))
   }
@@ -128,7 +131,7 @@ async function stage(
   const state = control.state()
   const idle = otherSlot(state.booted)
   if (holds(state, state.booted, image)) return
-  // Check the reset timer too, which reveals a trial boot even if its saved state was lost.
+  // Also check for a running reset timer, which indicates a trial boot even if the saved boot state was lost.
   if (isOnTrial(state) || (await isTimerRunning()))
     throw new FleetError(
       'unavailable',
@@ -198,7 +201,7 @@ function slotsOf(
         const marked = { ...content, marks: change(content.marks).slice(0, MAX_MARKS) }
         return control().run([{ type: 'save', state: { ...state, slots: { ...state.slots, [state.booted]: marked } } }])
       }),
-    // Nothing to do: if the root file system is read-only, the operator remounts it.
+    // There is nothing to unlock for a hotfix: the operator remounts a read-only root file system by hand.
     open: async () => undefined,
   }
 }

@@ -26,7 +26,7 @@ export async function deviceOf(name: string): Promise<string> {
   )
 }
 
-/** Lists all partitions with a label. Reads sysfs, because udev links to only one partition for each label. */
+/** Lists all partitions that have the given label. Reads sysfs, because udev links to only one partition per label. */
 async function withLabel(label: string): Promise<string[]> {
   const found: string[] = []
   for (const name of await readdir(BLOCK_DEVICES).catch(() => [])) {

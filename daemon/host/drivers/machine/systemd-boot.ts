@@ -77,7 +77,8 @@ export class SystemdBoot implements BootLoader {
   }
 
   async written(slot: SlotName, hasInitrd: boolean): Promise<void> {
-    // Pass the machine id as a kernel option. With a read-only root, systemd would generate a new id at each boot.
+    // Pass the machine id as a kernel option. Otherwise, with a read-only root, systemd would generate a new id at each
+    // boot.
     const id = (await readFile('/etc/machine-id', 'utf8').catch(() => '')).trim()
     const other = await this.linesFor(otherSlot(slot))
     const inherited = without(optionsOf(other), 'root', 'initrd')

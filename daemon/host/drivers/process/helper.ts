@@ -12,7 +12,7 @@ const NODE_VARIABLES = { UV_THREADPOOL_SIZE: '1', MALLOC_ARENA_MAX: '1' }
 /** Variables to unset for helpers, which never use TLS. Parsing extra CA certificates doubles Node's startup cost. */
 const UNUSED_VARIABLES = { NODE_EXTRA_CA_CERTS: undefined }
 
-/** Starts one of fleetd's own programs that outlive the daemon. */
+/** Starts one of fleetd's helper programs, which keep running after the daemon exits. */
 export async function spawnHelper(
   file: string,
   args: readonly string[],

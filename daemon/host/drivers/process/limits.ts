@@ -47,7 +47,10 @@ export class LimitGroup {
     return this.parent && join(this.parent, this.name)
   }
 
-  /** Explains why this host cannot enforce the limits, with the remedy. Undefined if it can, or if no limit is set. */
+  /**
+   * Explains why this host cannot enforce the limits, and how to fix that. Returns undefined if the limits can be
+   * enforced or none is set.
+   */
   async problem(resources: Resources | undefined): Promise<string | undefined> {
     const needed = controllersFor(resources)
     if (needed.length === 0) return undefined
@@ -95,7 +98,7 @@ export class LimitGroup {
     return events.some((word, at) => word === 'oom_kill' && events[at + 1] !== '0')
   }
 
-  /** Kills what is left in the group, and deletes it. Rejects if a process does not die. */
+  /** Kills any processes left in the cgroup, then deletes the cgroup. Rejects if a process does not die. */
   async remove(): Promise<void> {
     const { path } = this
     if (path === undefined || !existsSync(path)) return

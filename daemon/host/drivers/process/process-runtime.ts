@@ -17,7 +17,7 @@ function unlessUnwritable(error: unknown): void {
 const argumentsOf = (command: RunSettings['command'] = []): string[] =>
   typeof command === 'string' ? ['/bin/sh', '-c', command] : command
 
-/** Runs the program in the slot directly. Only a root daemon can run it as another user. */
+/** Runs the slot's program as a plain host process. Running it as another user requires fleetd to run as root. */
 export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime {
   const data = host.dataDirectory(layer)
   const group = new LimitGroup(`app-${layer}`)

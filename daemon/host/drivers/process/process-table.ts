@@ -40,14 +40,20 @@ export function processInfo(pid: number): ProcessInfo | undefined {
 export const procFile = (pid: number, name: string): Promise<string> =>
   readFile(`/proc/${pid}/${name}`, 'latin1').catch(() => '')
 
-/** Returns a process's real uid. Unlike the owner of its /proc files, this cannot be disguised without privileges. */
+/**
+ * Returns a process's real uid. An unprivileged process can change the apparent owner of its /proc files, but not this
+ * uid.
+ */
 export const userOf = async (pid: number): Promise<number> =>
   Number(/^Uid:\s*(\d+)/m.exec(await procFile(pid, 'status'))?.[1])
 
 export const hasVariable = async (pid: number, name: string, value: string): Promise<boolean> =>
   `\0${await procFile(pid, 'environ')}`.includes(`\0${name}=${value}\0`)
 
-/** Signals a process, or a group if `target` is negative. Returns false if it is gone or permission is denied. */
+/**
+ * Signals a process, or a process group if `target` is negative. Returns false if the target no longer exists or
+ * permission is denied.
+ */
 export function sendSignal(target: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(target, signal)

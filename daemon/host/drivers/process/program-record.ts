@@ -9,14 +9,14 @@ export { RUN_VARIABLE }
 export type Variables = Readonly<Record<string, string>>
 
 const schema = z.object({
-  /** The boot id. A pid and start time are valid only within one boot. */
+  /** The kernel's boot id, recorded because a pid and start time identify a process only within one boot. */
   boot: z.string(),
   run: z.string(),
   /** The program's working directory. */
   cwd: z.string(),
   /** The program's process. Null while the program is being started and its pid is not yet known. */
   process: z.object({ pid: z.number().int().positive(), startTime: z.string() }).nullable(),
-  /** The host variables that the run uses, with their values at its start. fleetd 0.2 does not record them. */
+  /** The host variables that the program uses, with the values it was started with. Absent in fleetd 0.2's records. */
   variables: z.record(z.string(), z.string()).optional(),
   /** How to stop the program if the layer's settings are no longer known. fleetd 0.2 does not record this. */
   stopMethod: stopMethodSchema.optional().catch(undefined),

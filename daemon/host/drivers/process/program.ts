@@ -56,8 +56,8 @@ export interface ProgramSpec {
 /** A supervised program. */
 export interface Program {
   /**
-   * Adopts the program that an earlier daemon left running, or starts it. A leftover program with a different working
-   * directory is stopped and replaced.
+   * Adopts the program if it is still running from before a daemon restart, and starts it otherwise. A running program
+   * whose working directory differs from that in `spec` is stopped and replaced.
    */
   adoptOrStart(spec: ProgramSpec, grace: number): Promise<void>
   /** The variables of the program that an earlier daemon left running. */
@@ -89,7 +89,7 @@ interface ProgramInit {
 
 /**
  * Runs a program under the supervisor state machine. The program has its own session and log writer, so it outlives the
- * daemon. Its pid is recorded on disk for the next daemon.
+ * daemon. The program's pid is saved to disk, so that a restarted daemon can adopt it.
  */
 export function createProgram(init: ProgramInit): Program {
   const { directory, log, now } = init
@@ -225,7 +225,7 @@ export function createProgram(init: ProgramInit): Program {
       await Promise.all([output.close(), recovery.clear()])
     },
     async release() {
-      // Let a pending start finish, so that the next daemon finds its pid on disk.
+      // Let a pending start finish, so that the program's pid is on disk when the daemon restarts.
       await waiters.until(() => machine.view().state !== 'starting' || runs.sweep !== undefined)
       life.abort()
       timer.cancel()
@@ -283,7 +283,7 @@ async function spawnRun(
     child.once('error', error => resolve({ why: error.message, cause: 'not-started' }))
   })
   if (child.pid === undefined) return ended
-  // Even if the child has exited, it is not reaped before the event loop turns, so /proc still has it.
+  // The child is still in /proc even if it has exited, because Node cannot reap it until this code yields.
   const process = { pid: child.pid, startTime: processInfo(child.pid)?.startTime ?? '' }
   return { process, ended }
 }

@@ -5,7 +5,7 @@ import { listProcesses, type ProcessInfo, processInfo, procFile, sendSignal } fr
 import { isMarked } from './run-markers.ts'
 import { DEFAULT_STOP, inspectMember, nextRound, type StopMethod } from './stop-order.ts'
 
-/** The poll interval for signalled processes. It starts short, because most exit at once. */
+/** How often to check whether signalled processes have exited. The interval starts short, as most exit at once. */
 const GONE_POLL_MS = { first: 5, last: 100 }
 /** A scan yields to the event loop after this many processes. */
 const SCAN_BATCH = 128
@@ -13,8 +13,8 @@ const SCAN_BATCH = 128
 const MAX_LISTINGS = 4
 
 /**
- * Matches the helper processes of container engines. They may serve other layers too, so stopping them and their
- * containers is left to the engine. The kernel truncates process names to 15 characters.
+ * Matches the names of container engines' helper processes, as truncated by the kernel to 15 characters. A helper may
+ * also serve other layers, so fleetd lets the engine stop the helpers and their containers.
  */
 const ENGINE_HELPER =
   /^(conmon(rs)?|containerd-shim|aardvark-dns|slirp4netns|pasta(\.avx2)?|passt(\.avx2)?|fuse-overlayfs|rootlessport.*|podman pause)$/
@@ -24,7 +24,7 @@ export interface ProgramRun {
   readonly name: string
   /** The directory of the layer that the program belongs to. */
   readonly directory: string
-  /** The process that was started. Undefined if its pid never reached the disk. */
+  /** The process that fleetd started. Undefined if its pid was never saved to disk. */
   readonly leader: ProcessIdentity | undefined
   /** True if the leader exited while fleetd was not running, so that its session id may have been reused. */
   readonly isOrphaned?: boolean
@@ -42,8 +42,8 @@ export class RunProcesses {
   constructor(private readonly run: ProgramRun) {}
 
   /**
-   * Finds the run's live processes. Reads one small /proc file per process, and a few more per process newer than the
-   * run.
+   * Finds the run's live processes. Reads one small /proc file for every process on the host, and a few more files for
+   * each process that started after the run did.
    */
   async scan(): Promise<readonly ProcessInfo[]> {
     const { all, marked, helpers } = await this.survey()
@@ -69,7 +69,10 @@ export class RunProcesses {
     return this.known
   }
 
-  /** Sends the stop signal, or SIGKILL once `kill` was called. Resolves when no process is left or `signal` aborts. */
+  /**
+   * Sends the stop signal, or SIGKILL if `kill` has been called. Resolves when no process is left or the AbortSignal
+   * fires.
+   */
   async end(signal: AbortSignal): Promise<void> {
     const { signal: stopSignal, mode } = this.run.stopMethod ?? DEFAULT_STOP
     const signalledGroups = new Set<number>()

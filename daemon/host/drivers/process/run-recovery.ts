@@ -29,7 +29,7 @@ export function createRunRecovery(
   /** Retries saving the current run's record. Set only after a failed save. */
   let recordAgain: (() => Promise<void>) | undefined
 
-  /** Resolves with whether a write succeeded. Errors are only logged, so that a full disk cannot block the start. */
+  /** Returns whether a write succeeded. Errors are only logged, so that a program can still start on a full disk. */
   const recorded = (work: Promise<void>): Promise<boolean> =>
     work.then(
       () => true,

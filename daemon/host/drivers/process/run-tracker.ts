@@ -6,14 +6,14 @@ import type { ProcessInfo } from './process-table.ts'
 import { RunProcesses } from './run-processes.ts'
 import type { StopMethod } from './stop-order.ts'
 
-/** How often an adopted process is polled. It is not our child, so it sends no exit event. */
+/** How often to check whether an adopted process has exited. Node emits exit events only for the daemon's children. */
 const ADOPTED_POLL_MS = 250
 /** How long to wait for the container engine's client to exit after a stop, and how often to repeat the stop. */
 const CLIENT_EXIT_MS = 20_000
 const STOP_RETRY_MS = 1_000
 /**
- * The delays between process scans of a new run. A child that has lost its run markers can only be traced through its
- * parent, so it must be found before the parent exits.
+ * The delays between process scans of a new run. These scans must find any child without run markers before its parent
+ * exits, because such a child can be traced only through its parent.
  */
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 
@@ -57,7 +57,7 @@ export class RunTracker {
     return processes
   }
 
-  /** Watches a process that is not our child, for as long as its run is the current one. */
+  /** Polls an adopted process, and calls `onGone` when it exits. Stops polling once `run` is no longer current. */
   async watch(run: number, process: ProcessIdentity, onGone: () => void): Promise<void> {
     while (!this.init.signal.aborted && this.live?.run === run) {
       if (!(await isAlive(process))) return onGone()

@@ -15,7 +15,7 @@ export type StopMethod = z.infer<typeof stopMethodSchema>
 export const DEFAULT_STOP: StopMethod = { signal: 'SIGTERM', mode: 'main' }
 
 const SHELL = /^-?(sh|ash|bash|dash|ksh|mksh|zsh)$/
-/** The one stop signal that a process ignores unless it has installed a handler. */
+/** The only stop signal that processes ignore by default, i.e. without a handler. */
 const IGNORED_BY_DEFAULT = 'SIGWINCH'
 
 export interface Member extends ProcessInfo {

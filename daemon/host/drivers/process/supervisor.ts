@@ -15,7 +15,7 @@ export interface Ending {
   readonly cause?: ProgramExit['cause']
 }
 
-/** `run` counts the starts of the program. Inputs about an earlier run are ignored. */
+/** An input to the supervisor. `run` numbers each start of the program; inputs about an earlier run are ignored. */
 export type SupervisorInput =
   | { readonly type: 'start' }
   /** A program that an earlier daemon started is still running. Valid only in the `stopped` state. */
@@ -63,8 +63,9 @@ export interface Supervisor {
 }
 
 /**
- * The state machine that starts, stops and restarts one program. It guarantees that runs never overlap, that none
- * starts between `stop` and `start`, and that a program that exits is restarted with backoff. `now` must be monotonic.
+ * The state machine that starts, stops and restarts one program. It guarantees that runs never overlap, that a stopped
+ * program stays stopped until the next `start`, and that a program that exits is restarted with backoff. `now` must be
+ * monotonic.
  */
 export function createSupervisor(random: Random): Supervisor {
   let state: State = { at: 'stopped', reason: 'the program has not been started' }

@@ -1,5 +1,5 @@
-// A program started on a full or read-only disk has no record on disk. Its run name therefore starts with a hash of the
-// layer's directory, so that a restarted daemon can still find the process.
+// Finds a program whose record could not be saved because the disk was full or read-only. To let a restarted daemon
+// recognise such a process, the run name in its environment starts with a hash of the layer's directory.
 import { randomUUID } from 'node:crypto'
 import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -14,8 +14,8 @@ export const newRunName = (directory: string): string => `${prefixOf(directory)}
 
 /**
  * Finds a running program that has no record: the oldest session leader whose cwd is in one of the layer's slots and
- * whose environment names a run other than `recorded`. Any user could start such a process, so if `uid` is given, the
- * process must also run as that user or have inherited the program's output.
+ * whose environment names a run other than `recorded`. Any local user could fake such a process, so if `uid` is given,
+ * the process must also run as `uid` or have inherited the program's stdout or stderr.
  */
 export async function findUnrecordedRun(
   directory: string,

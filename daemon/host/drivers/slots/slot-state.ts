@@ -10,7 +10,7 @@ export const MAX_MARKS = 16
 
 const slotName = z.string().regex(/^[a-i]$/)
 const stateSchema = z.object({
-  /** The complete slots. One that is empty or being filled is not listed. */
+  /** The fully unpacked slots. Empty and partly filled slots are not listed. */
   slots: z.record(
     slotName,
     z.object({
@@ -27,7 +27,7 @@ const stateSchema = z.object({
        * files.
        */
       sharedAt: z.number().nonnegative().optional(),
-      /** The slot's taints. They last until its content is replaced. */
+      /** The slot's taints, which are cleared when the slot's content is replaced. */
       marks: z.array(slotMarkSchema).max(MAX_MARKS).default([]),
     }),
   ),
@@ -70,7 +70,7 @@ export class SlotTable {
     return missing
   }
 
-  /** Changes the state on disk, then in memory. `change` gets the latest state, and may throw to leave it unchanged. */
+  /** Updates the state on disk, then in memory. `change` receives the latest state, and may throw to cancel. */
   commit(change: (state: SlotState) => SlotState): Promise<void> {
     return this.inTurn(async () => {
       const next = change(this.state)
@@ -107,7 +107,7 @@ export class SlotTable {
   }
 }
 
-/** The slot to fill next: an empty one, else the oldest unused one, and the previous one only as a last resort. */
+/** Picks the slot to fill next: an empty slot, else the oldest unused slot, else the one kept for rollback. */
 export function victim(names: readonly string[], state: SlotState): string {
   const oldestFirst = names
     .filter(name => name !== state.current)

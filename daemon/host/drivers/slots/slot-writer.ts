@@ -36,7 +36,7 @@ export interface SlotWriter {
    * without such files and has not been current since.
    */
   mayHavePrivateFiles(image: Digest): boolean
-  /** Gives the current slot its own copy of each file that it shares. */
+  /** Replaces the files that the current slot shares by hard link with private copies. */
   unshare(): Promise<void>
   /** Empties every slot but the current one. */
   clearOthers(): Promise<void>
@@ -47,7 +47,10 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
   const { moveAside, remove, write, writeMoved, sealedPublic } = slotDirectories(table)
   let filling: string | undefined
 
-  /** Fills a slot with hard links to the current slot. Returns false if the source is or becomes unsafe to share. */
+  /**
+   * Fills a slot, hard-linking unchanged files from the current slot. Returns false if the current slot's files are, or
+   * become, unsafe to share.
+   */
   const writeLinked = async (slot: string, unpack: Unpack, signal: AbortSignal, sharing: Sharing): Promise<boolean> => {
     const from = table.state.current
     if (from === null || !table.isClean(from)) return false

@@ -7,9 +7,12 @@ import { createSlotWriter, type SlotWriter } from './slot-writer.ts'
 
 /** A layer's slots (a, b, ...), of which one is current. A slot's image is listed only after it is synced to disk. */
 export interface Slots extends SlotWriter {
-  /** Loads the state. Returns the slots whose directory is missing, which now count as empty. Throws `corrupt`. */
+  /**
+   * Loads the slot state, and throws `corrupt` if it is damaged. Returns the slots that now count as empty because
+   * their directories are missing.
+   */
   load(): Promise<readonly string[]>
-  /** Makes the slot with this image current. Throws `not-found`. */
+  /** Makes the slot that holds this image current. Throws `not-found` if there is no such slot. */
   use(image: Digest): Promise<void>
   /**
    * Records that `slot` became current without a call to `use`, or with null, that no slot is current. Throws `corrupt`

@@ -1,5 +1,6 @@
-// The entry point of `fleetd-task-runner.js`, which runs one task from a `TaskSpec` on standard input. It is a separate
-// process, so that a task keeps running, keeps its timeout and has its exit code recorded while fleetd restarts.
+// The entry point of `fleetd-task-runner.js`, which runs one task from a `TaskSpec` on standard input. The runner is a
+// separate process, so that it can keep running the task, enforce the timeout and record the exit code while fleetd
+// restarts.
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, writeFileSync, writeSync } from 'node:fs'

@@ -10,7 +10,10 @@ export const RESULT_FILE = 'result.json'
 /** The runner's descriptors for an attached task's streams. The command receives them as descriptors 0 to 3. */
 export const ATTACHED_FDS = { stdin: 3, stdout: 4, stderr: 5, resize: 6 } as const
 
-/** Describes a task to its runner. Sent as one JSON line on stdin, to keep its secrets out of files and arguments. */
+/**
+ * Describes a task to its runner. It is sent as one JSON line on stdin, so that the task's secrets never appear in
+ * files or command-line arguments.
+ */
 export interface TaskSpec {
   readonly directory: string
   readonly launch: Launch

@@ -1,4 +1,4 @@
-// Gives a task's command the standard streams that it would have in a shell. Both wrappers run as the command's user.
+// Wrappers that give a task's command pipes or a terminal, as a shell would. They run as the command's user.
 import { existsSync } from 'node:fs'
 import { FleetError } from '../../../../protocol/index.ts'
 
@@ -12,14 +12,14 @@ export interface TerminalSize {
 }
 
 /**
- * Wraps a command so that its standard streams are pipes. Node gives a child sockets, which cannot be opened through
- * /dev/stdin or /dev/stdout. `isMerged` sends stderr to stdout, and leaves stdin alone.
+ * Wraps a command so that its standard streams are pipes. Node would use sockets, which the command could not open
+ * through /dev/stdin or /dev/stdout. With `isMerged`, stderr goes to stdout, and stdin is left unchanged.
  */
 export function withPipes(command: readonly string[], isMerged: boolean): readonly string[] {
   if (!existsSync(BASH)) return isMerged ? ['/bin/sh', '-c', 'exec "$@" 2>&1', 'fleetd', ...command] : command
   const steps = [
     ...(isMerged ? [] : [`exec 3<&-; exec < <(${COPY} 2>&-)`]),
-    // Ignore signals before starting the `cat` processes, so that they survive a stop and copy the output to its end.
+    // Make the `cat` processes ignore signals, so that they still copy all the output when the task is stopped.
     "trap '' TERM INT HUP",
     `exec > >(${COPY}) ${isMerged ? '2>&1' : `2> >(${COPY} >&2)`}`,
     'trap - TERM INT HUP',

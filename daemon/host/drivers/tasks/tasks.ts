@@ -106,7 +106,10 @@ export class Tasks {
     return this.source.release(image)?.run
   }
 
-  /** Runs a job or the pre-deploy command. It outlives the daemon, and its output and errors go to its log. */
+  /**
+   * Starts a job or the pre-deploy command. The task survives a daemon restart; its output and errors go to the job's
+   * log.
+   */
   startJob(image: Digest, run: LocalRun): JobTask {
     const settings = this.settingsOf(image)
     const job = run.job === PRE_DEPLOY ? settings?.preDeploy : settings?.jobs?.[run.job]
@@ -128,7 +131,8 @@ export class Tasks {
   }
 
   /**
-   * Stops the tasks in all slots but `kept`, before a slot is overwritten. A pre-deploy command is allowed to finish.
+   * Stops the tasks in every slot not listed in `kept`, so that those slots can be overwritten. A pre-deploy command is
+   * allowed to finish instead.
    */
   async vacate(kept: readonly (string | undefined)[], signal: AbortSignal): Promise<void> {
     const others = [...this.active].filter(({ slot }) => !kept.includes(slot))
@@ -146,7 +150,8 @@ export class Tasks {
   }
 
   /**
-   * Stops one-off commands at shutdown. Jobs, and commands that are slow to stop, are left for the restarted daemon.
+   * Stops one-off commands when the daemon stops. Jobs, and commands that do not exit in time, are left running for the
+   * daemon to handle after it restarts.
    */
   async release(): Promise<void> {
     await unlessAborted(this.stop([...this.active].filter(({ run }) => run === undefined)), timeLimit(RELEASE_MS))
@@ -174,7 +179,7 @@ export class Tasks {
     if (run !== undefined) this.recovered.push({ ...task, run, forget: () => this.discard(id) })
   }
 
-  /** Launches a task. It is marked active at once, so that its slot is not overwritten while it starts. */
+  /** Launches a task, marking it active at once so that its slot cannot be overwritten during the launch. */
   private begin(id: string, request: Request): { task: Task; started: Promise<ChildProcess> } {
     const release = this.source.release(request.image)
     const stopping = new AbortController()

@@ -1,6 +1,9 @@
 /** How long a newly acquired address, such as a DHCP lease, must persist before a program is moved to it. */
 export const NEW_ADDRESS_MS = 5_000
-/** How long any other address change must persist to take effect. Shorter changes are treated as a flapping link. */
+/**
+ * How long an address change that NEW_ADDRESS_MS does not cover must persist to take effect. Shorter changes are
+ * treated as a flapping link.
+ */
 export const OUTAGE_MS = 30_000
 
 export interface HostAddresses {
@@ -18,7 +21,7 @@ export interface HostAddresses {
  */
 export type AddressVerdict = 'stay' | 'hold' | 'unreachable' | 'outdated'
 
-/** Decides when a program has to leave the address that it was started with. */
+/** Decides when a program must be moved from the host address that it was started with to another address. */
 export class AddressTracker {
   /**
    * The addresses that were usable when the host last preferred the program's address. Undefined if the host has not

@@ -31,7 +31,10 @@ export class VariableFollower {
     private readonly now: () => number,
   ) {}
 
-  /** Chooses the host variable values for a run and starts tracking them. `recorded` holds an adopted run's values. */
+  /**
+   * Chooses the host variable values for a run and starts watching for changes. For an adopted program, `recorded`
+   * holds the values that it was started with.
+   */
   async begin(run: RunSettings, recorded: Variables = {}): Promise<Variables> {
     const reading = await this.read(0)
     const held = this.tracker?.step(this.now(), reading) === 'hold' ? { FLEET_ADDRESS: this.tracker.address } : {}

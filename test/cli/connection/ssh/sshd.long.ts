@@ -57,7 +57,7 @@ describe.skipIf(lacks(SSHD, SSH))('--api ssh:// through a real sshd', () => {
     mkdirSync(file('bin'))
     writeFileSync(file('bin/ssh'), `#!/bin/sh\nexec ${SSH} -F ${file('ssh_config')} "$@"\n`, { mode: 0o755 })
     env = { HOME: box.dir, PATH: `${file('bin')}:${process.env.PATH}` }
-    // When run as root, sshd needs this empty directory. Its systemd unit normally creates it.
+    // When run as root, sshd needs this empty directory, which its systemd unit normally creates.
     if (process.getuid?.() === 0) mkdirSync('/run/sshd', { recursive: true, mode: 0o755 })
     sshd = spawn(SSHD, ['-D', '-e', '-f', file('sshd_config')], { stdio: ['ignore', 'ignore', 'pipe'] })
     sshd.stderr!.on('data', chunk => (log += String(chunk)))

@@ -72,7 +72,10 @@ export function standInWorld() {
   for (const [name, script] of Object.entries(PROGRAMS))
     writeFileSync(join(dir, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
 
-  /** Points fleetctl at the test directory when no context is current, so it never uses this machine's real socket. */
+  /**
+   * Points fleetctl at the test directory if no context is selected, so that tests never use this machine's real
+   * socket.
+   */
   const ownDaemon = (): NodeJS.ProcessEnv =>
     linesOf(join(dir, '.config/fleetctl/contexts.json')).some(line => line.includes('"current"'))
       ? {}

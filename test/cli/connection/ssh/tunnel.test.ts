@@ -108,7 +108,7 @@ test('uses non-interactive sudo only when the socket is inaccessible', async () 
   expect((await world.ctl(['info', '--api', 'ssh://alpha'])).code).toBe(0)
   expect((await world.ctl(['info', '--api', `ssh://alpha${root}/none.sock`])).stderr).toContain('no daemon answers')
   expect(log()).toEqual([])
-  // Root can enter any directory, so a regular file simulates an inaccessible one.
+  // Simulate an inaccessible directory with a regular file, because root can enter any real directory.
   const { stderr } = await world.ctl(['info', '--api', `ssh://alpha${root}/uid/fleetd.sock`])
   expect(stderr).toContain('sudo: a password is required; log in as root, or let admin use sudo without a password')
   expect(log()).toEqual(['sudo -n'])

@@ -72,7 +72,7 @@ with zipfile.ZipFile('release', 'w') as z:
   })
 
   const COMPRESSED = ['tar -cz f', 'tar -cJ f', 'tar -c f | zstd -q', 'zip -q - f']
-  // Archives a file of random bytes. Compressors store these unchanged, so only the checksum can detect corruption.
+  // Archives a file of random bytes. Random data is stored uncompressed, so only the checksum can detect corruption.
   const packed = (command: string): [string, Buffer] => {
     const file = join(workspace(`head -c 300000 /dev/urandom > f; ${command} > release`), 'release')
     return [file, readFileSync(file)]

@@ -23,7 +23,7 @@ import { sh, signal, workspace } from './support.ts'
 
 const NOISE = noise(3_000_000, 31)
 
-// Advance the clock by a minute, because the cache does not trust recently modified files. A test may set it back.
+// Advance the clock by a minute, because the cache does not trust recently modified files. Tests can override this.
 beforeEach(() => void vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 60_000 }))
 afterEach(() => void vi.useRealTimers())
 

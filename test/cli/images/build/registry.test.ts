@@ -52,7 +52,9 @@ const cutAfter =
     setTimeout(() => response.socket?.end(), 150)
   }
 
-/** Starts a fake registry. Each request for a path uses up the next of `faults[path]`; later requests succeed. */
+/**
+ * Starts a fake registry. Each request for a path gets the next fault in `faults[path]`, or succeeds if none is left.
+ */
 async function registryWith({ onTestFinished }: TestContext, faults: Record<string, Fault[]> = {}) {
   const dir = mkdtempSync(join(tmpdir(), 'fleetctl-registry-'))
   onTestFinished(() => rmSync(dir, { recursive: true }))

@@ -18,7 +18,8 @@ const GUIDE = readFileSync(new URL('../../../../docs/guides/load-balancer.md', i
 const RECIPE = fencesOf(GUIDE).find(({ language }) => language === 'haproxy')!.body
 
 /**
- * Starts a fleet DNS server for `members`, and an HAProxy that queries it with the load balancer guide's configuration.
+ * Starts a fleet DNS server for `members`, and an HAProxy that queries the server. HAProxy uses the configuration from
+ * the load balancer guide.
  */
 async function startHaproxy(
   { onTestFinished }: TestContext,

@@ -18,7 +18,7 @@ export interface Description {
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>
 }
 
-/** Rewrites a fuzzed body so that it cannot harm the test machine. `name` is `METHOD PATH`. */
+/** Makes a fuzzed request body harmless to the test machine. `name` identifies the route, as `METHOD PATH`. */
 export type Tame = (name: string, body: unknown) => unknown
 
 /**
@@ -45,7 +45,7 @@ function callOf(name: string, { parameters = [], requestBody }: Operation, tame:
       ),
       { requiredKeys: parameters.filter(each => each.in === where && each.required).map(each => each.name) },
     )
-  // A route that takes a binary body has no JSON schema. Send it arbitrary JSON anyway, which it must reject.
+  // A route that takes a binary body has no JSON schema. Send arbitrary JSON anyway, which the route must reject.
   const schema = requestBody?.content['application/json']?.schema
   const body = schema === undefined ? fc.jsonValue() : perhapsOdd(valuesOf(schema))
   const more = fc.option(fc.tuple(fc.string(), fc.string()), { freq: 8 })

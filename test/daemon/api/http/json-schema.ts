@@ -25,7 +25,9 @@ export interface Schema {
 /** The maximum length of a generated string, kept small so that a test can send thousands of values. */
 const LONGEST = 400
 
-/** Generates values that match the schema. Zod refinements may still reject them. */
+/**
+ * Generates values that match the JSON schema. Some may still fail Zod refinements, which the schema cannot express.
+ */
 export function valuesOf(schema: Schema): fc.Arbitrary<unknown> {
   if (schema.const !== undefined) return fc.constant(schema.const)
   if (schema.enum !== undefined) return fc.constantFrom(...schema.enum)

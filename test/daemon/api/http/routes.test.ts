@@ -36,7 +36,7 @@ import { type Fake, fakeService, keptPromise, member, RECOVERED } from './fake/i
 import { UNFAKED_ROUTES } from './fake/unfaked.ts'
 
 type RouteName = Exclude<AnyRoute, keyof typeof UNFAKED_ROUTES>
-/** A test request for route `N`. `before` can modify the fake daemon, which belongs to a fleet by default. */
+/** A test request for route `N`. `before` sets up the fake daemon, which by default has already joined a fleet. */
 type Asked<N extends RouteName> = Partial<Call<N>> & { readonly before?: (fake: Fake) => void }
 /** The test cases for each route: one request that succeeds, and one that fails with a specific error code. */
 type Cases = {
@@ -60,7 +60,7 @@ const NONE = { ref: 'nothing:v9' }
 const WEB = { group: 'web' }
 const NOWHERE = { group: '../web' }
 const statement = (bytes: Uint8Array) => ({ statement: toDocument(bytes) })
-/** An endorsement of shop:v1, the image built before each test. The digest is the fake daemon's made-up one. */
+/** An endorsement of shop:v1, the image built before each test, using the digest that the fake daemon makes up. */
 const endorsement = { image: sha256(Buffer.from('/srvshopv1')) }
 const copiesOrder = { ...endorsement, name: 'shop', version: 'v1', copies: 3 }
 /** Signs a taint order. It uses the current time, because future-dated statements are rejected. */
@@ -254,7 +254,7 @@ let dir: string
 let fake: Fake
 let api: Api
 let address: string
-/** Makes every handler throw `fake.failNext`, including those that do not check it themselves. */
+/** Makes every handler throw `fake.failNext` when it is set, even handlers that normally ignore that field. */
 const service = new Proxy({} as ApiHandlers, {
   get: (_, name: keyof ApiHandlers) => {
     const error = fake.failNext

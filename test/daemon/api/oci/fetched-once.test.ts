@@ -10,8 +10,8 @@ import { ask, digestOf, imageOf, pushImage, type RegistryNode, type RegistryWorl
 const { signal } = new AbortController()
 const layer = randomBytes(2_000_000)
 /**
- * The bytes allowed on top of the layer, for manifests and configs. The allowance is smaller than a full chunk, so a
- * chunk that is sent twice fails the test.
+ * How many bytes may be transferred in addition to the OCI layer, for manifests and configs. This is less than a full
+ * chunk, so sending a chunk twice fails the test.
  */
 const DOCUMENT_BYTES = 4_000
 
@@ -25,7 +25,7 @@ beforeEach(async () => {
 })
 afterEach(() => world.close())
 
-/** Pushes an image to `origin` and makes `node` download its chunk index, but not its content. */
+/** Pushes an image to `origin`, and makes `node` download the image's chunk index but not the chunks. */
 async function published(repository: string, layers: readonly Uint8Array[]): Promise<StoredImage> {
   await pushImage(origin, repository, 'v1', imageOf(layers))
   await eventually('the tag to be known', () => node.pushes.resolve(repository, 'v1') !== undefined)

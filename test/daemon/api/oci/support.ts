@@ -36,8 +36,8 @@ export interface RegistryWorld {
   /** Removes the node from the fleet. */
   kill(node: RegistryNode): void
   /**
-   * Simulates a restart by replacing the node's registry and releasing the chunks that it protected from garbage
-   * collection.
+   * Simulates a restart: gives the node a new registry, and releases the chunks that the old registry was protecting
+   * from garbage collection.
    */
   restartRegistry(node: RegistryNode): Promise<RegistryNode>
   /** Replaces the fleet's policy and revocations. */

@@ -32,7 +32,8 @@ function pathsOfText(value: unknown, path: string): string[] {
 const NAMES =
   /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by)$/
 /**
- * Matches fields that explain a blocked rollout. They are safe to show: they hold only host and image names and states.
+ * Matches fields that explain a blocked rollout. They are safe to show, because they hold only states and the names of
+ * hosts and images.
  */
 const BLOCKERS = /\.(blocked|missingImage|remedy|alternatives)\./
 

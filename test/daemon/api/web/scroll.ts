@@ -2,8 +2,8 @@ import { unmet } from '../../../support/needs.ts'
 import { CHROMIUM, servePage, simulatedFleet, startBrowser, watchFor } from './support.ts'
 
 /**
- * Measures the frame rate while a headless browser scrolls a changing list of 5,000 members for five seconds.
- * Exits with 1 below 50 frames per second. Run it with `npm run bench:page`.
+ * Measures the frame rate while a headless browser scrolls a changing list of 5,000 members for five seconds. Exits
+ * with code 1 if the rate is below 50 frames per second. Run with `npm run bench:page`.
  */
 const MEMBERS = 5_000
 const SECONDS = 5

@@ -416,7 +416,7 @@ describe.skipIf(lacks(...MOUNTS))('a full disk', () => {
       rmSync(filler)
       await dir.ledger.save('web', contentOf(3))
       expect(await dir.ledger.load('web')).toEqual(Uint8Array.from(contentOf(3)))
-      // The database must reject writes after a failed write, because LevelDB would accept them and then lose them.
+      // After a failed write, the database must reject further writes, which LevelDB itself would accept and then lose.
       await expect(dir.db.put('manifest/new', bytes('x'))).rejects.toThrow(/is read-only after a failed write/)
       await dir.close()
       const again = await openDataDir(join(small, 'data'))

@@ -1,4 +1,5 @@
-// Opens a data directory, prints the result, and holds the lock until it is killed or stdin closes.
+// A child process that opens a data directory, prints the result, and holds the directory's lock until the process is
+// killed or stdin closes.
 import { openDataDir } from '../../../../daemon/base/state/index.ts'
 
 const [path] = process.argv.slice(2)

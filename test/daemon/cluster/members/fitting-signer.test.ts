@@ -21,7 +21,7 @@ test('a record that fits keeps all its addresses', () => {
   expect(signWith(1_000)).toEqual({ signed: addresses, trimmed: [] })
 })
 
-test('trims an oversized record to its first addresses and reports the trim', () => {
+test('shortens the address list of an oversized record', () => {
   expect(signWith(60)).toEqual({ signed: addresses.slice(0, 2), trimmed: [addresses.slice(0, 2)] })
 })
 

@@ -35,7 +35,9 @@ async function start(network = {}) {
   return { members, sent, disconnected }
 }
 
-/** Delivers `bytes` to a new daemon as a frame. Returns the frames that it sends and the peers that it disconnects. */
+/**
+ * Delivers `bytes` to a new daemon as a frame. Returns which frames the daemon sent and which peers it disconnected.
+ */
 async function upon(bytes: Uint8Array): Promise<{ sent: Frame[]; disconnected: NodeId[] }> {
   const { members, sent, disconnected } = await start()
   members.events.frame(PEER, bytes)

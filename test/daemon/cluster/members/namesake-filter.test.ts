@@ -7,7 +7,10 @@ import { memberView } from '../../../support/members.ts'
 /** Builds a member whose name is its id without the last digit, so `web1` and `web2` are both named `web`. */
 const member = (id: string) => memberView(id.replace(/\d$/, ''), { id: id as NodeId })
 
-/** Feeds the filter one event per second, advances the clock by a minute, and returns the events that it reported. */
+/**
+ * Feeds the filter one event per second, then advances the clock by a minute. Returns the events that the filter
+ * reported.
+ */
 function reported(...events: `${MembersEvent} ${string}`[]): string[] {
   const filter = createNamesakeFilter({ self: member('self1'), find: member })
   const reports: MemberReport[] = events.flatMap((text, second) => {

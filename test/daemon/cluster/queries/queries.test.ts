@@ -254,8 +254,8 @@ describe('queries in a large fleet', () => {
 test('drops messages that are forged, expired, duplicated, malformed or signed by a revoked node', async () => {
   const [a, b] = peers as [Peer, Peer]
   const stranger = generateKeyPair()
-  // The query claims to come from node a but is signed with another key. Node b rejects it, which penalizes the peer
-  // that sent it.
+  // The query claims to come from node `a` but is signed with another key. Node `b` must return `reject`, which
+  // penalizes the sending peer.
   expect(b.hear(signedQuery(stranger, a.network.self))).toBe('reject')
   expect(b.hear(signedQuery(a.key, a.network.self, {}, millis(now() - LIMITS.clockSkew - 60_000)))).toBe('ignore')
   // A query dated in the future is ignored without a penalty, because b's own clock may be behind.

@@ -18,8 +18,8 @@ import { ask, type Lab, lab, quiet, runningIn, textOf } from './support.ts'
 
 const SERVER = '/bin/sh server.sh'
 /**
- * Shell commands that detach a server from its parent. Each leaves fleetd a different clue for tracing the server back
- * to the program. They need bash, which can close file descriptors above 9.
+ * Shell commands that detach a server from the program that started it. Each command leaves fleetd a different way to
+ * trace the server to that program. The commands need bash, which can close file descriptors above 9.
  */
 const ESCAPES = {
   setsid: `setsid ${SERVER} &`,
@@ -98,8 +98,8 @@ describe.each(Object.entries(ESCAPES))('a process detached by %s', (name, line) 
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  // Skip the "no marker" case. Only its session id links that process to the program, and once the main process is
-  // dead, the id may belong to an unrelated session.
+  // Skip the "no marker" case, where only the session id links the detached process to the program. Once the main
+  // process is dead, an unrelated session may have reused that id.
   if (!name.includes('no marker'))
     it('kills the detached process when a restarted daemon finds the main process dead', async () => {
       const first = await start(script)

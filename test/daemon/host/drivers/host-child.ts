@@ -2,7 +2,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { driverOf, image, never, server } from './support.ts'
 
-// A minimal daemon that owns a driver until it is killed. Arguments: directory, configuration and action.
+// A minimal daemon that runs one driver until a test kills the process. Arguments: directory, configuration and action.
 const [directory, config, task] = process.argv.slice(2) as [string, string, 'run' | 'stage']
 const driver = driverOf(directory, JSON.parse(config))
 await driver.start()

@@ -129,7 +129,7 @@ describe('the process driver', () => {
     const driver = await open()
     await install(driver, 'v1')
     await driver.stage({ digest: V2 }, server('v2'), never)
-    // Block the temporary state file, so that the write fails as it would on a full disk.
+    // Create a directory at the temporary state file's path, so that saving the state fails as on a full disk.
     const blocked = join(place.directory, 'slots.json~new')
     await mkdir(blocked)
     await expect(driver.flip(V2, never)).rejects.toThrow()

@@ -16,7 +16,7 @@ export const image = (name: string): Digest => sha256(Buffer.from(name))
 
 export interface Lab {
   readonly directory: string
-  /** Kills the processes that still run in the directory, and removes it. */
+  /** Kills any processes still running in the directory, and then deletes the directory. */
   close(): Promise<void>
 }
 

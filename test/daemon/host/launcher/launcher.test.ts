@@ -31,7 +31,7 @@ function read(name: string): string {
   }
 }
 
-/** Writes a program that records its start and then runs the given script. */
+/** Writes an executable that logs its invocation to the file `ran` and then runs the shell code in `then`. */
 function program(path: string, then: string): string {
   writeFileSync(at(path), `#!/bin/sh\ncd ${dir}\necho "\${0##*/} $* $FLEET_LAUNCHED" >> ran\n${then}\n`, {
     mode: 0o755,

@@ -158,7 +158,7 @@ describe('secret sync between hosts', () => {
     const record = site.members.get(a.id)
     site.members.delete(a.id)
     await site.start(b)
-    // Keep `b` marked as failed, so that `a` does not start a sync with it. The test needs `b` to start the sync.
+    // Mark `b` as failed to stop `a` from starting a sync, because this test needs `b` to start the sync.
     site.members.set(b.id, { ...site.members.get(b.id), status: 'failed' })
     // Detect the start of a sync round by spying on `b.group`, which every round reads first.
     const get = vi.fn(() => 'web')

@@ -10,8 +10,8 @@ const version = (offset: number, keep: Digest[] = []) =>
   ])
 
 /**
- * Updates a secret 200 times while the ledger references its first version. Returns the ids of all versions and of the
- * retained versions.
+ * Updates a secret 200 times while the ledger references the secret's first version. Returns the ids of all versions
+ * (`all`) and of the retained ones (`keep`).
  */
 function afterManySets(isComplete: boolean): { readonly all: Digest[]; readonly keep: Digest[] } {
   let current = version(0)

@@ -89,7 +89,7 @@ test('the next version arrives as a small patch, and its chunks are offered to p
 test('sends a patch to another zone only once, even if several hosts there request it concurrently', async () => {
   const seed = await host([V1, V2])
   const far = [await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
-  // Delay requests to far[0] until it has received the seed's reply. On a real network, dialling causes this delay.
+  // Delay requests to far[0] until the seed has replied to far[0]. On a real network, dialling causes this delay.
   const relay = handlers.get(peerService(far[0]!.self, SERVICE.open))!
   handlers.set(peerService(far[0]!.self, SERVICE.open), async (...args) => {
     await expect.poll(() => requests, { interval: 1 }).toContain(SERVICE.read)

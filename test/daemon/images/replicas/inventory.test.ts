@@ -56,7 +56,7 @@ test('the host that built images keeps only those that the replica host still la
   expect(laptop.status(version(151).image)?.holders).toEqual([{ node: server.id, whole: true }])
 })
 
-test('does not count a replica on a host that is unaware of the image', async () => {
+test('does not assume that a host has a copy of an image it has never heard of', async () => {
   start('server', ALL.slice(1))
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })

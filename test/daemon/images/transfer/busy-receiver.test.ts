@@ -6,8 +6,8 @@ beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 /**
- * Returns the number of credit grants needed to receive 1 MiB. The first grant's data arrives at once, and later data
- * takes 0.5 to 1.5 s. `lateMs` gives the lag of the receiver's timers in each 250 ms step.
+ * Returns the number of credit grants needed to receive 1 MiB. Data arrives immediately after the first grant, and 0.5
+ * to 1.5 s after each later grant. `lateMs` returns how late the receiver's timers fire in each 250 ms step.
  */
 async function grantsNeeded(lateMs: (quarter: number) => number) {
   const random = seededRandom(1)

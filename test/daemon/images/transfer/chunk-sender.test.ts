@@ -18,8 +18,8 @@ const contents = Array.from({ length: 20 }, (_, at) => randomBytes(100_000 + at)
 const index = contents.map(bytes => ({ digest: sha256(bytes), length: bytes.byteLength }))
 
 /**
- * Creates a chunk sender whose work completes within one event loop turn. `sent` records the verified chunk indexes of
- * each chunk message, and the type of any other message.
+ * Creates a chunk sender whose work completes within one event loop turn. `sent` gets one entry per message: the
+ * indexes of the chunks in a valid chunk message, or else the message type.
  */
 function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
   const held = new Map(contents.map(bytes => [sha256(bytes), verifyChunk(sha256(bytes), bytes)!]))

@@ -115,8 +115,8 @@ describe('adaptive compression', () => {
         const plain = bytes / link
         const packed = Math.max(bytes / packer, (bytes * share) / link)
         const findingOut = (4 * 2 ** 20) / Math.min(link, packer)
-        // The policy turns compression back on only if the compressor is at least a third faster than the link. With a
-        // slower compressor, compare against uncompressed sending alone.
+        // The policy re-enables compression only if the compressor is at least a third faster than the link. For any
+        // slower compressor, the baseline is therefore the uncompressed transfer time.
         const best = packer * 0.75 > link ? Math.min(plain, packed) : plain
         expect(transfer(link, packer, share).time).toBeLessThanOrEqual(1.1 * best + findingOut)
       }),

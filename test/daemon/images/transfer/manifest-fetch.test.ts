@@ -23,8 +23,8 @@ import { nodeNumber } from '../../../membership/support.ts'
 import { manifestOf } from '../../../support/manifest.ts'
 import { quiet } from '../../network/support.ts'
 
-// Tests fetching a manifest and its chunk index from one provider. The index is sent as digest prefixes if the receiver
-// already knows most chunks.
+// Tests fetching a manifest and its chunk index from one provider. If the receiver already knows most of the chunks,
+// the provider sends only a prefix of each digest in the index.
 
 const some = (count: number): ChunkRef[] =>
   Array.from({ length: count }, () => ({ digest: sha256(randomBytes(8)), length: 60_000 }))

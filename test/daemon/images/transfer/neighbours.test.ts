@@ -39,7 +39,7 @@ test('staggers downloads from non-neighbours when no neighbour has the image', a
       over += 1
     }),
   )
-  // With N providers, about 2 * N hosts should stop waiting each second. A few more stop because their wait times out.
+  // Each second, about 2 * N hosts should stop waiting, where N is the number of providers. A few others time out.
   await vi.advanceTimersByTimeAsync(3_000)
   const [early] = [over]
   expect(early).toBeGreaterThan(3)

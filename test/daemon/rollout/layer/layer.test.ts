@@ -34,7 +34,7 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
       stage: async () => undefined,
       holds: () => (runs === undefined ? [] : [runs]),
       output: async () => '',
-      // Blocks until the layer stops, so a layer that starts draining keeps its permit.
+      // This drain blocks until the layer is stopped, so the layer keeps its permit once it starts draining.
       drain: (_: Digest, signal: AbortSignal) =>
         new Promise(done => signal.addEventListener('abort', () => done({ answer: 'busy', reason: '' }))),
     } as unknown as Driver

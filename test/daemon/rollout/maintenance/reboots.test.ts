@@ -7,7 +7,7 @@ import { genesis, type LedgerValue, type Permit } from '../../../../rollout/inde
 const node = '12D3KooWhost' as NodeId
 const signal = new AbortController().signal
 
-/** Fakes a host with one layer, and its group's ledger. The host's files survive daemon restarts. */
+/** Fakes a one-layer host and the ledger of the host's group. The host's files survive daemon restarts. */
 function world() {
   const files = new Map<string, Uint8Array>()
   let permits: Permit[] = []
@@ -79,7 +79,7 @@ test('blocks layer updates until a rebooted host is healthy, even after ledger r
   expect(after.turns.take('app')).toBe('the host is rebooting')
   await after.reboots.unlock('another', signal)
   expect(after.turns.take('app')).toBe('the host is rebooting')
-  // Locking again succeeds: the reboot was granted before the ledger was recovered, and has not happened yet.
+  // The same client may lock again, because the reboot that it was granted before the recovery is still pending.
   await after.reboots.lock('zincati', signal)
   await expect(after.reboots.lock('another', signal)).rejects.toThrow(/try again/)
   for (const health of ['unknown', 'failing'] as const) {

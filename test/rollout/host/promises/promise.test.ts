@@ -206,7 +206,8 @@ test('a TTL check fails when the TTL expires or a failure is reported', () => {
   it.step({ type: 'reported', problem: 'the disk is full' })
   expect(it.vitals()).toMatchObject({ state: 'broken', reason: 'the disk is full' })
 
-  // The last report survives a restart. A TTL that expired during the downtime gets a minute of grace.
+  // The last report survives a restart. If the report's TTL expired while the daemon was down, the promise gets a
+  // one-minute grace period.
   const memory = it.saved()
   expect(host({ rules, memory, begin: it.now() + MINUTE }).vitals()).toMatchObject({ state: 'broken' })
   it.step({ type: 'reported', problem: null })
@@ -229,7 +230,7 @@ test('computes 24-hour uptime from observed time only, and never rounds up to 10
   it.pass(HOUR)
   expect(it.vitals().kept).toBeGreaterThanOrEqual(900)
   expect(it.vitals().kept).toBeLessThanOrEqual(910)
-  // The host sleeps while the promise is broken. This unobserved time must not lower the uptime.
+  // The host is suspended while the promise is broken. Time spent suspended must not lower the promise's uptime.
   it.sleep(8 * HOUR)
   it.seen('passing')
   it.pass(10 * MINUTE)

@@ -6,12 +6,12 @@ import { type LossyDisk, lossyDisk } from './lossy-disk.ts'
 import { CHUNKS, digestOf, given, openOn, PACK } from './support.ts'
 
 type Step =
-  /** Stores all batches concurrently. They may share chunks. */
+  /** Stores all batches in `runs` concurrently. The same chunk may appear in several batches. */
   | { readonly type: 'put'; readonly runs: readonly (readonly number[])[]; readonly cold: boolean }
   | { readonly type: 'remove'; readonly chunks: readonly number[] }
   | { readonly type: 'reclaim' }
   | { readonly type: 'look' }
-  /** Fails one disk call after `after` successful ones. */
+  /** Lets the next `after` disk calls succeed, and then fails one call with `code`. */
   | { readonly type: 'fail'; readonly after: number; readonly code: 'ENOSPC' | 'EIO' }
   | { readonly type: 'crash'; readonly after: number; readonly of: 'process' | 'host' }
 

@@ -10,7 +10,7 @@ export type Call = 'create' | 'write' | 'truncate' | 'sync' | 'remove'
  * partial or lost, an unsynced new file may be missing, and a removed file may reappear.
  */
 export interface LossyDisk extends Disk {
-  /** Returns the directory after a process or host crash. The old instance can no longer modify it. */
+  /** Returns a new disk with the state left by a process or host crash. Writes to the old disk do not affect it. */
   crash(of: 'process' | 'host', random: Random): LossyDisk
   /**
    * A fault injection hook, called before each change. Returning an error fails the operation (a write is still partly
@@ -140,7 +140,8 @@ function survived({ synced, bytes, pending }: Content, random: Random): Buffer {
   const size = [synced.byteLength, bytes.byteLength, random.int(bytes.byteLength + 1)][random.int(3)]!
   const left = Buffer.alloc(Math.max(size, synced.byteLength))
   synced.copy(left)
-  // Keep each unsynced sector with 50% probability. After an unsynced truncation, `left` is longer than `bytes`.
+  // Keep each unsynced sector with 50% probability. If the file was truncated without a sync, `left` is longer than
+  // `bytes`, and the extra sectors keep their synced content.
   for (let at = 0; at < left.byteLength; at += SECTOR)
     if (random.int(2) === 0) bytes.subarray(at, at + SECTOR).copy(left, at)
   return left

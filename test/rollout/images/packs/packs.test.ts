@@ -190,8 +190,8 @@ test('permanently drops corrupt chunks found by a read or by compaction', async 
 test("does not mistake chunk content for the pack's index table", async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs, CHUNKS.slice(0, 4))
-  // Craft a chunk that looks like an index table with every chunk at offset 0. Any client with push access could upload
-  // it.
+  // Craft a chunk whose content looks like an index table with every entry at offset 0. Any client with push access
+  // could upload such a chunk.
   const table = encodeTable(CHUNKS.slice(0, 4).map(({ digest }) => ({ digest, offset: 0, length: 10 })))
   const crafted = verifyChunk(sha256(table), table)!
   await packs.put([crafted])

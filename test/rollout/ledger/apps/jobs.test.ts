@@ -38,7 +38,7 @@ function runAt(ledger: Group, due: number, job?: string): string {
 }
 
 /**
- * Counts the runs that a voter marks as lost after it has seen host `b` in the state `member` for `ms` milliseconds.
+ * Returns how many job runs a voter marks as lost once host `b` has been in the state `member` for `ms` milliseconds.
  */
 function lostAfter({ value }: Group, member: { status: string; group?: string }, ms: number): number {
   const find = (node: NodeId) => (node === b ? member : { status: 'alive' })

@@ -55,7 +55,7 @@ describe('signed plan validation', () => {
     const changed = { ...policy(), operators: [...policy().operators, 'b' as never], threshold: 2 }
     const judged = (value: LedgerValue) => validatePlan(plan(), { now: NOW, policy: changed, members, value })?.refused
     expect(judged(fresh)).toBe('unsigned')
-    // Rejecting an active plan would leave its rollout half finished.
+    // A plan that has started stays valid, because rejecting it would leave the rollout half finished.
     expect(judged(started)).toBeUndefined()
   })
 

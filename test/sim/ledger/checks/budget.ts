@@ -4,11 +4,11 @@ import type { BudgetCheck, Host, Layer, World } from '../types.ts'
 import { appOf, hasApps, includes } from './read.ts'
 
 /**
- * The hosts that a permit requester knew to be unavailable. A list is omitted if the requester itself was not serving,
- * because the check applies only to serving hosts.
+ * The hosts that a permit's requester knew to be unavailable. The budget check applies only if the requester itself was
+ * serving, so there is no list for a group or app that the requester was not serving.
  */
 interface Known {
-  /** The unavailable hosts of the whole group, for the legacy format, in which all layers share one budget. */
+  /** The unavailable hosts of the whole group. Used with the legacy format, where all layers share one budget. */
   readonly inGroup: readonly Host[] | undefined
   readonly byApp: ReadonlyMap<string, readonly Host[]>
 }

@@ -22,7 +22,7 @@ export function lateViolation(world: World, violation: string): string {
     : violation
 }
 
-/** Records a violation if a plan was refused as a conflict although its own app's state allows it. */
+/** Records a violation if a plan was refused with `conflict` although nothing in that plan's app conflicts with it. */
 export function checkStart({ watch }: World, { layer, previous }: Plan, outcome: ProposerOutcome): void {
   if (outcome.type !== 'refused' || outcome.refusal.refused !== 'conflict' || !hasApps(outcome.value)) return
   if (!isActive(rolloutOf(outcome.value, layer)) && storedTarget(outcome.value, layer) === previous)

@@ -13,8 +13,8 @@ export function createJobCheck(world: () => World): JobCheck {
       if (earlier.some(each => each.task.run.due === due)) found(`${job} of ${app} started twice for ${due}`)
       const isAsked = [...plans.values()].some(({ body }) => body.generation === due && body.preDeploy === true)
       if (job === PRE_DEPLOY && !isAsked) found(`a pre-deploy command started for generation ${due}, which has none`)
-      // Overlapping runs are allowed after a write-off or recovery, which can declare a live host gone. Pre-deploy
-      // commands may overlap too, because a deploy does not wait for a lost host.
+      // Runs may overlap after a write-off or recovery, because either can declare a host gone while it still runs a
+      // job. Pre-deploy commands may overlap too, because a deploy does not wait for a lost host.
       const era = eraOf(host.first.epoch)
       const isRunning = (other: (typeof started)[number]): boolean =>
         other.task.endsAt > now && !other.host.gone && !watch.newest().fenced.includes(other.host.node)

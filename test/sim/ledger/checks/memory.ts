@@ -10,8 +10,8 @@ import { appOf, fits, hasApps, includes, isActive } from './read.ts'
 const appsIn = (value: LedgerValue): readonly App[] => (hasApps(value) ? value.apps : [])
 
 /**
- * Whether an app's rollout has ended without an abort. During a rollout or after an abort, the app may use more memory
- * than its target image needs.
+ * Whether an app's rollout has ended without an abort. Only then does the target image determine the app's memory use;
+ * during a rollout or after an abort, the app may use more.
  */
 const isSettled = (app: App): boolean => !isActive(app) && app.target?.hold == null && app.phase !== 'aborted'
 

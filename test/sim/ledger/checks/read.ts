@@ -3,8 +3,8 @@ import type { App, LedgerValue } from '../../../../rollout/index.ts'
 import type { Progress } from '../../../../rollout/ledger/state.ts'
 import type { Host, Rollout, World } from '../types.ts'
 
-// Reads ledger fields directly in either format. The checks avoid the production reader, because its conversion of
-// legacy values is itself under test.
+// Reads ledger fields directly, in the legacy or the per-app format. The checks cannot use the production reader,
+// because they also test how that reader converts legacy values.
 
 export type { Rollout }
 

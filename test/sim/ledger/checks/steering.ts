@@ -3,11 +3,12 @@ import { apply, type LedgerAction, type LedgerValue } from '../../../../rollout/
 import type { SteeringCheck, World } from '../types.ts'
 import { hasApps, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
-// Checks each ledger change against the simulator's ground truth. It uses product code only to split batches.
+// Checks each ledger change against the simulator's ground truth. To stay independent of the code under test, these
+// checks call it only to split batches of actions.
 
 /**
- * The phases that may follow each operator order. There can be several, because the write that applies the order may
- * also advance or finish the rollout.
+ * The rollout phases that may follow each operator order. An order can have several possible phases, because the write
+ * that applies the order may also advance or finish the rollout.
  */
 const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
   pause: ['paused'],
@@ -19,7 +20,9 @@ const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
   readmit: undefined,
 }
 
-/** Tags the compromised member's actions. Object identity would not work, because voters copy each action. */
+/**
+ * Tags the compromised member's actions. They cannot be tracked by object identity, because voters copy each action.
+ */
 const ASKED = Symbol('asked')
 interface Asked {
   readonly action: LedgerAction
@@ -34,8 +37,8 @@ const permitsBut = ({ permits }: LedgerValue, node: NodeId | undefined) => permi
 export function createSteeringCheck(world: () => World): SteeringCheck {
   const forged = new WeakSet<LedgerValue>()
   /**
-   * Maps each value that a voter stored to the previous value and the action that produced it. An entry is removed once
-   * its value is known to be committed.
+   * Maps each value that a voter stored to its origin: the previous value and the action applied. An entry is removed
+   * once the stored value is known to be committed.
    */
   const steps = new Map<LedgerValue, { readonly from: LedgerValue; readonly action: LedgerAction }>()
   const stored = new WeakSet<LedgerValue>()
@@ -90,7 +93,8 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
           .plan(before.plan)!
           .body.roster.filter((_, index) => hasChanged(index)),
       )
-      // The compromised member's own result may end a stage, and its own failure may pause or reverse the rollout.
+      // Like any host, the compromised member may end a stage by finishing its own update, or pause or reverse the
+      // rollout by failing that update.
       const stops = after.phase !== before.phase && ['paused', 'reversing', 'aborted'].includes(after.phase)
       if (stops && (after.phase === 'aborted' || !differ(before.failed, after.failed))) return 'stopped the rollout'
     }

@@ -43,7 +43,10 @@ function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   return { image, plans }
 }
 
-/** Whether the layer's image was rolled back since the last completed plan. Only plans with a selector count. */
+/**
+ * Whether a rollout of the layer's current image was rolled back after the last completed plan. Ignores plans without a
+ * selector.
+ */
 function runsUndoneImage(rollouts: readonly Rollout[], { current }: Layer): boolean {
   const since = rollouts.slice(rollouts.findLastIndex(({ phase }) => phase === 'done') + 1)
   return since.some(({ plan, phase }) => phase === 'rolled-back' && plan.image === current && plan.select !== undefined)
@@ -58,8 +61,8 @@ function isHeldByAbort(rollouts: readonly Rollout[], host: Host, layer: Layer): 
 }
 
 /**
- * Whether the host is in the newest plan's roster and must follow that plan's update or rollback. This excludes a host
- * that failed, was skipped or had a substitute.
+ * Whether the host is in the newest plan's roster and must follow that plan's update or rollback. False if the host
+ * failed, was skipped, or had another host take its roster position.
  */
 function isOwedStep(world: World, value: LedgerValue, host: Host, layer: Layer): boolean {
   const rollout = rolloutOf(value, layer.name)

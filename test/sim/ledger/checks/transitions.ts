@@ -61,8 +61,8 @@ function failedItsPreDeploy(value: LedgerValue, { layer, generation, preDeploy }
 }
 
 /**
- * Whether a voter may have aborted the rollout itself. In the legacy format, a voter does so when a host is lost during
- * its update and the rollout cannot be rolled back.
+ * Whether a voter, rather than an operator, may have aborted the rollout. In the legacy format, a voter aborts when a
+ * host is lost in mid-update and the rollout cannot be rolled back.
  */
 export function abortsInsteadOfDenying(before: LedgerValue, value: LedgerValue, signed: Signed): boolean {
   const plan = signed.plan(value.plan)

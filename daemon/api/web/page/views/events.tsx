@@ -7,7 +7,7 @@ import { memberLink } from '../route.ts'
 /** How many of the newest events are kept. */
 const KEPT = 200
 
-/** User events as this node delivered them, the newest first. */
+/** Lists the user events that this node has delivered, newest first. */
 export function Events() {
   const [events, setEvents] = useState<readonly EventView[]>([])
   const now = useNow()

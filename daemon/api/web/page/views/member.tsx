@@ -10,7 +10,7 @@ import { appLink, imageLink, membersLink, rolloutLink } from '../route.ts'
 import { Kept } from './kept.tsx'
 import { Promises } from './promises.tsx'
 
-/** One member's details and its part in the current rollout. */
+/** Shows one member's details and its status in the current rollout. */
 export function Member({ fleet, info, id }: { fleet: Fleet; info: Info | undefined; id: string }) {
   const member = fleet.members.get(id) ?? [...fleet.members.values()].find(({ name }) => name === id)
   if (member === undefined)

@@ -36,7 +36,7 @@ export interface Fake {
   members: MemberView[]
   services: ServiceInstance[]
   promises: HostPromiseView[]
-  /** Received host promise reports, as `name` or `name: problem`. */
+  /** The reports received about host promises, each formatted as `name` or `name: problem`. */
   reports: string[]
   images: Map<Digest, ImageDetail>
   plans: Plan[]

@@ -40,8 +40,8 @@ export const imageCalls = ({ fake, trip, demand, find }: Ground) =>
       const { path, name, version, kind, labels, provenance } = request
       trip()
       void progress({ done: 10, total: null })
-      // Compute the real digest for CLI tests, because fleetctl checks it before signing. Other tests pass paths that
-      // do not exist, so they get a made-up digest.
+      // Compute the real digest for CLI tests, because fleetctl checks the digest before signing. Use a made-up digest
+      // for other tests, whose paths do not exist.
       const digest = path.startsWith(`${tmpdir()}/fleetctl-test-`)
         ? await trueDigest(request)
         : sha256(Buffer.from(path + name + version))

@@ -4,7 +4,7 @@ import { SECRET_ROUTES } from '../../../../../protocol/api/secrets.ts'
 import { DNS_ROUTES } from '../../../../../protocol/api/services.ts'
 import { APP_ROUTES, LOG_ROUTES, UPLOAD_ROUTES } from '../../../../../protocol/index.ts'
 
-/** Routes that are tested against real daemons. The fake answers them with `not-found`. */
+/** Routes that the fake does not implement, because they are tested against real daemons. They return `not-found`. */
 export const UNFAKED_ROUTES = {
   ...APP_ROUTES,
   ...DNS_ROUTES,

@@ -9,8 +9,8 @@ import { seededRandom } from '../../../../../protocol/index.ts'
 import { eventually } from '../../../../support/wait.ts'
 
 /**
- * Returns a fake podman script. The first `podman stop` stops nothing, as if the container had not started yet, and
- * just runs the shell command `firstStop`. After the second one, `podman run` takes 1.5 s to clean up.
+ * Returns a fake podman script. The first `podman stop` only runs the shell command `firstStop` and stops nothing, as
+ * if the container had not started yet. After the second `podman stop`, `podman run` takes 1.5 s to clean up.
  */
 const engineWith = (firstStop: string): string => `#!/bin/sh
 cd "$(dirname "$0")"

@@ -26,8 +26,8 @@ describe("an image's HEALTHCHECK", () => {
   })
 
   /**
-   * Simulates ten minutes of probes, and returns the second at which the check first reaches each verdict. `works`
-   * decides whether the probe at a given second succeeds.
+   * Simulates ten minutes of probes, and returns the time in seconds at which the check first reaches each verdict.
+   * `works` decides whether the probe at a given time succeeds.
    */
   function verdicts(healthcheck: settings.Healthcheck, works: (second: number) => boolean): Record<string, number> {
     const [check] = checksOf({ Test: ['CMD', 'check'], ...healthcheck })

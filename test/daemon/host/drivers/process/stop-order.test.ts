@@ -9,7 +9,7 @@ import { seededRandom } from '../../../../../protocol/index.ts'
 import { eventually } from '../../../../support/wait.ts'
 import { driverOf, image, type Lab, lab, never, quiet, runningIn, textOf } from '../support.ts'
 
-/** A server that stops its one worker 200 ms after a signal. Both record the signals that they receive. */
+/** A server that stops its only worker 200 ms after a signal. Both processes log the signals that they receive. */
 const SERVER = `
 sub note { open my $file, '>>', $ENV{NOTES}; print $file "@_\\n" }
 my $name = 'main';
