@@ -56,7 +56,7 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
       return found(
         'down',
         problem,
-        'bring the host back or, to let rollouts continue while it is down',
+        'bring the host back; alternatively, to let rollouts continue while it is down',
         `fleetctl force-leave ${reference}`,
       )
     const writeOff = `fleetctl node write-off ${reference} --reason gone`
@@ -74,7 +74,7 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
     return found(
       'written-off',
       problem,
-      'switch the host off or, to use it again',
+      'switch the host off; alternatively, to put it back into service',
       `fleetctl node readmit ${reference}`,
     )
   }

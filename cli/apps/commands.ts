@@ -36,7 +36,7 @@ const PACE: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
 ])
 const FORCE: Flag = {
   flags: '--force',
-  help: "roll out a release that failed before, and ignore the old release's failing hooks",
+  help: 'allow a release whose rollout failed before, and ignore hook failures of the release being replaced',
   heading: ROLLOUT_OPTIONS,
 }
 
@@ -53,8 +53,14 @@ export const APPS: readonly Spec[] = [
         parse: version,
       },
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
-      { flags: '--export <file>', help: 'also write a bundle with the release and its plan, for offline devices' },
-      { flags: '--init', help: 'write deploy files for the directory, from its Compose file or Dockerfile if any' },
+      {
+        flags: '--export <file>',
+        help: 'also write the release and its rollout plan to a bundle file that offline devices can import',
+      },
+      {
+        flags: '--init',
+        help: 'create deploy files in the directory, based on its Compose file or Dockerfile if it has one',
+      },
       { flags: '--schema', help: 'only write the JSON Schema that editors use to validate deploy.yaml' },
       FORCE,
       ...ROLLOUT,

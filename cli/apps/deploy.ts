@@ -112,7 +112,7 @@ async function start(context: Context, deployment: Deployment): Promise<number> 
   if (pace.coordination === undefined && placement == null && areDevicesWithSomeOffline(hosts))
     warn(
       context,
-      'a device that goes offline while it updates holds up the others; to let each device update independently, set rollout.coordination to local',
+      'a device that goes offline during its update blocks the rollout to the other devices; to let each device update independently, set rollout.coordination to local',
     )
   return rollOut(context, signer, {
     action: 'deploy',

@@ -53,6 +53,6 @@ function assertNotOfAnotherEnvironment(file: DeployFile, group: string): void {
   const remedy = owner.environment === undefined ? 'without --env' : `with --env ${owner.environment}`
   throw new FleetError(
     'bad-input',
-    `${file.path} configures group ${group} in a different environment than the selected one; deploy to that group ${remedy}`,
+    `${file.path} configures group ${group} in an environment that you did not select; deploy to that group ${remedy}`,
   )
 }

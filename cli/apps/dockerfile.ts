@@ -116,5 +116,5 @@ export async function contextWarning(context: string): Promise<string | undefine
   const lists = ['.dockerignore', '.containerignore'].map(name => readFile(join(context, name), 'utf8').catch(() => ''))
   const patterns = (await Promise.all(lists)).join('\n').replaceAll(/^\.\//gm, '')
   if (ignore().add(patterns).ignores('.env')) return undefined
-  return `the build can copy ${file} into the image, which the whole fleet can read; list it in .dockerignore`
+  return `the build can copy ${file} into the image, which the whole fleet can read; list the file in .dockerignore`
 }

@@ -48,7 +48,10 @@ export async function assertExportable(
     refuse('it is a directory; name a file')
   await access(dirname(output), constants.W_OK).catch((error: Error) => refuse(error.message))
   if (!relative(resolve(dirname(file.path), file.source), resolve(output)).startsWith('..'))
-    warn(context, `${output} is inside the source, so the next release will contain it unless "exclude" matches it`)
+    warn(
+      context,
+      `${output} is inside the source directory, so the next release will contain the bundle unless you list it under "exclude"`,
+    )
 }
 
 /**
@@ -100,7 +103,7 @@ export async function exportRelease(context: Context, deployment: Deployment, ou
   if (secrets.length > 0)
     warn(
       context,
-      `the bundle holds no secrets; a device that has not been online since ${secrets.join(', ')} was set keeps its old release until it reaches a host of group ${group}`,
+      `the bundle holds no secrets; a device that has been offline since before ${secrets.join(', ')} was set keeps its old release until it can fetch the secrets from a host of group ${group}`,
     )
   return 0
 }

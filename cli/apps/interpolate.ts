@@ -167,7 +167,8 @@ function withoutTemplate(parts: readonly Part[], path: Path, scope: Scope): stri
   const text = plainText(parts)
   if (isPlain(parts)) return path.at(-1) === 'port' && /^\d+$/.test(text) ? Number(text) : text
   const name = parts.filter(isReference).find(part => !isOfHost(part.name))?.name
-  if (name === undefined) throw new BadReference('${FLEET_…} can have a default or be escaped only in run.env')
+  if (name === undefined)
+    throw new BadReference('outside run.env, a ${FLEET_…} variable cannot have a default or be escaped')
   if (scope.isSecret(name))
     throw new BadReference(
       `secret ${name} can only be used in run.env, because other settings show in process lists and messages`,

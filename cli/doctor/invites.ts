@@ -50,7 +50,7 @@ function unenforced({ invites = [], members, info, checkup }: Facts): Finding[] 
   return [
     {
       severity: 'warning',
-      what: `fleetd 0.1 on ${old} admits any number of hosts with a revoked or one-use invite: ${names(limited.map(({ id }) => short(id)))}`,
+      what: `fleetd 0.1 on ${old} does not enforce invite revocation or one-use limits, so any number of hosts can still join with these invites: ${names(limited.map(({ id }) => short(id)))}`,
       mend: 'Upgrade fleetd on those hosts. Until then, or until the invite expires, watch which hosts join.',
       on: info.name,
       run: 'fleetctl invites list',

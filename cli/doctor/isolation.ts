@@ -41,13 +41,13 @@ function missingProtections({ info, checkup: { protections } }: Facts): Finding[
   const findings: Omit<Finding, 'severity' | 'on'>[] = []
   if (protections?.descriptors === false)
     findings.push({
-      what: 'fleetd cannot close file descriptors for the programs that it starts on this host, so they can inherit files that the daemon has open',
+      what: 'fleetd cannot close file descriptors before it starts programs on this host, so those programs can inherit files that the daemon has open',
       mend: 'Install bash, util-linux and GNU coreutils 8.30 or later. The command below is for Alpine Linux.',
       run: 'apk add bash setpriv coreutils',
     })
   if (protections?.hardLinks === false)
     findings.push({
-      what: 'fs.protected_hardlinks is off, so an app can hard-link a root-owned file into a directory whose ownership fleetd transfers to the app',
+      what: 'fs.protected_hardlinks is off, so an app could take ownership of a root-owned file by hard-linking it into a directory that fleetd chowns to the app',
       mend: 'Enable fs.protected_hardlinks, and persist the setting in /etc/sysctl.conf.',
       run: 'sysctl fs.protected_hardlinks=1',
     })
@@ -99,6 +99,6 @@ export const ISOLATION: Check = {
     if (facts.checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
     return facts.sharedUsers === undefined
       ? `${daemonUser(facts)}; this fleetd is too old to check whether apps share a user`
-      : `${daemonUser(facts)}; no app with secrets shares its user`
+      : `${daemonUser(facts)}; no app with secrets shares its user with another app`
   },
 }

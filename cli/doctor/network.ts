@@ -60,7 +60,7 @@ const FLEET: Check = {
           severity: 'problem',
           what: `this daemon has no connection to any of ${plural(others.length, 'other member')}`,
           mend: others.some(({ id }) => isLostVoter(facts, id))
-            ? `If they are down, ${SEE_QUORUM} Otherwise check this host's network, and join one of them.`
+            ? `If the other members are down, ${SEE_QUORUM} Otherwise check this host's network, and join one of them.`
             : "Check this host's network, then join a member that it can reach.",
           on: info.name,
           run: `fleetctl join ${hostPort(others.find(({ addrs }) => addrs[0] !== undefined)?.addrs[0] ?? '192.0.2.10:7946')}`,
@@ -84,7 +84,7 @@ const PORTS: Check = {
       const [first] = hosts
       found.push({
         severity: 'problem',
-        what: `nothing ${port === 'refused' ? 'listens' : 'answers'} at the advertised address of ${names(hosts.map(nameOf))} (${addressOf(first!)}), though ${hosts.length === 1 ? 'it is' : 'they are'} alive`,
+        what: `nothing ${port === 'refused' ? 'listens' : 'answers'} at the advertised address of ${names(hosts.map(nameOf))} (${addressOf(first!)}), though ${hosts.length === 1 ? 'that member is' : 'those members are'} alive`,
         mend:
           port === 'refused'
             ? 'Check where fleetd listens on that host, and make --listen and --advertise agree.'

@@ -28,7 +28,7 @@ export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
     return [
       {
         severity: 'problem',
-        what: `fleetd on ${names(hosts)} is too old for the ledger of group ${group}: its programs keep running, but it cannot take part in rollouts`,
+        what: `fleetd on ${names(hosts)} is too old for the ledger of group ${group}: programs keep running there, but the old fleetd cannot take part in rollouts`,
         mend: 'Install the current package on those hosts, and restart fleetd. "fleetctl upgrade" cannot upgrade them.',
         on: hosts[0]!,
         run: 'systemctl restart fleetd',

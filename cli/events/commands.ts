@@ -29,7 +29,7 @@ export const EVENTS: readonly Spec[] = [
       { flags: '--node <node>', help: 'only this node, by name or id (repeatable)', parse: collect },
       {
         flags: '--tag <key=regexp>',
-        help: 'only nodes whose whole tag value matches, in RE2 syntax (repeatable)',
+        help: 'only nodes where this tag fully matches the RE2 regular expression (repeatable)',
         parse: pair,
       },
       { flags: '--group <group>', help: 'only this group (repeatable)', parse: collect },

@@ -15,7 +15,7 @@ export const HOST: Group = {
         { flags: '--tag <key=value>', help: 'set this tag on the added hosts (repeatable)', parse: pair },
         {
           flags: '--package <file>',
-          help: 'the Debian package, once per architecture (default: fleetd_*_ARCH.deb in ., ./packages or the checkout)',
+          help: 'the Debian package to install; repeat for each architecture (default: fleetd_*_ARCH.deb in ., ./packages or the checkout)',
           parse: collect,
         },
         {

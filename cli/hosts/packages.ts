@@ -60,7 +60,7 @@ export const shadowedPackages = (all: readonly DebianPackage[]): string[] =>
     const first = all.find(each => each.architecture === architecture)!
     return first.path === path
       ? []
-      : [`--package ${path} is ignored, because ${first.path} comes before it and is used for the same hosts`]
+      : [`--package ${path} is ignored, because ${first.path} was given first and applies to the same hosts`]
   })
 
 export function noPackage(architecture: string, given: readonly string[] | undefined): FleetError {

@@ -126,7 +126,7 @@ async function readProvenance(context: Context, file: string): Promise<Provenanc
   const bytes = await readUpTo(file, MAX_PROVENANCE_BYTES).catch((error: Error) => {
     throw new FleetError('bad-input', `--provenance ${file}: ${error.message}`)
   })
-  if (bytes === undefined) throw new FleetError('bad-input', `--provenance ${file}: it is larger than 1 MiB`)
+  if (bytes === undefined) throw new FleetError('bad-input', `--provenance ${file}: the file is larger than 1 MiB`)
   const text = decodeText(bytes)
   if (text.includes('\ufffd'))
     printWarnings(context, [`--provenance ${file} is not UTF-8; U+FFFD replaces its invalid bytes`])

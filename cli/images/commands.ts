@@ -34,7 +34,7 @@ export const IMAGE: Group = {
         },
         {
           flags: '--requires <layer=image>',
-          help: 'an image that another layer of the host must run first (repeatable)',
+          help: 'install this image only after the given layer of the host runs the given image (repeatable)',
           parse: pair,
         },
         { flags: '--barrier', help: 'hosts may not skip this image when they upgrade past it' },

@@ -87,7 +87,7 @@ function summary({ name, version, copies }: ImageCopies, wanted: number, detache
     return `no member can hold a replica of ${title} now: intermittent members and those with a full store are excluded`
   const few =
     copies.keepers.length < copies.wanted
-      ? `; ${copies.wanted} copies are wanted, and the rest will be created when a member joins or has space`
+      ? `; the rest of the ${copies.wanted} requested copies will be created when a member joins or has free space`
       : ''
   return `${title} ${detached ? 'will be kept' : 'is kept'} by ${names}${few}`
 }

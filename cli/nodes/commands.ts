@@ -111,7 +111,7 @@ export const MEMBERS: readonly Spec[] = [
   },
   {
     usage: 'promises [node]',
-    summary: "Show the status of promises, the hosts' own checks",
+    summary: 'Show the status of promises (checks that each host runs)',
     example: `fleetctl promises
     KEPT is how much of the last 24 hours the check passed; exits with 1 if a promise is broken;
     for the repairs that were tried, run: fleetctl why beta`,

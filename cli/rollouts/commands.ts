@@ -99,7 +99,7 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--soak <time>',
-            help: 'how long canaries or a wave must stay healthy before the rollout continues (default: 5m with waves, otherwise 0s)',
+            help: 'how long the canaries or each wave must stay healthy before the rollout continues (default: 5m with waves, otherwise 0s)',
             parse: duration,
           },
           {

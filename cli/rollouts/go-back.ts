@@ -95,7 +95,7 @@ async function assertAllowed(
   if (repeat !== undefined && sign === undefined && !signsAlone(signer))
     throw new FleetError(
       'refused',
-      `generation ${repeat.generation} only redeployed ${imageName(from)}, so going back to ${imageName(to)} needs a new plan, and policy ${policy.version} requires ${policy.threshold} operators' signatures on it; run "fleetctl rollout undo ${flagsFor(repeat)} --sign FILE", and have others run: fleetctl rollout approve FILE`,
+      `going back to ${imageName(to)} needs a new plan, because generation ${repeat.generation} only redeployed ${imageName(from)}; policy ${policy.version} requires ${policy.threshold} operators' signatures on a plan, so run "fleetctl rollout undo ${flagsFor(repeat)} --sign FILE", and have others run: fleetctl rollout approve FILE`,
     )
   return draft.roster.length
 }

@@ -66,7 +66,9 @@ export function voteWarnings({ keptVotes = [], handingOff, lastMember, moving }:
     ({ reason }) => `warning: this node's voter role was not transferred to another member: ${plain(reason)}`,
   )
   if (moving !== undefined)
-    warnings.push('warning: this node has yet to transfer any voter roles; see the daemon log for the outcome')
+    warnings.push(
+      'warning: if this node is a voter, it has not transferred that role yet; see the daemon log for the outcome',
+    )
   if (handingOff === true)
     warnings.push('warning: this node is still transferring its voter roles; see the daemon log for the outcome')
   if (warnings.length === 0) return []

@@ -57,7 +57,7 @@ export function createTimeCheck({ network, peers, latest, wall, log }: TimeCheck
     if (byMs < MIN_LEAD_MS) return
     log.info(
       { event: 'clock-corrected', byMs },
-      `moved the time for expiry checks back by ${Math.round(byMs / 1000)} s: it was ahead of this host's clock, and other members confirm that the clock is right`,
+      `the time used for expiry checks was ahead of this host's clock; moved that time back by ${Math.round(byMs / 1000)} s after other members confirmed that the clock is right`,
     )
   }
   setInterval(() => void compare(), CHECK_INTERVAL_MS).unref()

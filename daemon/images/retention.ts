@@ -158,7 +158,7 @@ export function createRetention(init: RetentionInit): Retention {
       if (most < bytes)
         throw new FleetError(
           'no-space',
-          `not enough disk space to unpack the image: it needs ${mib(bytes)}, but only ${mib(Math.max(0, most))} is free beyond the --min-free reserve; free some space, or see which images are kept and why with "fleetctl image list"`,
+          `not enough disk space to unpack the image: it needs ${mib(bytes)}, but only ${mib(Math.max(0, most))} is free after subtracting the --min-free reserve; free some space, or run "fleetctl image list" to see which images are kept and why`,
         )
     },
     async hasRoomForCopy(bytes) {

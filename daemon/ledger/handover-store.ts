@@ -104,7 +104,7 @@ export class HandoverStore {
       if (!mayExtend(authority, chain, next))
         throw new FleetError(
           'refused',
-          'this node is not the initial voter for new groups, or that role has been handed over too many times',
+          'cannot hand over the role of initial voter for new groups: this node does not hold the role, or the limit on handovers has been reached',
         )
       // Forbid downgrades: an older daemon would ignore the handover and create ledgers that now belong to `heir`.
       await this.#disk.forbidDowngrade()

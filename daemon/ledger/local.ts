@@ -93,7 +93,7 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
           return {
             type: 'no-quorum',
             reason:
-              "an inconclusive update can be recorded only in a local ledger, but this layer follows its group's ledger",
+              "cannot record the update as inconclusive: only a host's local ledger supports that outcome, but this layer uses its group's ledger",
           }
         // Replace the action's trusted-clock timestamp with wall-clock time, which all hosts use in the group's ledger.
         return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)

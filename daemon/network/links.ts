@@ -154,7 +154,12 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
       }
       const done = settle(resolve)
       const fail = settle(() =>
-        reject(new FleetError('unavailable', `peer ${peer} refused the link and did not open one of its own`)),
+        reject(
+          new FleetError(
+            'unavailable',
+            `cannot link to peer ${peer}: it refused this node's request and did not open a link in the other direction`,
+          ),
+        ),
       )
       const timer = setTimeout(fail, OPEN_TIMEOUT_MS)
       waiting.add(done)

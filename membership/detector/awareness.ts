@@ -13,7 +13,7 @@ const LOOP_DELAY_PER_POINT_MS = 250
 export interface Awareness {
   readonly score: number
   probeAnswered(): void
-  /** Records that the subject and at least one relay failed to answer, which suggests a local fault. */
+  /** Records that the probed peer and at least one relay failed to answer, which suggests a local fault. */
   missedNack(): void
   /** This node had to refute a suspicion. */
   refuted(): void

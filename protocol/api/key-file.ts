@@ -120,7 +120,7 @@ function fromPem(content: string): KeyPair {
   } catch (cause) {
     throw new FleetError(
       'corrupt',
-      'not an unencrypted Ed25519 private key in PEM; make a key with "fleetctl key new"',
+      'the key is not an unencrypted Ed25519 private key in PEM format; make a key with "fleetctl key new"',
       {
         cause,
       },

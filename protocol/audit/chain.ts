@@ -135,7 +135,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
         if (head.hash !== read.actual)
           report(
             entry.seq,
-            `this is not the entry that this node signed at ${timeOf(head.at)} (${head.hash.slice(0, 12)}): the log was rewritten`,
+            `the entry differs from the one that this node signed at ${timeOf(head.at)} (hash ${head.hash.slice(0, 12)}): the log was rewritten`,
           )
       }
       if (entry.kind === 'log-trimmed') trimmed.set(Number(entry.detail.to), entry.detail.hash ?? '')

@@ -44,7 +44,7 @@ export function durationAmbiguity(given: string): string | undefined {
   if (/\d$/.test(text) && parseDuration(`${text}s`) !== undefined)
     return 'expected a length of time with a unit after every number, such as 1h30m'
   if (parseDuration(text.replaceAll('M', 'm')) !== undefined)
-    return 'expected a length of time with m for minutes or d for days, as M could mean months'
+    return 'expected a length of time with m for minutes or d for days; a capital M could mean months, so it is not accepted'
   if (parseDuration(text.replace(',', '.')) !== undefined)
     return 'expected a length of time without a comma, such as 1.5h or 1500ms'
   return undefined

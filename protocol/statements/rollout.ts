@@ -197,7 +197,7 @@ export const planSchema = z
   )
   .refine(
     plan => plan.coordination === 'group' || plan.strategy === 'at-once',
-    'local coordination requires strategy at-once, because all nodes may be down together',
+    'local coordination requires strategy at-once, because it cannot limit how many nodes are down at the same time',
   )
   .refine(
     plan => plan.coordination === 'group' || plan.preDeploy === undefined,

@@ -215,7 +215,7 @@ function install(
       state,
       reply: {
         type: 'illegal',
-        reason: 'this voter knows of no recovery of the ledger that created the requested epoch',
+        reason: 'the requested ledger epoch comes from a recovery that this voter does not know about',
       },
     }
   if (first.epoch === 1 && !isDeepStrictEqual([...first.voters], [...context.genesisVoters(first.group)])) {

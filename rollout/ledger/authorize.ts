@@ -44,7 +44,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
       if (!asker.isInGroup) return `the voter does not know this node as a member of group ${group}`
       return action.seat === undefined || action.seat === asker.node || asker.isAbsent(action.seat)
         ? undefined
-        : 'a member may not substitute in a rollout for a host that is alive'
+        : 'a member may not take the place of a live host in a rollout'
     case 'soaked':
     case 'stall':
     case 'skip':

@@ -41,7 +41,7 @@ export function missedDeadline(
   // For a system layer, do not mention a retry, because whether to retry is decided only after the rollback.
   if (m.system !== null) return { reason: cause, wasCutOff: true }
   const next = isLastAttempt(intent)
-    ? `this was attempt ${MAX_STRIKES + 1}, and the host reconnected after each rollback; the image is not denied for future rollouts`
+    ? `giving up after attempt ${MAX_STRIKES + 1}: the host reconnected after each rollback; the image is not denied for future rollouts`
     : 'the host will try again'
   return { reason: `${cause}; ${next}`, wasCutOff: true }
 }

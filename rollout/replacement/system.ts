@@ -66,7 +66,7 @@ export function reasonToGiveUp(m: ReplacementState, wanted: ReplacementTarget): 
   const remedy = `the host will not boot this image again until ${isUndo ? 'the rollout is resumed' : 'it is rolled out again'}`
   if (failure !== null) return `${version} failed on this host (${failure}); ${remedy}`
   return (converges || kind === 'revert') && times >= MAX_ATTEMPTS
-    ? `this host tried ${times} times to switch to ${version}, but did not stay on it; ${remedy}`
+    ? `this host tried ${times} times to switch to ${version}, but ended up on the old system each time; ${remedy}`
     : undefined
 }
 

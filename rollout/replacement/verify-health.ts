@@ -160,7 +160,7 @@ export function commit(m: ReplacementState, intent: ReplaceIntent): void {
 
 export function succeed(m: ReplacementState, intent: ReplaceIntent): void {
   if (intent.passing === true)
-    release(m, intent, 'passed', 'healthy and confirmed on a required intermediate image; continuing to the next image')
+    release(m, intent, 'passed', 'a required intermediate image is healthy and confirmed; continuing to the next image')
   else release(m, intent, 'ok', 'healthy and confirmed')
 }
 

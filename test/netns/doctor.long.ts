@@ -139,7 +139,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
     hosts[2]!.drop(`tcp dport ${PORT} tcp flags & (syn | ack) == syn`)
     expect(await one(n0, 'ports')).toMatchObject({
       severity: 'problem',
-      what: `nothing answers at the advertised address of n2 (10.77.0.3:${PORT}), though it is alive`,
+      what: `nothing answers at the advertised address of n2 (10.77.0.3:${PORT}), though that member is alive`,
       mend: expect.stringContaining('Open that TCP port in the firewalls'),
       on: 'n2',
       run: 'ss -ltn',

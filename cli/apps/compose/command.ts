@@ -20,7 +20,7 @@ function wordsOf(field: Field | undefined): string[] {
   if (/^["'\\]/.test(rest)) throw field.mistake('a quote is never closed')
   if (rest !== '')
     field.review(
-      `Compose uses no shell and ignores everything from the "${rest[0]}" on, so the converted command omits that part too`,
+      `Compose runs the command without a shell and ignores the "${rest[0]}" and everything after it, so the converted command omits that part too`,
     )
   return words
 }

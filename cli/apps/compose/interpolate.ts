@@ -27,7 +27,8 @@ export function interpolate(text: string, scope: Scope, depth = 0): string {
     result += text.slice(done, index)
     done = start === '${' ? endOfBraces(text, index, scope) : index + start.length
     result += start === '$$' ? '$' : evaluate(name ?? text.slice(index + 2, done - 1), scope, depth)
-    if (result.length > MAX_LENGTH) throw new FleetError('bad-input', `${scope.place}: the value is over 1 MiB`)
+    if (result.length > MAX_LENGTH)
+      throw new FleetError('bad-input', `${scope.place}: the value is over 1 MiB after its variables are expanded`)
   }
   return result + text.slice(done)
 }

@@ -9,14 +9,14 @@ const NO_NETWORKS = 'fleetd has no private networks; every service can reach eac
  */
 const REASONS: readonly (readonly [path: RegExp, reason: string])[] = [
   [/^include$/, 'included projects are not converted; run "fleetctl deploy --init FILE" for each'],
-  [/^name$/, 'apps are named after their services, without the name of the project'],
+  [/^name$/, 'the project name is not used, because apps are named after their services'],
   [/^network_mode$/, 'a container always has a network of its own; publish its ports in run.ports'],
   [/^(networks|external_links)\b/, NO_NETWORKS],
   [/^(extra_hosts|dns|dns_search|dns_opt)$/, "containers always use the DNS settings of their host's container engine"],
   [/^volumes\.[^.]+$/, 'no service uses this volume'],
   [/^volumes\.\d+\./, 'fleetd does not support this mount option'],
   [/^volumes\./, "volume options are not supported; a volume is a directory in its app's FLEET_DATA"],
-  [/^platform$/, 'a local image has only the platform that it was built for'],
+  [/^platform$/, 'the platform of a local image is fixed when it is built, so this setting has no effect'],
   [/^pull_policy$/, '"fleetctl deploy" builds this image every time, and never pulls it'],
   [/^volumes_from$/, 'apps cannot share volumes'],
   [/^configs$/, 'fleetd does not support Compose configs; COPY the files into the image'],

@@ -22,7 +22,7 @@ export async function packageUse(path: string, run: RunSettings): Promise<Packag
   const used = memberUsed(wordsOf([run.command, run.env]), await packageMembers(path))
   const warning =
     used === undefined
-      ? `${name} is deployed as one file, but run.command does not refer to it; to have it unpacked, give it a .zip name`
+      ? `${name} is deployed as one file, but run.command does not refer to it; to deploy its unpacked contents instead, give it a .zip name`
       : `${name} is unpacked, because the command uses "${used}" in it; to deploy it as one file, name it in ` +
         'run.command, and to keep it unpacked without this warning, give it a .zip name'
   return { keepsPackages: used === undefined, warnings: [warning] }

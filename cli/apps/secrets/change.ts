@@ -47,7 +47,7 @@ export async function set(context: Context, name: string, options: Options): Pro
   if (hosts.length > LIMITS.secretHosts)
     throw new FleetError(
       'too-large',
-      `a secret can allow at most ${LIMITS.secretHosts} extra hosts that were not invited to its group; let the others join with "fleetctl invite --group ${group}"`,
+      `a secret can allow at most ${LIMITS.secretHosts} extra hosts with --allow-host; invite any further hosts to the group with "fleetctl invite --group ${group}"`,
     )
   const payload = Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
   // The version with the latest timestamp wins. Make the new timestamp later than the previous version's, even if that

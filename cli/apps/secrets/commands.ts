@@ -21,7 +21,7 @@ export const SECRET: Group = {
         { flags: '--raw', help: 'keep a byte order mark and a trailing newline, and allow an empty value' },
         {
           flags: '--allow-host <node>',
-          help: 'also give the secret to this host, which was invited without --group (repeatable)',
+          help: 'also give the secret to a host that was invited without --group (repeatable)',
           parse: collect,
         },
         {

@@ -51,7 +51,7 @@ export const isUnfit = (verdict: Verdict): boolean => verdict === 'no-layer' || 
 function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Target): string {
   switch (verdict) {
     case 'no-layer':
-      return 'the host has no agent layer, so it cannot self-upgrade; install the package there, or have fleetd-launcher start fleetd without "agentLayer: false"'
+      return 'the host has no agent layer, so it cannot self-upgrade; install the package there, or enable self-upgrade: start fleetd with fleetd-launcher and remove any "agentLayer: false" setting'
     case 'other-architecture':
       return `the host is ${agentArchitectureOf(host.features)} but the package is for ${architecture}; upgrade group ${host.group} separately with --group and a matching package, or install that package on the host`
     case 'newer':

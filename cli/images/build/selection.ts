@@ -45,7 +45,7 @@ export function matcherOf(patterns: readonly string[]): (path: string) => boolea
     try {
       return script.runInContext(sandbox, { timeout: MATCH_TIMEOUT_MS }) as boolean
     } catch (cause) {
-      const message = `matching ${JSON.stringify(path)} takes too long; use fewer * in ${risky.join(', ')}`
+      const message = `matching the path ${JSON.stringify(path)} takes too long; use fewer * wildcards in ${risky.join(', ')}`
       throw new FleetError('bad-input', message, { cause })
     }
   }

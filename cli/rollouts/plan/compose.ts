@@ -241,7 +241,10 @@ export function assertReversible(draft: RolloutDraft): void {
   const at = lineage.findIndex(past => past.image === image.digest)
   if (at < 0 || isUndeployment(image.version)) return
   const refusal = (what: string): FleetError =>
-    new FleetError('refused', `${what}, is irreversible, and ${image.version} is older; use --force to go back anyway`)
+    new FleetError(
+      'refused',
+      `cannot go back to ${image.version}: it is older than the irreversible image ${what}; use --force to go back anyway`,
+    )
   const oneWay = lineage.slice(at + 1).findLast(({ reversible }) => reversible === false)
   if (oneWay !== undefined && image.digest !== previous)
     throw refusal(`${oneWay.version}, which group ${group} ${oneWay.image === previous ? 'runs' : 'ran'}`)
@@ -250,7 +253,7 @@ export function assertReversible(draft: RolloutDraft): void {
   )
   if (host !== undefined) throw refusal(`${host.version ?? host.digest}, which ${host.name} runs`)
   if (goesBackPast !== undefined)
-    throw refusal(`${goesBackPast}, which hosts may have run before its rollout was aborted`)
+    throw refusal(`${goesBackPast}, which some hosts may have run during an aborted rollout`)
 }
 
 function assertPossible(draft: RolloutDraft, request: PlanRequest): void {

@@ -12,7 +12,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
     found.push(`${plan.maxUnavailable} of ${size} hosts may be down at once, which is half of them or more`)
   if (draft.unselected > 0 && draft.wholeHost !== true)
     found.push(
-      `${draft.unselected} ${draft.unselected === 1 ? 'host' : 'hosts'} of group ${plan.group} not selected: the image still becomes the whole group's target, so a host that joins later with layer ${plan.layer} in its configuration starts with it`,
+      `--select leaves out ${plural(draft.unselected, 'host')} of group ${plan.group}, but the image still becomes the whole group's target: hosts that join later will install it if they have layer ${plan.layer}`,
     )
   if (draft.down.length > 0) found.push(alreadyDown(plan, draft.down))
   for (const [zone, count] of plan.strategy === 'surge' ? [] : zonesAtRisk(plan, draft))
@@ -48,7 +48,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
   const unsure = draft.lineage.filter(({ reversible }) => reversible === null)
   if (unsure.length > 0)
     found.push(
-      `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped; hosts on older images will upgrade without installing it`,
+      `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped or is a required upgrade step (a barrier); hosts on older images will skip it`,
     )
   if (plan.force) found.push('the image is activated even on hosts where it failed before (--force)')
   return [...found, ...barrierWarnings(draft)]
@@ -58,8 +58,8 @@ export const barrierWarnings = ({ layer, expiringBarriers = [] }: RolloutDraft):
   expiringBarriers.map(({ version, expired, hosts }) => {
     const who = `${plural(hosts.length, 'host')} (${hosts.slice(0, 3).join(', ')}${hosts.length > 3 ? ', ...' : ''})`
     return expired
-      ? `barrier ${version} has left the history of layer ${layer}, so ${who} may upgrade without ever installing it; migrate or reinstall each by hand`
-      : `barrier ${version} may soon leave the history of layer ${layer}, and ${who} would then skip it; let each upgrade before you start further rollouts`
+      ? `barrier ${version} is a required upgrade step, but is no longer in the history of layer ${layer}, so ${who} may skip it; migrate or reinstall each host manually`
+      : `barrier ${version} may soon be dropped from the history of layer ${layer}, and ${who} would then skip this required upgrade step; wait for each host to upgrade before you start more rollouts`
   })
 
 /** Whether a host runs neither the plan's image nor the one that an undo would restore. */

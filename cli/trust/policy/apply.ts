@@ -105,7 +105,7 @@ export async function signer(context: Context, { policy }: Authority, next: Poli
   if (![...policy.operators, ...next.operators].includes(key.publicKey))
     throw new FleetError(
       'refused',
-      `the key ${context.keyFile} is an operator neither of policy ${policy.version} nor of the new policy; choose another with --key`,
+      `the key ${context.keyFile} is not an operator in either policy ${policy.version} or the new policy; choose a different key with --key`,
     )
   return key
 }

@@ -78,7 +78,9 @@ export function changes(before: Policy, after: Policy): string[] {
     ...keys('deployer', grantsIn(before), grantsIn(after)),
     ...((before.pushes ?? 'members') === (after.pushes ?? 'members')
       ? []
-      : [`registries accept pushes on ${after.pushes === 'publishers' ? 'publishers only' : 'all members'}`]),
+      : [
+          `${after.pushes === 'publishers' ? 'only publisher hosts' : 'all members'} accept pushes to their built-in registry`,
+        ]),
     ...((before.signedOrders ?? false) === (after.signedOrders ?? false)
       ? []
       : [

@@ -27,7 +27,9 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
         ...policy.operators.map(key => ['operator', key] as const),
         ...policy.publishers.map(key => ['publisher', key] as const),
         ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
-        ...(policy.pushes === 'publishers' ? [['pushes', 'registries accept pushes on publishers only'] as const] : []),
+        ...(policy.pushes === 'publishers'
+          ? [['pushes', 'only publisher hosts accept pushes to their built-in registry'] as const]
+          : []),
         ...(policy.signedOrders === true
           ? [['orders', 'voters accept only signed orders (rollout commands such as abort and undo)'] as const]
           : []),

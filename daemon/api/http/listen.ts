@@ -45,7 +45,7 @@ export async function assertSocketPath(path: string): Promise<void> {
   if (Buffer.byteLength(path) > MAX_SOCKET_PATH_BYTES) {
     throw new FleetError(
       'bad-input',
-      `the socket path ${path} is ${Buffer.byteLength(path)} bytes long, but the system allows ${MAX_SOCKET_PATH_BYTES}; set a shorter one with --api unix:PATH`,
+      `the socket path ${path} is ${Buffer.byteLength(path)} bytes long, but the system allows at most ${MAX_SOCKET_PATH_BYTES}; set a shorter path with --api unix:PATH`,
     )
   }
   if ((await lstat(path).catch(() => undefined))?.isSocket() === false)

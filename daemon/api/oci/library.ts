@@ -187,7 +187,7 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     const by = pushes.naming(image.digest).map(push => push.body.node)
     log.error(
       { image: image.digest, blob: span.digest, nodes: by },
-      `blob ${span.digest} of image ${image.digest} does not match its digest; it was pushed to ${by.join(' and ')}`,
+      `blob ${span.digest} of image ${image.digest} does not match its digest; the image was pushed to the registry on ${by.join(' and ')}`,
     )
     throw new FleetError('corrupt', `blob ${span.digest.slice(0, 12)} does not match its digest`)
   }

@@ -79,7 +79,7 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
     const blobs = new Map<OciDigest, OciBlob>()
     const missing: string[] = []
     const enter = async (bytes: Uint8Array, depth: number): Promise<void> => {
-      if (depth > MAX_DEPTH) throw invalid(`indexes are nested more than ${MAX_DEPTH} deep`)
+      if (depth > MAX_DEPTH) throw invalid(`image indexes are nested more than ${MAX_DEPTH} levels deep`)
       const { blobs: needed, manifests } = parseDocument(bytes)
       for (const descriptor of needed) {
         const name = parseOciDigest(descriptor.digest)

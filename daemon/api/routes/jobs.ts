@@ -41,7 +41,10 @@ export function runTunnel({ cluster, host }: Deps): OpenTunnel {
       throw new FleetError('unauthorized', `this deployer key may not run commands in group ${member.group}`)
     if (!isReachable(member)) throw new FleetError('unavailable', `${member.name} is ${member.status}`)
     if (!member.features.includes('jobs'))
-      throw new FleetError('refused', `fleetd ${member.version} on ${member.name} cannot run commands; upgrade it`)
+      throw new FleetError(
+        'refused',
+        `fleetd ${member.version} on ${member.name} is too old to run one-off commands; upgrade it`,
+      )
     return host.oneOffs.connect(member.id)
   }
 }

@@ -166,7 +166,7 @@ async function* watchRollout(
       status = {
         ...last,
         stale: true,
-        reason: code === 'timeout' ? 'too few voters answer; showing the last known status' : message,
+        reason: code === 'timeout' ? 'too few voters answered; showing the last known status' : message,
       }
     }
     seen = groups.known(group)

@@ -89,7 +89,10 @@ function assertSameContent(manifest: Manifest, source: StoredImage): void {
   const contentOf = ({ kind, size, chunks, index, blobs }: Manifest): string =>
     JSON.stringify([kind, size, chunks, index, blobs])
   if (contentOf(manifest) !== contentOf(source.manifest))
-    throw new FleetError('bad-input', `the manifest does not describe the content of ${source.digest.slice(0, 12)}`)
+    throw new FleetError(
+      'bad-input',
+      `the uploaded manifest does not describe the content of its source image ${source.digest.slice(0, 12)}`,
+    )
 }
 
 async function assertSpareRoom(retention: Retention, bytes: number): Promise<void> {

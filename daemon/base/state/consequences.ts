@@ -7,7 +7,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/(revocations|documents\/|roll)/, "other members will send the file's content again"],
   [
     /^state\/voter-offers/,
-    'this node forgot whether it agreed to become a voter, so it could be made one after it leaves the fleet',
+    'this node lost its record of agreeing to become a voter, so it might be made a voter even after it leaves the fleet',
   ],
   [
     /^state\/handovers/,
@@ -29,7 +29,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/local\//, 'the newest rollout plan with local coordination is applied again'],
   [
     /^events\//,
-    'user events are fetched again from peers, for replay but not as new events; clients may lose their place in the stream',
+    'user events are fetched again from peers; they can be replayed, but are not delivered as new events, and clients may lose their place in the event stream',
   ],
   [/^(db|packs)\b/, 'images are fetched again from other members when they are needed'],
   [/^secrets\//, 'the secret is fetched again from the group'],

@@ -143,6 +143,6 @@ async function assertOwn(path: string): Promise<void> {
   if (key === undefined || key.uid === 0 || !isByHand) return
   throw new FleetError(
     'refused',
-    `refusing to run as root: ${path} belongs to uid ${key.uid}, which would be unable to read files written by root; start fleetd as that user (for a service, "systemctl start fleetd"), or use another --data-dir`,
+    `refusing to run as root: ${path} belongs to uid ${key.uid}, and that user would be unable to read files written by root; start fleetd as that user (for a service, "systemctl start fleetd"), or use another --data-dir`,
   )
 }

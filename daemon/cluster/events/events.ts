@@ -221,7 +221,7 @@ function perform(effect: EventsEffect, timer: WakeTimer, writer: JournalWriter, 
     case 'without':
       log.warn(
         { node: effect.node, seq: effect.seq, cause: effect.cause, at: effect.at },
-        `delivering event ${effect.seq} from node ${effect.node} without its predecessor, event ${effect.at} from node ${effect.cause}: no peer could supply it`,
+        `delivering event ${effect.seq} from node ${effect.node} although an earlier event is missing: no peer could supply event ${effect.at} from node ${effect.cause}`,
       )
       return
     case 'deliver':

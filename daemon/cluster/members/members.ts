@@ -161,7 +161,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     sign: fittingSigner(trust.sign, addresses =>
       log.warn(
         { addresses },
-        "this host's tags leave no room to advertise all its addresses; remove or shorten some tags",
+        "cannot advertise all of this host's addresses: its tags take up too much of its member record; remove or shorten some tags",
       ),
     ),
     open,

@@ -239,7 +239,7 @@ export function createBaseDriver(
             .catch(error =>
               log.error(
                 { err: error, image },
-                "cannot restore a slot's files from its image; continuing with the existing files, which may be modified",
+                "cannot restore a slot's files from its image; continuing with the existing files, which may have been modified",
               ),
             )
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'

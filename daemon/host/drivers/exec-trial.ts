@@ -32,8 +32,8 @@ type Trial = z.infer<typeof trialSchema>
 /** The state of an interrupted switch, as observed when the daemon starts. */
 export interface StartFacts {
   /**
-   * True if the last command ended without fleetd seeing its exit. This is counted as a reboot, because the boot id
-   * does not change when a host that is itself a container reboots.
+   * True if the last command ended without fleetd seeing its exit. fleetd then assumes a reboot. It cannot rely on the
+   * boot id alone, because a containerized host keeps its boot id across reboots.
    */
   readonly wasKilled: boolean
   /** The image reported by the layer's `booted` command, or undefined if the layer has no such command. */

@@ -317,7 +317,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (workload !== undefined) return workload
     throw new FleetError(
       'refused',
-      `image ${image.slice(0, 12)} has no run settings, and layer ${this.init.layer} is not in this host's configuration; use "fleetctl deploy"`,
+      `cannot run image ${image.slice(0, 12)}: it has no run settings, and layer ${this.init.layer} is not in this host's configuration; use "fleetctl deploy"`,
     )
   }
 

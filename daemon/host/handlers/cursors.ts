@@ -74,7 +74,7 @@ function parse(bytes: Uint8Array): [string, number][] {
   } catch (error) {
     throw new FleetError(
       'corrupt',
-      `state/${FILE}, which holds the event handlers' cursors, is damaged; delete it: handlers will resume with the next user event`,
+      `state/${FILE}, which records each event handler's position in the event log, is damaged; delete it, and handlers will resume with the next user event`,
       { cause: error },
     )
   }

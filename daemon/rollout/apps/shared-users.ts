@@ -87,7 +87,7 @@ function describe(sharing: Program[], secrets: Exposure, volumes: Exposure, isRo
     unprivileged: !isRoot,
     message: `${listed(appsOf(involved))} run as ${who}, so ${effect}${basis}`,
     remedy: isRoot
-      ? 'set run.user in deploy.yaml to a user or an unused uid that no other app has, and deploy again'
+      ? 'set run.user in deploy.yaml to a user that no other app runs as, or to an unused uid, and deploy again'
       : 'run fleetd as root, and give each app its own run.user',
   }
 }

@@ -32,7 +32,7 @@ export function builtInAgent(
   if (launcher === undefined || agentLayer === false || isConfigured) return {}
   const without = (why: string): BuiltInAgent => ({ warning: `"fleetctl upgrade" cannot upgrade this host: ${why}` })
   if (AGENT_LAYER in layers || apps.includes(AGENT_LAYER))
-    return without(`another layer is named ${AGENT_LAYER}, a name that upgrades need; rename that layer`)
+    return without(`the layer name "${AGENT_LAYER}" is reserved for upgrading fleetd; rename that layer`)
   if (Object.keys(layers).length >= LIMITS.layers)
     return without(
       `the host already has the maximum of ${LIMITS.layers} layers; remove one to make room for the agent layer`,

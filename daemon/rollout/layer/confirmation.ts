@@ -42,7 +42,11 @@ export function serveConfirmations(network: Network, members: Pick<MemberLookup,
   })
   network.serve(REPORT_SERVICE, (from, body) => {
     const status = check(reportedHealthSchema, decode(body, 2_048))
-    if (!status.success) throw new FleetError('corrupt', 'invalid confirm request: expected the health of a layer')
+    if (!status.success)
+      throw new FleetError(
+        'corrupt',
+        "a peer sent an invalid health confirmation request: expected a layer's health status",
+      )
     return encode(members.find(from)?.status === 'alive' && status.data.health !== 'failing')
   })
 }
@@ -50,7 +54,8 @@ export function serveConfirmations(network: Network, members: Pick<MemberLookup,
 /** Parses the id of the node to confirm from a request body. Throws `corrupt`. */
 function subjectOf(body: Uint8Array): NodeId {
   const node = check(fields.nodeId, decode(body, 256))
-  if (!node.success) throw new FleetError('corrupt', 'invalid confirm request: expected a node id')
+  if (!node.success)
+    throw new FleetError('corrupt', 'a peer sent an invalid health confirmation request: expected a node id')
   return node.data
 }
 

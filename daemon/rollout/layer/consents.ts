@@ -79,7 +79,7 @@ export async function createConsents(init: {
       if (until <= now()) throw new FleetError('refused', 'the consent has already expired; check the clocks')
       if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'a consent can be valid for 31 days at most')
       await inTurn(() => save({ until, plan: null, reason, by }))
-      const text = `a rollout may replace this host until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`
+      const text = `consent given: a rollout may replace this host until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`
       init.note({ kind: 'consent', subject: 'host', by, text, detail: { until: `${until}` } })
     },
     use: plan =>

@@ -14,6 +14,6 @@ export function assertKeepsPreDeploy(plan: Plan, manifest: Manifest | undefined,
   if (plan.preDeploy === true || plan.purpose !== undefined || plan.image === plan.previous || hasRun) return
   throw new FleetError(
     'refused',
-    `${plan.version} has a preDeploy command that this rollout would skip; upgrade fleetctl`,
+    `cannot start the rollout: ${plan.version} has a preDeploy command, but this fleetctl is too old to include it in the plan; upgrade fleetctl`,
   )
 }

@@ -126,7 +126,7 @@ function layerLimitRefusal({ layer }: App, full: readonly MemberSnapshot[]): Fle
   const names = full.slice(0, MAX_NAMED).map(({ name }) => name)
   return new FleetError(
     'refused',
-    `cannot place ${layer} on hosts that already have the maximum of ${LIMITS.layers} layers: ${names.join(', ')}; undeploy or move another app, or add a host`,
+    `cannot place ${layer} because these hosts already have the maximum of ${LIMITS.layers} layers: ${names.join(', ')}; undeploy or move another app, or add a host`,
   )
 }
 

@@ -60,7 +60,10 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   if (desired.type === 'stop' && desired.cause !== 'failed') return { state: 'unselected', reason: desired.reason }
   if (target === undefined || status?.digest === target) return undefined
   if (isUnselected(input))
-    return { state: 'unselected', reason: 'the plan for the target image does not select this host' }
+    return {
+      state: 'unselected',
+      reason: 'the target image was rolled out only to hosts that match a selector, and this host does not match',
+    }
   const isWrittenOff = isFenced(value, member.id)
   if (member.status !== 'alive' && member.status !== 'suspect')
     return isWrittenOff

@@ -89,7 +89,7 @@ export function chunkCalls(store: ImageSource, { before, arrivals }: ReadOptions
       await store.get(chunk)
       throw new FleetError(
         'corrupt',
-        `reading chunk ${chunk.slice(0, 12)} from this host's disk returned corrupt data; try again`,
+        `chunk ${chunk.slice(0, 12)} was corrupt when read from this host's disk; try again`,
       )
     },
   }

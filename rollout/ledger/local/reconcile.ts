@@ -75,7 +75,10 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
   const unseen = history.findLast(past => past.generation > generation && !plans.some(({ id }) => id === past.plan))
   const known = Math.max(own.value.generation, laterPlans(plan, input)[0]?.generation ?? 0, unseen?.generation ?? 0)
   if (generation <= known)
-    return refuse('stale', `generation ${generation} is not newer than generation ${known}, which this node knows of`)
+    return refuse(
+      'stale',
+      `generation ${generation} is not newer than generation ${known}, the latest that this node has seen`,
+    )
   if (now > notAfter)
     return refuse('expired', `plan ${generation} expired on ${new Date(notAfter).toISOString()}; draft it again`)
   const phase = phaseIn(group, plan)

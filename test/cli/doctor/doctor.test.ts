@@ -110,7 +110,7 @@ test('reports no findings and a summary of each check for a healthy fleet', () =
     'releases: none is deployed',
     'settings: no host needs a restart to apply changed run settings',
     'names: DNS resolution was not checked on alpha',
-    'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user',
+    'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user with another app',
     'invites: this daemon is too old to list invites',
   ])
 })
@@ -274,7 +274,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       checkup: { peers: [peer(BETA, { port: 'none', silence: 'no route', back: null, clock: null }), peer(GAMMA)] },
     }),
     [
-      /^ports problem: nothing answers at the advertised address of beta \(192.0.2.10:7946\), though it is alive \| Open that TCP port.*\| on beta: ss -ltn$/,
+      /^ports problem: nothing answers at the advertised address of beta \(192.0.2.10:7946\), though that member is alive \| Open that TCP port.*\| on beta: ss -ltn$/,
     ],
   ],
   [
@@ -392,7 +392,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     }),
     [
       /^quorum problem: .*fleetctl ledger recover/,
-      /^fleet problem: .*If they are down, follow the advice on the lost quorum/,
+      /^fleet problem: .*If the other members are down, follow the advice on the lost quorum/,
       /^members problem: (?!.*force-leave).*follow the advice on the lost quorum/,
     ],
   ],

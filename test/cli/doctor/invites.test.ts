@@ -29,7 +29,9 @@ test('warns only about hosts that joined after their invite was revoked', () => 
 
 test('warns about fleetd 0.1 members when one-time or revoked invites exist', () => {
   for (const limit of [{ once: true }, { revocation: { at: 0 } }]) {
-    expect(findings(limit, [])).toMatch(/^warning: fleetd 0.1 on m admits/)
+    expect(findings(limit, [])).toMatch(
+      /^warning: fleetd 0.1 on m does not enforce invite revocation or one-use limits/,
+    )
     expect(findings(limit, [], 101)).toBe('')
   }
   expect(findings({}, [])).toBe('')

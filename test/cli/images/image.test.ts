@@ -80,7 +80,7 @@ test('build signs nothing if an old daemon sees different source files', async (
     buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
   const { code, stderr } = await ctl.run(build())
   expect(code).toBe(5)
-  expect(stderr).toContain('it found other content')
+  expect(stderr).toContain('the daemon and fleetctl saw different content')
   expect([...fake.images.values()].map(image => image.endorsed)).toEqual([false])
 })
 

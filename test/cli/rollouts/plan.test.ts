@@ -77,7 +77,7 @@ test('marks the earlier images that hosts must not skip', () => {
 test('a plan for part of a group warns about unselected hosts and about hosts that join later', () => {
   expect(warnings(compose(9, {}), draft(9, { unselected: 3 }))).toEqual([
     expect.stringMatching(
-      /^3 hosts of group web not selected: .* a host that joins later with layer app in its configuration starts with it$/,
+      /^--select leaves out 3 hosts of group web, .* hosts that join later will install it if they have layer app$/,
     ),
   ])
 })
@@ -86,7 +86,9 @@ test('requires --force to downgrade past an irreversible image', () => {
   const drafted = draft(3, { lineage: [past('a'), past('b', { reversible: false })] })
   const asked = (request: PlanRequest) =>
     composePlan(drafted, request, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
-  expect(() => asked({})).toThrow(/shop:b, which group web runs, is irreversible, and shop:v2 is older.*--force/)
+  expect(() => asked({})).toThrow(
+    /shop:v2: it is older than the irreversible image shop:b, which group web runs;.*--force/,
+  )
   expect(asked({ force: true }).image).toBe(image('a'))
 })
 
@@ -95,14 +97,14 @@ const CONTEXT = { policy: policy(), groupSize: 9, now: 0 as Millis, tagOf, class
 test('requires --force to go back past an irreversible image that is no longer the target', () => {
   const oneWay = past('c', { reversible: false })
   const after = (...lineage: RolloutDraft['lineage']) => composePlan(draft(3, { lineage }), {}, CONTEXT)
-  expect(() => after(past('a'), oneWay, past('b'))).toThrow(/shop:c, which group web ran, is irreversible/)
+  expect(() => after(past('a'), oneWay, past('b'))).toThrow(/irreversible image shop:c, which group web ran;/)
   expect(after(oneWay, past('a'), past('b')).image).toBe(image('a'))
 })
 
 test("requires --force to revert an aborted rollout's irreversible image", () => {
   const drafted = draft(3, { previous: image('a'), lineage: [past('a')], abortedIrreversible: [image('c')] })
   const roster = drafted.roster.with(1, { ...drafted.roster[1]!, digest: image('c'), version: 'shop:c' })
-  expect(() => composePlan({ ...drafted, roster }, {}, CONTEXT)).toThrow(/shop:c, which n1 runs, is irreversible/)
+  expect(() => composePlan({ ...drafted, roster }, {}, CONTEXT)).toThrow(/irreversible image shop:c, which n1 runs;/)
   expect(() => composePlan({ ...drafted, roster }, { force: true }, CONTEXT)).not.toThrow()
   expect(() => composePlan({ ...drafted, roster, lineage: [] }, {}, CONTEXT)).not.toThrow()
   expect(() => composePlan(drafted, {}, CONTEXT)).not.toThrow()
@@ -339,14 +341,14 @@ test.each<[PlanRequest, string[]]>([
 
 test('requires --force to revert an irreversible image even if no host runs it', () => {
   const drafted = draft(3, { lineage: [past('a'), past('b')], goesBackPast: 'shop:c' })
-  expect(() => composePlan(drafted, {}, CONTEXT)).toThrow(/shop:c, .* is irreversible/)
+  expect(() => composePlan(drafted, {}, CONTEXT)).toThrow(/irreversible image shop:c,/)
   expect(() => composePlan(drafted, { force: true }, CONTEXT)).not.toThrow()
 })
 
 test('warns about hosts that may skip a barrier', () => {
   const expiringBarriers = [true, false].map(expired => ({ version: 'shop:c', expired, hosts: ['n1'] }))
   expect(warnings(compose(9, {}), draft(9, { expiringBarriers }))).toEqual([
-    expect.stringMatching(/^barrier shop:c has left .*\(n1\)/),
-    expect.stringMatching(/^barrier shop:c may soon leave .*\(n1\)/),
+    expect.stringMatching(/^barrier shop:c .* is no longer in the history .*\(n1\)/),
+    expect.stringMatching(/^barrier shop:c may soon be dropped .*\(n1\)/),
   ])
 })

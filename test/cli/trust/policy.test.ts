@@ -83,7 +83,7 @@ test("raising the threshold to two requires the new operator's signature", async
   const stranger = await ctl.run(['policy', 'approve', kept, '--key', third.file])
   expect(stranger).toMatchObject({
     code: 5,
-    stderr: expect.stringContaining('neither of policy 1 nor of the new policy'),
+    stderr: expect.stringContaining('not an operator in either policy 1 or the new policy'),
   })
   expect(policy().version).toBe(1)
   // A second signature from the same operator does not count.
@@ -211,5 +211,5 @@ test("show prints the policy's digest, and whether pushes are restricted", async
   await apply(await changed({ pushes: 'publishers' }))
   const shown = await show()
   expect(shown).toMatch(new RegExp(`digest +${fake.authority!.chain[1]!.id}`))
-  expect(shown).toMatch(/pushes +.*publishers only/)
+  expect(shown).toMatch(/pushes +only publisher hosts/)
 })

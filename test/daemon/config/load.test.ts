@@ -57,7 +57,7 @@ describe('the interface setting', () => {
 
   it.each([
     ['--advertise', 'set only one'],
-    ['--listen', 'interface has no effect'],
+    ['--listen', 'the "interface" setting has no effect'],
   ])('rejects --interface combined with an address in %s', async (flag, message) => {
     await expect(load(['--interface', 'eth0', flag, '10.0.0.1:7946'])).rejects.toThrow(message)
   })

@@ -49,7 +49,9 @@ test('the founder stops creating ledgers once a handover begins', async () => {
   await founder.stop()
   const restarted = await peers.start(0, founder.disk)
   expect(await begin(restarted, 'db')).toEqual(reply)
-  await expect(handOver(restarted, third)).rejects.toThrow('is not the initial voter for new groups')
+  await expect(handOver(restarted, third)).rejects.toThrow(
+    'initial voter for new groups: this node does not hold the role',
+  )
 })
 
 test('the founder creates no ledger if its handover file is unwritable or corrupt', async () => {

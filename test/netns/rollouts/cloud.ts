@@ -40,7 +40,7 @@ export interface Cloud {
   close(): Promise<void>
 }
 
-/** Writes the files of an image whose hosts respond with HTTP `status`, and returns their directory. */
+/** Creates an image directory with a server that responds with HTTP `status`, and returns its path. */
 export function content(box: Sandbox, version: string, status = 200): string {
   const dir = join(box.dir, `image-${version}`)
   mkdirSync(dir)

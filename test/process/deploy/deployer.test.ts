@@ -85,7 +85,10 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
   test.each([
     [['invite'], /is not an operator/],
     [['revoke', 'n1', '--reason', 'test'], /is not an operator/],
-    [['policy', 'edit', '--add-deployer', 'ab'.repeat(32), '--apps', 'a', '--groups', 'b'], /operator neither/],
+    [
+      ['policy', 'edit', '--add-deployer', 'ab'.repeat(32), '--apps', 'a', '--groups', 'b'],
+      /not an operator in either/,
+    ],
     [['leave'], /may not call POST \/v1\/leave/],
   ])('rejects the command %j', async (args, message) => {
     const { code, stderr } = await runner(...args)

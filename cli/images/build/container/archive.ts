@@ -70,7 +70,7 @@ function named<T>(images: readonly T[], namesOf: (image: T) => readonly string[]
 function noChoice(count: number, names: readonly string[], name: string | undefined): FleetError {
   const problem = name === undefined ? `it holds ${count} images` : `the archive has no image named ${name}`
   const choices =
-    names.length === 0 ? '' : `FILE:NAME with one of ${JSON.stringify([...new Set(names)].slice(0, 20))}, or `
+    names.length === 0 ? '' : `FILE:NAME, where NAME is one of ${JSON.stringify([...new Set(names)].slice(0, 20))}, or `
   return new FleetError('bad-input', `${problem}; write ${choices}FILE:@0 for the first`)
 }
 

@@ -261,7 +261,7 @@ async function choose(
         'name each platform with its variant, as in ?platform=linux/amd64/v1,linux/arm/v7',
     )
   else if (wanted === undefined && namesOf(offered.filter(isLinux)).length > namesOf(chosen).length)
-    warnings.push(`kept only ${kept} of the image's platforms; choose others with ?platform=`)
+    warnings.push(`the image has several platforms, and fleetctl kept only ${kept}; choose others with ?platform=`)
   return { chosen, warnings }
 }
 

@@ -23,7 +23,10 @@ export function parseReference(text: string): Reference {
   const hasRegistry = rest.length > 0 && (/[.:]/.test(first) || first === 'localhost')
   const registry = hasRegistry ? canonicalRegistry(first) : DOCKER_HUB
   if (registry.includes('@'))
-    throw new FleetError('bad-input', 'a source cannot hold credentials; use "docker login" or "podman login"')
+    throw new FleetError(
+      'bad-input',
+      'an image reference must not contain credentials; use "docker login" or "podman login"',
+    )
   const [, name, tag, digest] = NAME.exec(hasRegistry ? rest.join('/') : text) ?? []
   if (name === undefined || !HOST.test(registry) || !URL.canParse(`https://${registry}`))
     throw new FleetError(

@@ -42,7 +42,7 @@ export async function buildOnOldDaemon(context: Context, path: string, manifest:
   if (kind === 'tree' && built.digest === (await digestWithoutMetadata(context, path, manifest)))
     return { ...built, warnings: [LOSSY] }
   throw refused(
-    `to accept uploads, and it found other content at ${quote(path)} than fleetctl did, so nothing was signed`,
+    `to accept uploads, so it read ${quote(path)} itself; nothing was signed, because the daemon and fleetctl saw different content`,
     'run the build where fleetctl and the daemon see the same files',
   )
 }

@@ -49,7 +49,7 @@ export function containerEnvironment({ env, run }: Pick<ProgramInstance, 'env' |
     } else
       throw new FleetError(
         'refused',
-        `secret ${name} has several lines or is very long, so it must be passed in the environment of the docker or podman command, where only some names are safe; ` +
+        `cannot pass secret ${name} to the container under that name: a multi-line or very long secret goes through the environment of docker or podman, so its name is restricted; ` +
           `give it a name such as APP_TLS_KEY (ending in ${SECRET_ENDINGS.join(', ')}), or encode it with base64 -w0`,
       )
   }

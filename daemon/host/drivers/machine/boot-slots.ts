@@ -31,7 +31,7 @@ export class BootSlots {
     if (await isMountedAsRoot(device))
       throw new FleetError(
         'unavailable',
-        `the system is running from ${name}, but the boot loader reports that it booted the other slot`,
+        `cannot write the image to partition ${name}: the system is running from it, although the boot loader reports that the other slot was booted`,
       )
     const directory = this.loader.directoryOf(slot)
     await mkdir(directory, { recursive: true })

@@ -43,7 +43,7 @@ export async function releaseAccount(user: string, allowed: readonly string[] | 
   const rule = allowed === undefined ? 'it is privileged' : `releaseUsers is ${allowed.join(', ') || 'empty'}`
   throw new FleetError(
     'refused',
-    `this host does not let releases run as ${user} (${rule}); choose another "user", or add it to releaseUsers on the host`,
+    `this host does not let releases run as ${user} (${rule}); choose another "user", or add ${user} to releaseUsers on the host`,
   )
 }
 

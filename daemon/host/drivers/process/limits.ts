@@ -56,7 +56,7 @@ export class LimitGroup {
     if (needed.length === 0) return undefined
     const { parent } = this
     if (!isRoot()) return 'fleetd is not running as root; to change that, see /usr/share/fleetd/set-mode'
-    if (parent === undefined) return 'limits need cgroup v2, and a fleetd that runs as a systemd service'
+    if (parent === undefined) return 'resource limits need cgroup v2, and fleetd must run as a systemd service'
     const unit = basename(parent)
     if (!existsSync(parent)) return `${unit} is not running; install the current fleetd package, and restart fleetd`
     const available = await wordsIn(join(parent, 'cgroup.controllers'))
@@ -65,7 +65,8 @@ export class LimitGroup {
       return `${unit} has no ${missing} controller; enable this cgroup controller on the kernel command line`
     return access(join(parent, 'cgroup.subtree_control'), constants.W_OK).then(
       () => undefined,
-      () => `fleetd has no permission to write to ${parent}; add it to the unit's ReadWritePaths, and restart fleetd`,
+      () =>
+        `fleetd has no permission to write to ${parent}; add that path to ReadWritePaths in fleetd's systemd unit, and restart fleetd`,
     )
   }
 

@@ -36,7 +36,7 @@ export function withTerminal(command: readonly string[], size: TerminalSize, she
   if (!existsSync(SCRIPT))
     throw new FleetError(
       'refused',
-      `this host has no ${SCRIPT} to open a terminal; install util-linux, or use --no-tty`,
+      `cannot open a terminal because this host has no ${SCRIPT}; install util-linux, or use --no-tty`,
     )
   const line = [
     `/bin/stty rows ${size.rows} cols ${size.columns}`,

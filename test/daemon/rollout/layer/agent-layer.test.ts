@@ -37,7 +37,7 @@ test('omits the built-in agent layer if it is disabled, the config defines its o
 })
 
 test('warns if an app is named "agent", or if the launcher does not use the agent layer\'s directory', () => {
-  const taken = { warning: expect.stringMatching(/another layer is named agent/) }
+  const taken = { warning: expect.stringMatching(/the layer name "agent" is reserved/) }
   expect(builtInAgent({ ...HOST, layers: { agent: app } }, LAUNCHER, [])).toEqual(taken)
   expect(builtInAgent(HOST, LAUNCHER, ['agent'])).toEqual(taken)
   expect(builtInAgent(HOST, '/elsewhere', [])).toEqual({

@@ -285,7 +285,9 @@ describe('container runtime with a fake docker', () => {
     expect(invocation.command.join(' ')).not.toContain('s3cret')
     expect((await stat(join(dir, 'container/env'))).mode & 0o777).toBe(0o600)
     for (const name of ['LD_PRELOAD', 'DOCKER_CERT', 'PATH'])
-      await expect(runtimeOf().activate(instanceOf({}, { [name]: 'a\nb' }))).rejects.toThrow(/has several lines/)
+      await expect(runtimeOf().activate(instanceOf({}, { [name]: 'a\nb' }))).rejects.toThrow(
+        /a multi-line or very long secret/,
+      )
     await expect(runtimeOf().verify(instanceOf({ env: { 'A*': 'b' } }))).rejects.toThrow(/variable "A\*"/)
   })
 
