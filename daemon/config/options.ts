@@ -49,7 +49,7 @@ export const OPTIONS = {
       key: 'releases',
       flags: '--releases',
       kind: 'switch',
-      help: 'Run the releases that "fleetctl deploy" sends to the group (default, unless a fleetd without release support created the data directory)',
+      help: 'Run the releases that "fleetctl deploy" sends to the group (default: on, or off if the data directory is from a fleetd too old to run releases)',
     },
     {
       key: 'releases',

@@ -34,7 +34,7 @@ export interface HistoryLearner {
   takeEvent(event: Statement<FleetEvent>, peer: NodeId): boolean
   /** Calls `settle` if this peer has now sent the whole history. */
   answered(now: Millis, peer: NodeId): void
-  /** Accepts the history learned so far as complete. Events delivered from now on are announced. */
+  /** Marks the history as complete. Later events count as new, so they are passed to handlers and not only stored. */
   settle(now: Millis): void
   linkUp(now: Millis): void
   linkDown(now: Millis, peer: NodeId): void

@@ -82,7 +82,7 @@ export const MAX_KEYS = 2_048
 /** The maximum number of member or document ids in a `want`, which bounds the size of its answer. */
 export const MAX_WANTED = 128
 const MAX_ITEMS = 2_048
-/** The maximum number of entries in a key's `claims`: the table allows 64 suspicions and 4 dismissals per member. */
+/** The maximum length of `Key.claims`: a member can have up to 64 suspicions and 4 dismissals (force-leaves). */
 const MAX_CLAIMS = 64 + 4
 
 const serial = z.number().int().min(0).max(0xffff_ffff)

@@ -127,7 +127,7 @@ export const divergenceSchema = z.object({
           ...standingSchema.partial({ state: true }).shape,
         }),
       ),
-      /** How many members run another image because the target's plan does not select them. */
+      /** The number of members that do not run the target image because its plan does not select them. */
       unselected: counter.optional(),
       /**
        * Set if the layer is the hosts' operating system. A member with no image then runs its originally installed

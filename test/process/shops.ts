@@ -6,7 +6,7 @@ import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/d
 import { type Disruption, disruptions } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 
-/** Four real daemons in two zones that run `shop`, with rollout helpers. n3 has the lowest `place` tag. */
+/** Four real daemons in two zones that run `shop`, with rollout helpers. Sorting by the `place` tag puts n3 first. */
 export interface Shops {
   readonly box: Sandbox
   readonly daemons: readonly Daemon[]

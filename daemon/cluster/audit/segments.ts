@@ -25,9 +25,9 @@ export interface TailDamage {
 }
 
 /**
- * A read position in the log. If a segment starts at `entry`, the position is `line` lines into that segment. Otherwise
- * it is the entry numbered `entry`. Counting lines instead of entries ensures that damaged lines are neither skipped
- * nor repeated.
+ * A read position in the log. `entry` is a sequence number. If that entry is the first in a segment, `line` is the
+ * number of lines to skip in the segment. Otherwise, reading starts at that entry. Counting lines instead of entries
+ * ensures that damaged lines are neither skipped nor repeated.
  */
 export interface AuditPosition {
   readonly entry: number

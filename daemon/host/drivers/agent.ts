@@ -69,8 +69,8 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
           throw new FleetError('refused', `the launcher rolled back the new fleetd: ${refused.reason}`)
         const trial = await launcher.trial()
         settled = false
-        // Start no trial for a rollback, which has no version to fall back to. A rollback instead ends the running
-        // trial, but only after the launcher points at the old slot.
+        // Do not start a trial when rolling back: if the old version fails too, there is nothing left to fall back to.
+        // Instead, end the current trial once the launcher points at the old slot.
         const isRollback = trial?.back === slot
         if (!isRollback)
           await launcher.beginTrial({

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { admit, genesis, installedIn } from '../../../rollout/index.ts'
 import { NODES } from './fixtures.ts'
 
-test("replies not-installed to a non-voter's accept for an epoch that is not installed yet", () => {
+test("refuses a non-voter's write for a ledger epoch that this node does not have yet", () => {
   const first = genesis('web', NODES.slice(0, 3))
   const node = NODES[5]!
   const value = { ...first, epoch: 2 }

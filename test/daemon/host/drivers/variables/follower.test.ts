@@ -47,7 +47,7 @@ test('ignores changes to variables that the run settings do not reference', asyn
   expect(await program.during(100, [NEW])).toBe('nothing')
 })
 
-test('does not restart a program on the loopback address when the host loses all its addresses', async () => {
+test('does not move a program to the loopback address when the host loses all its addresses', async () => {
   expect(await (await started([OLD])).during(1000, [])).toBe('nothing')
 })
 
