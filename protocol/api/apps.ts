@@ -117,7 +117,7 @@ const appSchema = z.object({
   /** With `placement.replicas`: how many hosts are assigned a replica, whether or not they are up. */
   assigned: counter.optional(),
   /** The names of the hosts that could take a missing replica, but already have the maximum number of layers. */
-  atLayerLimit: list(z.string()).optional(),
+  atLayerLimit: list(label).optional(),
   /**
    * Set if some hosts have too little free memory for the app, which requires `needed` bytes. Each list is truncated to
    * a few hosts.
