@@ -33,7 +33,7 @@ export const dismissalOf = (
 
 /**
  * Adds a dismissal, keeping one per incarnation. Returns the same array if nothing changes. If there are more than
- * MAX_DISMISSALS, those for the lowest incarnations are kept, whoever signed them, because they may match the subject's
+ * MAX_DISMISSALS, those for the lowest incarnations are kept, regardless of signer, since they may match the subject's
  * next record. A flood of forged dismissals can therefore evict only those for incarnations that do not exist yet.
  */
 export function withDismissal(

@@ -2,7 +2,7 @@ import { type NodeId, sha256 } from '../../protocol/index.ts'
 
 /**
  * The number of hash rings in the overlay. Each ring gives a node one successor and one predecessor, so five rings form
- * a random 10-regular graph. Such a graph is well connected (an expander).
+ * a random 10-regular graph. Such a graph is highly connected (an expander).
  */
 export const RINGS = 5
 

@@ -6,7 +6,7 @@ import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table
 
 /**
  * The size limit of an `items` frame. A frame exceeds it only if a single document, or a single member's statements,
- * would not fit. The limit is well below LIMITS.linkFrame, because verifying this much already blocks the event loop
+ * would not fit. The limit is far below LIMITS.linkFrame, because verifying this much already blocks the event loop
  * for about 20 ms.
  */
 const FRAME_BYTES = 64 * 1024

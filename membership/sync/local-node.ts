@@ -19,7 +19,7 @@ import { watchServices } from './service-changes.ts'
 
 /**
  * The minimum interval between publications of this node's record, so that refuting repeated suspicions cannot flood
- * the fleet. It is well below the shortest suspicion timeout, so a refutation still arrives in time.
+ * the fleet. It is far below the shortest suspicion timeout, so a refutation still arrives in time.
  */
 const RECORD_INTERVAL_MS = 200
 /**

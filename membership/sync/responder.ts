@@ -10,7 +10,7 @@ import { claimItems } from './anti-entropy.ts'
 import type { SyncScheduler } from './scheduler.ts'
 
 /**
- * A suspect is told directly about the suspicions against it, in case gossip did not deliver them. This is the minimum
+ * Suspicions are also sent directly to the suspected member, in case gossip did not deliver them. This is the minimum
  * interval between such notifications.
  */
 const NOTIFY_SUSPECT_MS = 1_000

@@ -5,7 +5,7 @@ import { bytes, label, nodeClass, nodeId, publicKey, reason, tags, time } from '
 import { joinTags, splitTags } from './tags.ts'
 
 /**
- * An operator's invite. Until the invite expires, whoever holds its private key may sign certificates for new nodes
+ * An operator's invite. Until the invite expires, any holder of its private key may sign certificates for new nodes
  * that meet the constraints below.
  */
 export const inviteSchema = z.object({

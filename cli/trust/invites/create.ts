@@ -52,7 +52,7 @@ export async function createInvite(
   options: Options,
   signer?: KeyPair,
 ): Promise<{ token: string; invite: Statement<Invite>; fleet: FleetId }> {
-  // Fetch the fleet's policy before loading the key, so that a user without a fleet is told to run "fleetctl init".
+  // Fetch the fleet's policy before loading the key, so that the error for a missing fleet suggests "fleetctl init".
   const [authority, info, { members }] = await Promise.all([
     readAuthority(context),
     context.client.call('GET /v1/info'),

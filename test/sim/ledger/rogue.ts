@@ -24,7 +24,7 @@ function send(world: World, request: VoterRequest, nodes = world.watch.newest().
 }
 
 /**
- * Returns a ballot with a round at least as high as any that a voter has promised. The ballot carries the node ID of
+ * Returns a ballot whose round is at least the highest that a voter has promised. The ballot carries the node ID of
  * the attacker or of another host.
  */
 function ballotOf({ random, all, rogue }: World) {
