@@ -82,6 +82,15 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
     log.warn({ err: error }, 'failed to save the list of corrupt chunks; the change will be lost on restart')
   const imagesWith = (chunk: Digest): StoredImage[] =>
     store.images().filter(({ index }) => index.some(ref => ref.digest === chunk))
+  /** Stops tracking a damaged chunk that has been repaired, or that no image uses any more. */
+  const untrack = async (chunk: Digest): Promise<void> => {
+    if (!lacking.delete(chunk)) return
+    if (store.has(chunk)) {
+      repaired += 1
+      log.info({ event: 'chunk-mended', chunk }, `repaired chunk ${chunk.slice(0, 12)} from a peer`)
+    }
+    await db.del(PREFIX + chunk).catch(logWriteFailure)
+  }
 
   const readSome = async (): Promise<void> => {
     const sizes = store.state().chunks
@@ -125,14 +134,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
           log.debug({ chunk, reason: toFleetError(error).message }, 'failed to repair corrupt chunk; will retry')
         })
       }
-      if (store.has(chunk)) {
-        repaired += 1
-        log.info({ event: 'chunk-mended', chunk }, `repaired chunk ${chunk.slice(0, 12)} from a peer`)
-      }
-      // Stop tracking a chunk once it is repaired or no image uses it.
-      if (!store.has(chunk) && images.length > 0) continue
-      lacking.delete(chunk)
-      await db.del(PREFIX + chunk).catch(logWriteFailure)
+      if (store.has(chunk) || images.length === 0) await untrack(chunk)
     }
   }
   const next = (): Promise<void> => {
@@ -148,7 +150,11 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
 
   return {
     found,
-    stats: () => ({ read, damaged, repaired, lacking: lacking.size }),
+    stats() {
+      // A download or `fleetctl image verify --repair` may have restored chunks since the last pass.
+      for (const chunk of lacking) if (store.has(chunk)) void untrack(chunk)
+      return { read, damaged, repaired, lacking: lacking.size }
+    },
     next,
     async stop() {
       clearInterval(timer)

@@ -125,3 +125,13 @@ test('retries a pending chunk repair after a restart', async () => {
   scrub = await createdScrub()
   expect(scrub.stats().lacking).toBe(0)
 })
+
+test('counts a chunk that another transfer repaired without waiting for the next pass', async () => {
+  const chunk = rot(2)
+  await expect(store.get(chunk)).rejects.toMatchObject({ code: 'corrupt' })
+  await store.put(peer.get(chunk)!)
+  expect(scrub.stats()).toMatchObject({ damaged: 1, repaired: 1, lacking: 0 })
+  await scrub.next()
+  expect(scrub.stats()).toMatchObject({ damaged: 1, repaired: 1, lacking: 0 })
+  expect(await db.list('damaged/')).toEqual([])
+})
