@@ -163,7 +163,7 @@ export const APPS: readonly Spec[] = [
       },
       {
         flags: '-n, --tail <lines>',
-        help: 'show only this many of the most recent lines from each host (default: all)',
+        help: 'show only this many of the most recent lines from each host and job (default: all)',
         parse: lineCount,
       },
       { flags: '-t, --timestamps', help: 'show when each line was written' },
