@@ -39,7 +39,10 @@ const HELPERS = {
 /** Large libraries that load on first use. Inside the bundle, their source would stay in every daemon's memory. */
 const LAZY_LIBRARIES = ['prom-client', 'pino-pretty', 're2js']
 
-/** In classic-level. The last exists where npm had to compile it. */
+/**
+ * The paths of the native binaries in the classic-level package. The last exists only if npm compiled the package from
+ * source.
+ */
 const NATIVE_MODULES = [
   ...['linux-x64', 'linux-arm64', 'linux-arm', 'darwin-x64+arm64'].map(platform => `prebuilds/${platform}`),
   'build/Release/classic_level.node',
@@ -54,7 +57,8 @@ if (import.meta.filename === process.argv[1]) {
   if (selfContained !== undefined) await bundlePrograms(selfContained, shellHeader(), values.version)
   else
     await replaceDist(async outdir => {
-      // fleetctl runs in loops, so it starts through a shell only where it has to find its own Node.
+      // Use a plain shebang, because scripts call fleetctl in loops and a shell wrapper slows each start. Only the
+      // self-contained build needs the wrapper, to find its bundled Node.
       await bundlePrograms(outdir, '#!/usr/bin/env node', values.version)
       await bundleNative(outdir)
     })
@@ -76,16 +80,16 @@ async function bundlePrograms(outdir, controlHeader, version) {
 function installDependencies() {
   // The build tools are dev dependencies, which npm omits when NODE_ENV is production.
   const { status } = spawnSync('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], {
-    // `npm pack` prints its result on stdout.
+    // Send the install's output to stderr. This may run within `npm pack`, whose stdout must hold only its own result.
     stdio: ['inherit', 2, 2],
   })
   if (status !== 0) process.exit(status ?? 1)
 }
 
 /**
- * The first two lines of a program. To JavaScript the second is a string and a comment. To sh it is a script that
- * replaces the shell with Node: the `node` beside the real file if there is one, or else that of the PATH. `env -S` in
- * the first line cannot choose, and neither BusyBox nor pnpm's shims understand it.
+ * Returns a two-line header that is valid as both JavaScript and sh. JavaScript reads the second line as a string and a
+ * comment. sh runs it, and execs the `node` next to the program (after resolving symlinks), or else the one on the
+ * PATH. An `env -S` shebang cannot make that choice, and neither BusyBox nor pnpm's shims support it.
  */
 function shellHeader(variables = '', flags = '') {
   const script = [
@@ -174,7 +178,8 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
 }
 
 /**
- * Replaces each of LAZY_LIBRARIES with a module that requires its file. An external import would load it at the start.
+ * Replaces each of LAZY_LIBRARIES with a stub that calls `require` on the library's separate bundle. Marking the
+ * library as external would instead load it at startup.
  * @returns {import('esbuild').Plugin}
  */
 function lazyLibraries() {
@@ -219,7 +224,8 @@ function requiredBuiltins() {
           : undefined,
       )
       onLoad({ filter: /./, namespace }, ({ path }) => {
-        // The bundler drops the exports that nothing imports, so they are never read.
+        // Mark each read as pure, so that the bundler drops the exports that nothing imports and their lazy getters
+        // never run.
         const exports = Object.keys(createRequire(import.meta.url)(path))
           .filter(name => /^[\w$]+$/.test(name) && name !== 'default')
           .map(name => `const _${name} = /* @__PURE__ */ read('${name}'); export { _${name} as ${name} }`)
@@ -287,10 +293,10 @@ function jobsInThreads() {
 }
 
 /**
- * Bundles a job as the program of its thread.
+ * Bundles a `NAME.job.ts` file as the entry point of a worker thread.
  * @param {string} source
  * @param {string} outfile
- * @param {string} [version] instead of package.json's
+ * @param {string} [version] overrides the version in package.json
  */
 export async function bundleJob(source, outfile, version = undefined) {
   const { build } = await import('esbuild')
@@ -358,8 +364,8 @@ async function bundleControl(outdir, header, version) {
     splitting: true,
     chunkNames: 'fleetctl-[hash]',
     minifyIdentifiers: true,
-    // esbuild makes a file for each set of modules that share their importers. With this import everywhere, all that
-    // every command needs is one file instead of a dozen, each of which takes a millisecond to load.
+    // esbuild emits one file for each set of modules with the same importers. Importing cli/run.ts everywhere puts the
+    // code that all commands share into one file instead of a dozen, each of which takes a millisecond to load.
     inject: ['cli/run.ts'],
     plugins: [commanderWithoutProcesses()],
     banner: { js: `${header}\n${FROM_COMMONJS}` },

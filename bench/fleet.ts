@@ -18,7 +18,7 @@ const { values } = parseArgs({
     profile: { type: 'string' },
     /**
      * How long to wait after the last join, in seconds. Members need a minute to close their unused connections and to
-     * gossip the heads of their audit logs.
+     * gossip the signed checkpoints of their audit logs.
      */
     rest: { type: 'string', default: '65' },
   },

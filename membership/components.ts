@@ -175,7 +175,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
     unlisted.map(([node]) => node),
     random,
     node => {
-      // Skip the peer if its record has arrived in the meantime, or if it has left or been revoked.
+      // Mark a saved peer for redialling, unless it has since entered the member list, left or been revoked.
       if (book.has(node) && table.entries.get(node) === undefined) overlay.put(node, 'lost')
     },
   )

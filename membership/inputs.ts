@@ -103,7 +103,7 @@ export function createInputHandler(components: Components): (now: Millis, input:
         if (input.node === self) return
         revoked.add(input.node)
         tracker.expel(now, input.node)
-        // Members no longer accept a revoked node's suspicions, so drop the ones already held too.
+        // Members reject new suspicions raised by a revoked node, so also drop those that it raised earlier.
         for (const subject of table.dropSuspicionsBy(input.node))
           tracker.reflect(now, subject, { record: false, vitals: false })
         if (redial.linked(input.node)) output.emit({ type: 'disconnect', peer: input.node })

@@ -77,7 +77,8 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         // Fast path: all traffic from a peer produces a `heard` input, which changes no status if the peer is not a
         // suspect.
         tracker.heard(now, input.peer)
-        // If this was the last heartbeat expected in the round, none can become overdue, so postpone the wake timer.
+        // The wake timer may have been set only to detect an overdue heartbeat. If the last heartbeat that it was
+        // waiting for has just arrived, move the timer later.
         const isPostponed = now < askedToWake && watched?.at === askedToWake && detector.nextAt() > askedToWake
         return isPostponed ? arm(now, input, effects) : effects
       }

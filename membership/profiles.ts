@@ -32,9 +32,11 @@ export interface Profile {
   readonly unreachableGrace: number
   /**
    * Sets the minimum timeout of a `silence` suspicion: suspicionMult * max(1, log10 N) * probeInterval. The timeout
-   * drops to this minimum after two confirmations. `silence` means that the daemon is silent while its host answers or
-   * cannot be checked, so the timeout concerns only stalled processes and can be long. A larger value tolerates longer
-   * pauses (a suspended machine, a stalled disk) but detects hung processes later.
+   * drops to this minimum after two confirmations.
+   *
+   * `silence` means that the daemon is silent while its host answers or cannot be checked. Crashed daemons and
+   * unreachable hosts have their own timeouts, so this one can be long. A larger value tolerates longer pauses (a
+   * suspended machine, a stalled disk) but detects hung processes later.
    */
   readonly suspicionMult: number
   /**
@@ -70,8 +72,9 @@ export interface Profile {
    */
   readonly vitalsInterval: number
   /**
-   * How often an intermittent member announces itself. It becomes `away` after two intervals of silence. A shorter
-   * interval detects absence sooner, but each announcement goes to every member and wakes the node's radio.
+   * How often an intermittent member gossips a health report to show that it is online. It becomes `away` after two
+   * intervals of silence. A shorter interval detects absence sooner, but each report goes to every member and wakes the
+   * node's radio.
    */
   readonly announceInterval: number
   /** How long failed and left members stay listed. While listed, a failed member counts against its apps' budgets. */

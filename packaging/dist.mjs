@@ -6,15 +6,21 @@ import { basename, join, resolve } from 'node:path'
 
 const CHECKOUT = resolve(import.meta.dirname, '..')
 const DIST = join(CHECKOUT, 'dist')
-/** Builds are at the depth of dist/, because fleetctl looks for packages in the directory above its own. */
+/**
+ * The name prefix of build directories. They sit beside dist/, because fleetctl looks for packages in the parent of its
+ * own directory.
+ */
 const PREFIX = '.dist-'
-/** A replaced build is kept this long for fleetctl, whose use of it cannot be seen. */
+/**
+ * The minimum time to keep a replaced build, in case a running fleetctl still uses it. Only a daemon's use of a build
+ * can be detected.
+ */
 const KEEP_MS = 60 * 60_000
 
 /**
- * Has `fill` write a new build, and makes that dist/. If `fill` fails, nothing changes.
+ * Calls `fill` to write a build into a new directory, which then replaces dist/. If `fill` fails, nothing changes.
  * @param {(directory: string) => Promise<void> | void} fill
- * @param {{ asDirectory?: boolean }} [options] `asDirectory` is for npm, which packs no link
+ * @param {{ asDirectory?: boolean }} [options] `asDirectory` makes dist/ a real directory, as npm packs no symlinks
  */
 export async function replaceDist(fill, { asDirectory = false } = {}) {
   const build = newBuild()
@@ -57,7 +63,7 @@ function deleteUnusedBuilds() {
     try {
       fs.rmSync(build, { recursive: true, force: true })
     } catch {
-      // It is another user's, as after `sudo npm start`.
+      // The old build belongs to another user, for example after `sudo npm start`.
     }
 }
 

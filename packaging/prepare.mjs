@@ -6,8 +6,8 @@ import { join } from 'node:path'
 
 const { npm_command: command, npm_config_global_prefix: prefix, _PACOTE_NO_PREPARE_: gitClones } = process.env
 
-// `npm ci` only installs: build.mjs runs it, and the other scripts build for themselves. `npx fleetctl` in a checkout
-// would otherwise build before every command.
+// Skip the build for `npm ci`: build.mjs itself runs that command, and the other npm scripts do their own build. Also
+// skip it for `npx fleetctl` once dist/ exists, or every command would rebuild.
 const isNeeded = command !== 'ci' && !(command === 'exec' && existsSync('dist/fleetctl.js'))
 
 // For a git URL, npm first runs `npm install` in a temporary clone, and then this script again to pack the clone.
@@ -18,9 +18,10 @@ else if (isNeeded) {
 }
 
 /**
- * Under `npm install --global`, the install in the clone is global too. It replaces the empty directory that npm is
- * about to unpack into with a link to the clone, which npm then deletes. Putting the directory back is enough as long
- * as the package has no dependencies, which npm would be unpacking there at the same time.
+ * Works around `npm install --global GIT_URL`. npm runs a nested install in a temporary clone, which inherits --global.
+ * That replaces the package's empty install directory with a link to the clone, and npm later deletes the clone.
+ * Recreating the directory is enough as long as the package has no dependencies, which npm would be unpacking there at
+ * the same time.
  */
 function undoGlobalLink() {
   if (prefix === undefined) return

@@ -12,8 +12,8 @@ export const ARCHITECTURE_LABEL = 'architecture'
 const FEATURE_PREFIX = 'agent:'
 
 /**
- * The feature flag by which a member advertises its agent layer. The flag is needed because health reports omit the
- * layer until it is in use.
+ * The feature flag by which a member advertises its agent layer, the layer that upgrades fleetd itself. The flag is
+ * needed because health reports omit that layer until it is in use.
  */
 export const agentFeature = (architecture: string): string => `${FEATURE_PREFIX}${architecture}`
 

@@ -117,7 +117,10 @@ export function describeMissing({ image, holders }: MissingImage): { problem: st
 export const silentVoters = ({ voters }: GroupVoters): string[] =>
   voters.flatMap(({ name, problem }) => (problem === null ? [] : [`${name} (${problem})`]))
 
-/** Keeps only the first `offline` entry, because an offline device gets the same entry for every group. */
+/**
+ * Keeps only the first `offline` entry among the groups without a quorum. Otherwise an offline device would report the
+ * same problem for every group.
+ */
 export const distinctLosses = (lost: readonly GroupVoters[]): GroupVoters[] =>
   lost.filter(each => each.offline !== true || each === lost.find(({ offline }) => offline))
 

@@ -46,6 +46,8 @@ export function parseLaunchToken(text: string): LaunchToken {
   )
 }
 
-/** Signs the new host's claim to be the host that was launched. */
+/**
+ * Signs a statement with the token's key, to prove that `node` is the replacement host for which the token was issued.
+ */
 export const claimLaunch = ({ launch, key }: LaunchToken, node: NodeId, now: Millis): Statement<LaunchClaim> =>
   sign(LAUNCH_CLAIM, launch.fleet, now, { node, launch: launch.bytes }, [key])

@@ -84,8 +84,8 @@ export const LIMITS = {
   chunkIndex: 128 * 1024 * 1024,
   roster: 4096,
   /**
-   * The maximum number of members in a ledger recovery. Each starts with a permit, and all those permits must fit in
-   * the ledger value.
+   * The maximum number of members in a ledger recovery. Any of them might be down, so each gets a permit in the new
+   * ledger, and all those permits must fit in its value.
    */
   recoveredMembers: 400,
   /** The maximum numbers of waves, windows, zones and earlier images in one plan. */
@@ -133,10 +133,13 @@ export const LIMITS = {
   services: 16,
   /** The maximum number of scheduled jobs per app. */
   jobs: 16,
-  /** The maximum number of host promises per node. */
+  /** The maximum number of host promises (health objectives that a host checks and repairs) per node. */
   promises: 16,
   images: 64,
-  /** The maximum number of image replicas named in a health report, and of missing replicas in a node's inventory. */
+  /**
+   * The maximum number of image replicas that a node's health report may list as stored (`namedCopies`), and as
+   * assigned to the node but missing (`lackingCopies`).
+   */
   namedCopies: 32,
   lackingCopies: 8,
   /** The highest replica count for one image. */

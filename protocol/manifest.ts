@@ -62,7 +62,7 @@ export const manifestSchema = z.object({
   index: digest,
   labels: z.record(z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagValue)),
   provenance: provenanceSchema,
-  /** Images that have to be running before this one, as layer -> digest. */
+  /** The images that a host's other layers must be running before this image is activated, as layer -> digest. */
   requires: z.record(label, digest),
   /** If true, hosts may not skip this version when updating to a newer one. */
   barrier: z.boolean(),

@@ -55,7 +55,10 @@ export const unknownFields = (schema: z.ZodObject, value: object | undefined): R
 
 const marksSchema = z.array(z.string().regex(/^[\w*.-]{1,64}$/)).max(32)
 
-/** The paths in a body's `critical` list. Undefined if the list is malformed. */
+/**
+ * Returns the paths of the fields that a statement marks as `critical`, meaning that a reader must understand them.
+ * Undefined if that list is malformed.
+ */
 export function criticalPaths(body: unknown): string[] | undefined {
   const marks = valueAt(body, ['critical']) ?? []
   return Array.isArray(marks) ? marksSchema.safeParse(marks).data : undefined

@@ -46,7 +46,10 @@ export function namesOf(salt: Uint8Array, pieces: readonly Uint8Array[]): Uint8A
   return names
 }
 
-/** Encodes a chunk as indexes of named pieces plus literal bytes. Undefined if no piece matches. */
+/**
+ * Encodes a chunk as references to pieces that the receiver already has, plus literal bytes. `names` holds the salted
+ * hashes of those pieces. Returns undefined if no piece matches.
+ */
 export function makePatch(chunk: Uint8Array, salt: Uint8Array, names: Uint8Array): Uint8Array | undefined {
   const view = Buffer.from(names.buffer, names.byteOffset, names.byteLength)
   const numbers = new Map<bigint, number>()

@@ -63,8 +63,8 @@ export function bestMatch<T extends { readonly platform: Platform }>(
     .map(offer => ({ offer, ...normalized(offer.platform) }))
     .filter(({ os, architecture }) => os === wanted.os && architecture === wanted.architecture)
   const fitting = candidates.filter(each => levelOf(each) <= levelOf(wanted))
-  // If the offer or the platform names no variant, its level is only a guess, so an offer that seems too new may still
-  // run. Use the oldest such offer as a last resort.
+  // If the image or the platform names no CPU variant (such as `v7`), a default is assumed, so an image that seems too
+  // new may still run. As a last resort, use the one with the oldest variant.
   const doubtful = candidates.filter(({ variant }) => variant === undefined || wanted.variant === undefined)
   return (fitting.sort((a, b) => levelOf(b) - levelOf(a))[0] ?? doubtful.sort((a, b) => levelOf(a) - levelOf(b))[0])
     ?.offer

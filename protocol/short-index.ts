@@ -35,7 +35,7 @@ export function chunksNamed(names: Uint8Array, known: Iterable<ChunkRef>): (Chun
   return keys.map(key => found.get(key))
 }
 
-/** The runs of unresolved entries, as [first, count]. */
+/** Returns the ranges of index entries whose chunks were not found locally, as [first, count]. */
 export function gapsIn(refs: readonly (ChunkRef | undefined)[]): [first: number, count: number][] {
   const gaps: [number, number][] = []
   for (const [at, ref] of refs.entries()) {

@@ -19,7 +19,9 @@ export interface StatementKind<T> {
    * reverses the conversion.
    */
   toWire?(body: T): unknown
-  /** The subject and advice of the `too-large` error. Set it if user input can exceed `maxBytes`. */
+  /**
+   * Text for the `too-large` error: what is too large, and how to fix it. Set it if user input can exceed `maxBytes`.
+   */
   readonly tooLarge?: { readonly subject: string; readonly remedy: string }
 }
 
@@ -32,7 +34,7 @@ export interface Statement<T> {
   /** SHA-256 of the signed body. Adding signatures does not change it. */
   readonly id: Digest
   readonly domain: string
-  /** Empty only for policy 1, whose id is the fleet id. */
+  /** The fleet's id. Empty only in the fleet's first policy, because that policy's own `id` becomes the fleet id. */
   readonly fleet: FleetId | ''
   /** The signer's wall clock when it signed. */
   readonly clock: Millis

@@ -6,8 +6,8 @@ import type { LedgerMessage } from '../../test/sim/ledger/types.ts'
 import { type Figure, median } from '../report.ts'
 
 /**
- * The maximum number of copies of a gossip message that a host forwards. Each unchoked mesh peer gets one copy, except
- * the peer that sent the message.
+ * The maximum number of copies of a gossip message that a host forwards. Each mesh peer gets one, except the sender and
+ * peers that asked for message ids only.
  */
 const GOSSIP_COPIES = 4
 /**
@@ -40,7 +40,7 @@ export class LedgerTraffic {
   notice(value: LedgerValue): void {
     const bytes = encodeValue(value)
     const delta = encodeDelta(this.#base?.bytes ?? new Uint8Array(), bytes).byteLength
-    // A delta that does not fit in the announcement is transferred once per host instead of being gossiped.
+    // A delta that is too large for the gossip message is fetched once per host, so count only one copy of it.
     this.#gossipBytes +=
       GOSSIP_COPIES * ANNOUNCEMENT_BYTES + (delta > MAX_ANNOUNCED_DELTA_BYTES ? 1 : GOSSIP_COPIES) * delta
     this.#notices += 1

@@ -101,7 +101,8 @@ export async function deploy(context: Context, place: string | undefined, option
 async function start(context: Context, deployment: Deployment): Promise<number> {
   const { signer, candidate, hosts, pace } = deployment
   const { app, group, manifest, release, placement } = candidate
-  // A locally coordinated plan must include offline devices too, because they may receive it later in a bundle.
+  // With `coordination: local`, each device updates independently. Count offline devices too, because they may receive
+  // the plan later in an exported bundle file.
   const isLocal = pace.coordination === 'local'
   context.show(
     summaryOf(candidate, true),

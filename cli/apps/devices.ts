@@ -24,7 +24,8 @@ export async function rolloutToSupersede(
   if (app?.rollout == null || !areDevicesWithSomeOffline(hosts)) return undefined
   const status = await readRollout(context, app)
   const { phase, cause, generation } = status
-  // A locally coordinated rollout needs no abort, because the ledger completes it when the next rollout starts.
+  // A rollout with `coordination: local` needs no abort, because the ledger marks it as done when the next rollout
+  // starts.
   const endsByItself = app.rollout.local === true && (phase === 'rolling' || phase === 'soaking')
   return hasEnded(status) || endsByItself || (phase === 'paused' && cause?.code !== 'stalled') ? undefined : generation
 }

@@ -128,9 +128,9 @@ function without(value: unknown, [key, ...rest]: Path): unknown {
 }
 
 /**
- * Returns the earlier finding for the same key as a schema error, or the error itself if there is none. If the error is
- * about a list item, a finding for any of the item's keys matches too, because the schema rejects items such as
- * long-form ports as a whole.
+ * Replaces the schema error `problem` with an error or warning that was already found for the same key, if there is
+ * one. The schema rejects a list item, such as a long-form port, as a whole, so an error or warning about any key
+ * inside that item matches too.
  */
 const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Finding =>
   [...problems, ...literals].find(({ path }) =>

@@ -55,8 +55,9 @@ export async function assertExportable(
 }
 
 /**
- * Chooses the rollout options for `--export`. Selects local coordination unless the hosts must share an unavailability
- * budget. With local coordination, the bundle can carry the same plan that the online devices follow.
+ * Chooses the rollout options for `--export`. Uses `coordination: local`, where each device updates on its own, unless
+ * the hosts must share a limit on how many are down. The exported bundle can then carry the same plan that the online
+ * devices follow.
  */
 export function paceForExport(
   asked: RolloutStartOptions,
@@ -91,7 +92,10 @@ function expiryOf(app: AppView | undefined, image: Digest): number | undefined {
   return isOpen && rollout.expires !== undefined && rollout.expires > Date.now() ? rollout.expires : undefined
 }
 
-/** Writes the bundle, first starting a locally coordinated plan if the release has none. Returns the exit code. */
+/**
+ * Writes the release and its plan to a bundle file. First starts a plan with `coordination: local` if the release has
+ * none in progress. Returns the exit code.
+ */
 export async function exportRelease(context: Context, deployment: Deployment, output: string): Promise<number> {
   const { group, manifest, release } = deployment.candidate
   const image = digestOf(manifest)
@@ -126,8 +130,8 @@ async function startLocalPlan(
     )
   const devices = hosts.filter(({ intermittent }) => intermittent).map(({ node }) => node)
   const isMixed = devices.length > 0 && !areDevices(hosts)
-  // If the release has already completed a rollout, lift the failure limit. Otherwise a failing device could make the
-  // group deny a release that works.
+  // If the release has already completed a rollout, lift the failure limit. Otherwise one failing device could put a
+  // working release on the group's deny list.
   const limit = app?.target?.digest === image ? { maxFailed: hosts.length + 1 } : {}
   const options = { ...localPace(pace), ...limit, detach: true, copy: false } as const
   const expires = Date.now() + options.expires!

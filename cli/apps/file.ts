@@ -140,8 +140,8 @@ export async function readDeployFile(place: string, environment?: string): Promi
   const file = results.get(chosen)!
   const [base, ...environments] = variants as [Resolved, ...Resolved[]]
   const parsed = Object.fromEntries(environments.map(each => [each.environment, results.get(each)]))
-  // Check run settings only for variants that share the chosen variant's source. The check needs to know whether the
-  // source is a container, and the other sources are not opened.
+  // Check run settings only for the environments that have the same `source` as the one being deployed. The check needs
+  // to know whether the source is a container, and only this one source is opened.
   const ofSameSource = [...results]
     .filter(([variant, { source }]) => variant === chosen || (variant !== base && source === file.source))
     .map(([variant, { run }]) => ({

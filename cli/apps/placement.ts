@@ -57,7 +57,10 @@ export function placementLine(placement: Placement | null, release: Release): st
   return `placement: ${describePlacement(placement)}${note}`
 }
 
-/** Whether the app has the wanted placement and a host for each replica. Writing off a host can leave too few. */
+/**
+ * Whether the app has the wanted placement and a host for each replica. There can be too few hosts after one is written
+ * off (declared lost).
+ */
 export const isPlacedAs = ({ placement, hosts }: AppView, wanted: Placement | null | undefined): boolean =>
   isDeepStrictEqual(placement ?? null, wanted ?? null) && hosts.length >= (wanted?.replicas ?? 0)
 

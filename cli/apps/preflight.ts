@@ -40,8 +40,8 @@ export async function preflight(
 }
 
 /**
- * Returns the hosts that the rollout waits for. If there are none, returns the offline devices, because a plan needs at
- * least one host.
+ * Returns the hosts that are not left out of the rollout. If all are left out, returns the intermittently connected
+ * hosts even though they are offline, because a plan needs at least one host.
  */
 export function takingPart(hosts: readonly Host[]): readonly Host[] {
   const present = hosts.filter(({ leftOut }) => leftOut === undefined)
@@ -51,8 +51,8 @@ export function takingPart(hosts: readonly Host[]): readonly Host[] {
 }
 
 /**
- * If some devices are out of range, returns an explicit roster that excludes them. Otherwise returns undefined, because
- * the daemon excludes other absent hosts by itself.
+ * If an intermittent host is listed as alive but did not answer (`out-of-range`), returns the hosts to deploy to
+ * without it. Otherwise returns undefined, because the daemon excludes other absent hosts by itself.
  */
 export const rosterOf = (hosts: readonly Host[]): NodeId[] | undefined =>
   hosts.some(({ leftOut }) => leftOut === 'out-of-range') ? takingPart(hosts).map(({ node }) => node) : undefined

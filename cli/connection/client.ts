@@ -60,8 +60,8 @@ export type Prover = (socket: TLSSocket) => string
 export interface ClientInit {
   readonly endpoint: ApiEndpoint
   /**
-   * Loads a prover that authenticates with the user's key. Used for TLS connections if there is no token file. Resolves
-   * to undefined if the user has no key.
+   * Loads the user's key, and returns a function that builds Authorization headers with it. Used for TLS connections if
+   * there is no token file. Resolves to undefined if the user has no key.
    */
   readonly prover?: () => Promise<Prover | undefined>
   /** Time limit for one response, in milliseconds. */

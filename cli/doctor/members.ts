@@ -88,7 +88,8 @@ export function diagnoseMember(
 
 function oldIdentities({ info, members }: Facts): Finding[] {
   const current = new Set(withoutSuperseded(members))
-  // A failed member does not count against the budget while a reachable member of its group has the same name.
+  // A failed member does not count against max-unavailable limits while a reachable member of its group has the same
+  // name.
   const isReplaced = (name: string, group: string): boolean =>
     members.some(other => other.name === name && other.group === group && isReachable(other))
   return members

@@ -30,7 +30,10 @@ export interface Facts {
   readonly voters?: readonly GroupVoters[]
   readonly votersError?: string
   readonly promises: readonly HostPromiseView[]
-  /** The apps whose target is a release. Empty if the daemon is too old to report them. */
+  /**
+   * The apps that should be running a release (an image with run settings). Empty if the daemon is too old to report
+   * them.
+   */
   readonly releases: readonly ReleaseFact[]
   /** Images that hosts are trying to download, but that no live member has in full. */
   readonly fetches?: readonly MissingImage[]
@@ -51,7 +54,7 @@ export interface Facts {
   readonly targets?: Divergence | { readonly error: string }
 }
 
-/** An app whose target is a release. */
+/** What `doctor` knows about an app that was deployed as a release (an image with its own run settings). */
 export interface ReleaseFact {
   readonly app: string
   readonly group: string

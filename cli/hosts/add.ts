@@ -57,7 +57,7 @@ export async function add(context: Context, addresses: readonly string[], option
   const targets = targetsOf(addresses, options)
   const labels = labelsOf(options)
   if (options.newFleet !== undefined) assertContextName(options.newFleet)
-  setMaxListeners(0, context.signal) // every ssh listens
+  setMaxListeners(0, context.signal) // each ssh process adds an abort listener
   const packages = await (options.package === undefined ? findPackages() : givenPackages(options.package))
   if (options.package !== undefined) printWarnings(context, shadowedPackages(packages))
   const job: Job = { context, options, labels, packages, failures: [] }

@@ -39,8 +39,8 @@ export async function imageReplicate(
     )
   const { digest, name, version, orderedAt } = await client.call('GET /v1/images/:ref/copies', { params: { ref } })
   const body = checked(copiesOrderSchema, { image: digest, name, version, copies })
-  // The order with the latest timestamp wins. Make the new timestamp later than the previous order's, even if that
-  // timestamp is in the future.
+  // Of two orders that set an image's replica count, the one with the later timestamp wins. Date this order after the
+  // previous one, even if that one is dated in the future.
   const at = Math.max(Date.now(), orderedAt + 1) as Millis
   const order = sign(COPIES_ORDER, authority.fleet, at, body, [signer])
   const params = { ref: digest }

@@ -10,11 +10,11 @@ import { findNode } from './find.ts'
 import { sendNodeOrder } from './orders.ts'
 import { findTargetNode } from './target-node.ts'
 
-/** The poll interval, and how long the node may be unreachable, since it may restart while carrying out the order. */
+/** How often to poll the node, and how long it may stay unreachable. It may restart while carrying out the command. */
 const POLL_MS = 500
 const MAX_UNREACHABLE_MS = 60_000
 
-/** A consent expires after this long unless a rollout uses it first. */
+/** By default, an operator's consent to update a host expires after this long, unless a rollout uses it first. */
 const DEFAULT_CONSENT_TTL_MS = 24 * 60 * 60_000
 
 interface Options {

@@ -113,7 +113,7 @@ function packed(some: readonly string[], room: number): string[] {
   return lines
 }
 
-/** Orders column indexes so that spare columns come last. */
+/** Orders column indexes so that low-priority (`spare`) columns come last. */
 const byPriority = <T>(columns: readonly TableColumn<T>[], some: readonly number[]): number[] => [
   ...some.filter(at => columns[at]!.spare !== true),
   ...some.filter(at => columns[at]!.spare),

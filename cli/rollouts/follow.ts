@@ -61,7 +61,7 @@ export interface Report extends View {
 export interface Followed extends RolloutRef {
   /** Prints the progress. Defaults to the format of the `rollout` commands. */
   readonly report?: Report | undefined
-  /** The generation to follow, or undefined for the newest. */
+  /** The sequence number of the rollout to follow, or undefined for the newest. */
   readonly generation: number | undefined
   /** Stop following with exit code 4 if the rollout is paused. */
   readonly untilPaused: boolean
@@ -199,7 +199,7 @@ function createView(context: Context): View {
 const permitLabel = (strategy: RolloutStatusView['strategy']): string =>
   strategy === 'surge' ? 'being replaced now' : 'down now'
 
-/** Formats the counts of passed-over and written-off hosts, as a suffix for a rollout's other counts. */
+/** Formats the numbers of hosts that a rollout skipped or gave up as lost, such as ", 2 passed over, 1 written off". */
 export const skippedText = ({ passedOver = 0, writtenOff = 0 }: RolloutStatusView): string =>
   `${passedOver === 0 ? '' : `, ${passedOver} passed over`}${writtenOff === 0 ? '' : `, ${writtenOff} written off`}`
 

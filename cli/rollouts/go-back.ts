@@ -21,11 +21,14 @@ interface ToImage extends RolloutRef {
   readonly app: string
   readonly to: Image
   /**
-   * The current image. If set, the plan is a rollback, so each host also restores its local settings for the image
-   * `to`.
+   * The current image. Setting it marks the plan as a rollback, in which each host also restores the local settings
+   * that it used with image `to`.
    */
   readonly from?: Image
-  /** The rollout being undone, set only if it is a repeat of the current image. An unfinished repeat is aborted. */
+  /**
+   * The rollout being undone, set only if it rolled out the image that was already deployed. It is aborted if
+   * unfinished.
+   */
   readonly repeat?: RolloutStatusView | undefined
   /** Called after the rollback has passed its checks. Returns the plan settings for the given number of hosts. */
   prepare(hosts: number): Promise<Prepared> | Prepared

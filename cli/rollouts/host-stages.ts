@@ -38,7 +38,7 @@ const SELF_EXPLANATORY: readonly HostStage[] = ['fetching', 'draining', 'startin
 export interface StageWording {
   /** Leaves out the stages that pass quickly, and hosts that only wait for their turn. */
   readonly brief: boolean
-  /** The stages that are printed when a host enters them. */
+  /** The label to print when a host enters a stage, for each stage whose start is reported. */
   readonly entered: Readonly<Partial<Record<HostStage, string>>>
   readonly done: string
 }
@@ -161,7 +161,7 @@ export function watchHostStages(
       .catch(() => undefined)
     if (isStopped) return
     const hosts = answer?.generation === generation ? answer.hosts : []
-    // Count an unfinished pre-deploy command as activity, so that hosts waiting for it are not reported as stuck.
+    // Count a running or failed pre-deploy command as activity, so that hosts waiting for it are not reported as stuck.
     if (preDeploy !== undefined && (preDeploy.end === null || !hasSucceeded(preDeploy.end))) busyAt = performance.now()
     hosts.forEach(report)
     const offline = hosts.filter(({ awaitedOffline }) => awaitedOffline).map(({ name }) => name)

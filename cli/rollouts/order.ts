@@ -42,7 +42,7 @@ export const orders =
     return
   }
 
-/** An order whose `generation` is optional and defaults to the newest rollout. */
+/** An operator's rollout command, such as pause. `generation` is the rollout's number, and defaults to the newest. */
 type OrderRequest = Omit<Order, 'generation'> & { readonly generation?: number }
 
 /** Signs an order and submits it. */

@@ -96,7 +96,8 @@ export function watchQuorum(
       permits = status.permits
       progress = `${status.ok} ${permits.map(({ token }) => token)}`
       if (status.stale !== true || permits.every(({ rebootBy }) => rebootBy === undefined)) return status
-      // Progress from before the voters went missing no longer proves a quorum.
+      // `tick` takes new progress as proof of a quorum. Mark this progress as seen, because it dates from before the
+      // voters went missing.
       seen = progress
       if (state === 'quorum' || state === 'slow') await check()
       return state === 'rebooting' ? { ...status, reason: '' } : status

@@ -18,8 +18,8 @@ export function delayOf(status: RolloutStatusView): string {
 }
 
 /**
- * Lists the commands that a paused rollout accepts, other than the remedy in `reasonsOf`. Daemons on 0.1 and 0.2 do not
- * report this list, so it defaults to resume, undo and abort.
+ * Lists the commands that a paused rollout accepts, except the one that `reasonsOf` already suggests. fleetd 0.1 and
+ * 0.2 do not report this list, so it defaults to resume, undo and abort.
  */
 export const alternativesOf = (status: Orders): readonly Remedy[] =>
   status.alternatives ?? (['resume', 'undo', 'abort'] as const).map(verb => orderRemedy(verb, status))

@@ -47,8 +47,8 @@ export async function undo(context: Context, { app, to, ...flags }: Options): Pr
 }
 
 /**
- * Drafts a rollback of a completed rollout, but only if another rollout was aborted since the previous completed one.
- * The caller uses the draft to check whether the aborted rollout's image is irreversible.
+ * Handles the history "A completed, B aborted, C completed" when C is undone: drafts a rollback to A, from which the
+ * caller learns whether B's image is irreversible. Returns undefined if there is no such B.
  */
 async function draftPastAbort(
   context: Context,

@@ -54,8 +54,8 @@ async function ownAddress({ setting, host, port }: Listener): Promise<string> {
   const address = await bindBriefly(host, 0).catch(({ code }: NodeJS.ErrnoException) => {
     throw new FleetError('bad-input', `${setting}: cannot listen on ${host} (${code}); give an address of this host`)
   })
-  // Bind a privileged port itself to check for permission. This works even if the port is in use, because the kernel
-  // checks permissions first.
+  // If the configured port is privileged, also try to bind it, to check for permission. This works even if the port is
+  // in use, because the kernel checks permissions first.
   if (port < FIRST_UNPRIVILEGED_PORT)
     await bindBriefly(host, port).catch(({ code }: NodeJS.ErrnoException) => {
       if (code === 'EACCES')

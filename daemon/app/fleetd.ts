@@ -115,7 +115,8 @@ export async function startFleetd(
       ledger.voters.stop()
       if (leave) await prepareToLeave()
       const handlersStopped = handlers.stop()
-      // Give the API time to answer the leave request. `leave()` takes half a second, so sleep only if it is skipped.
+      // Give the API time to answer the leave request before it closes. `leave()` takes half a second, which is enough.
+      // If membership is not running, sleep instead.
       if (leave) await (node.directory.members()?.leave() ?? sleep(RESPONSE_GRACE_MS))
       await servers.close()
       cluster.queries.stop()

@@ -25,7 +25,10 @@ const UNDRAIN_TIMEOUT_MS = 60_000
 /** The drivers that start a program. */
 const STARTING: readonly LayerConfig['driver'][] = ['process', 'container', 'service']
 
-/** Runs this host's programs until the data directory is writable. Throws `cause` if the directory was never used. */
+/**
+ * Keeps this host's installed programs running while waiting for the data directory to become writable. Throws `cause`
+ * if no daemon has used the directory before.
+ */
 export async function standBy(config: Config, cause: FleetError, log: Logger): Promise<DataDir> {
   const view = await viewDataDir(config.dataDir).catch(() => Promise.reject(cause))
   const remind = (): void =>

@@ -13,8 +13,8 @@ const applyFlag = (): void => setFlagsFromString(`${FLAG.name}=${jobs === 0 ? FL
 applyFlag()
 
 /**
- * Restores V8's default optimization threshold while `work` runs. Otherwise the raised threshold, which also applies to
- * worker threads, would halve the speed of a job.
+ * Restores V8's default optimization threshold while `work` runs. This module otherwise raises the threshold for all
+ * threads, which would halve the speed of a job in a worker thread.
  */
 export async function compilingPromptly<T>(work: () => Promise<T>): Promise<T> {
   jobs += 1

@@ -9,8 +9,8 @@ import { createListeners } from './listeners.ts'
  */
 const MAX_UNSIGNED_LEAD_MS = 366 * 86_400_000
 /**
- * The largest lag of the host clock for which the trusted time pauses to let that clock catch up. The limit is large
- * enough to cover a hardware clock set to the wrong time zone. If the host clock is further behind, as after a dead
+ * If the host clock is behind the trusted time by at most this much, the trusted time pauses until the clock catches
+ * up. This covers a hardware clock set to the wrong time zone. If the host clock is further behind, as after a dead
  * battery, the trusted time keeps advancing.
  */
 const MAX_WAIT_MS = 15 * 3_600_000
@@ -27,17 +27,17 @@ const schema = z.tuple([fields.time, fields.time])
 export interface TrustedClock {
   (): Millis
   /**
-   * Records the timestamp of a statement that has enough operator signatures. The trusted time then advances from `at`
-   * at least until `expires`, whatever the host's clock shows.
+   * Records that time `at` has passed, because enough operators signed a statement then. If `expires` is given, this
+   * clock keeps running from `at` until it passes `expires`, whatever the host's clock shows.
    */
   signed(at: Millis, expires?: Millis): void
   /**
-   * Sets the trusted time back to `to`, but not past the newest signed timestamp. Used when peers show that this node's
-   * trusted time is ahead.
+   * Sets this clock back to `to`, but no earlier than the newest timestamp passed to `signed`. Used when a comparison
+   * with peers shows that this clock is ahead.
    */
   correct(to: Millis): void
   onCorrected(listener: () => void): void
-  /** Saves the known times to disk. Never rejects. */
+  /** Saves this clock's state to disk, so that a restart does not set it back. Never rejects. */
   keep(): Promise<void>
   /** Stops the periodic save and saves once more. */
   stop(): Promise<void>

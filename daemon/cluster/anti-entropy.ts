@@ -6,13 +6,16 @@ import { whenNotBusy } from '../base/round-budget.ts'
 export interface ReplicatedSet {
   /** The set's name in log messages. */
   readonly name: string
-  /** Picks the peers to sync with in a round (by default, `due`). If `isSampling`, it should add random peers. */
+  /**
+   * Picks the peers to sync with in a round. The default is `due`, the peers for which a sync was requested. If
+   * `isSampling` is true, the result should also include random peers.
+   */
   choose?(due: readonly NodeId[], isSampling: boolean): Iterable<NodeId>
   /** Reconciles the set with one peer. `isReply` is true if the only trigger was a sync request from that peer. */
   exchange(peer: NodeId, signal: AbortSignal, isReply: boolean): Promise<void>
   /** A round ends once this many peers have answered. */
   readonly maxAnswers?: number
-  /** The delays before and after each round. */
+  /** `gatherMs` is the delay before each sync round, and `pauseMs` the delay after it. */
   readonly gatherMs?: number
   readonly pauseMs?: number
   /**

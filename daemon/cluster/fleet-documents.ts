@@ -47,8 +47,8 @@ export function createFleetDocuments(init: {
     const { chain, policy } = trust.demand()
     const { clock, signers, id } = chain.at(-1)!
     latest.signed(clock)
-    // If the policy omits all deployers, only warn. An older daemon has already accepted the policy, so refusing it
-    // would fork the policy chain.
+    // fleetctl 0.1 may have dropped the policy's deployers by accident. Only warn: an older daemon has already accepted
+    // the policy, so refusing it would leave members with different policy histories.
     if (chain.length > 1 && mayHaveDroppedDeployers(chain.at(-2)!.body, policy))
       log.warn(
         `policy ${policy.version} leaves out all deployers, possibly because it was written by fleetctl 0.1; if this was unintended, add them again with "fleetctl policy edit --add-deployer"`,

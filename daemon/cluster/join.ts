@@ -56,7 +56,10 @@ export interface JoinLifecycle {
 export interface LabelBinder {
   /** Throws `unauthorized` if the invite sets a configured tag to a different value. */
   assertAllowedBy(token: InviteToken): void
-  /** Computes the labels from the configuration, the tags set at run time and the invite. `check` can reject them. */
+  /**
+   * Computes this node's class, group, zone and tags from the configuration, the tags set at run time and the invite.
+   * `check` can reject the result.
+   */
   bind(check: (labels: NodeLabels) => Promise<void>): Promise<NodeLabels>
 }
 
@@ -216,7 +219,8 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
     events: () => events,
     async enter(token) {
       const known = trust.authority()
-      // Check before the membership is stored, so that the node can still join with another invite.
+      // Check the invite against this node's configured tags before storing anything, so that a refused node can still
+      // join with another invite.
       if (known === undefined) init.labels.assertAllowedBy(token)
       // If the operators changed while this host was away, it needs the newer policies before any peer will admit it.
       else if (known.fleet === token.fleet)
@@ -295,7 +299,8 @@ function subscribe({ subscriptions, documents, directory }: NodeContext, events:
 }
 
 /**
- * Signs this host's claim to replace the host that launched it. Throws `refused` if the token is for a different fleet.
+ * Signs a statement that this host replaces the host that launched it. Throws `refused` if the token is for a different
+ * fleet.
  */
 function claimPredecessor({ trust, network, now }: NodeContext, token: LaunchToken): SelfRecord['replaces'] {
   const { fleet, body } = token.launch

@@ -22,7 +22,10 @@ export interface NodeContext {
   readonly labels: () => NodeLabels
   /** The steady clock, for timers. It may be ahead of the host's clock, so use `wallClock` for timestamps. */
   readonly now: () => Millis
-  /** The trusted clock, which decides whether a plan has expired. */
+  /**
+   * The clock for checking whether a plan has expired. Setting the host's clock back does not by itself rewind this
+   * one.
+   */
   readonly latest: TrustedClock
   readonly random: Random
   readonly log: Logger

@@ -6,7 +6,10 @@ import type { Network } from '../network/index.ts'
 
 /** The RPC service that reports this node's trusted time. fleetd 0.1 lacks this service. */
 const SERVICE = 'time'
-/** The trusted time is corrected only if it is at least this far ahead of the host's clock. */
+/**
+ * The trusted clock, which signed timestamps can advance, is corrected only if it is at least this far ahead of the
+ * host's clock.
+ */
 const MIN_LEAD_MS = 5_000
 const MAX_ASKED = 5
 const CHECK_INTERVAL_MS = 10_000
@@ -22,10 +25,10 @@ export interface TimeCheckInit {
 }
 
 /**
- * Moves the trusted time back after a fast host clock was corrected. A host cannot tell a correction from a clock that
- * was wrongly set back, so it asks its neighbours, and a majority must agree. They report their trusted time, not their
- * host clock, so setting back every clock in the fleet cannot make an expired plan valid again. Nothing is sent while
- * the trusted time matches the host's clock.
+ * Rewinds the trusted time (used for expiry checks, and normally never set back) after a host clock that ran ahead was
+ * corrected. A host cannot tell a correction from a clock that was wrongly set back, so it asks its neighbours, and a
+ * majority must agree. They report their trusted time, not their host clock, so setting back every clock in the fleet
+ * cannot make an expired plan valid again. Nothing is sent while the trusted time matches the host's clock.
  *
  * Registers an RPC service, so call it before the network starts. The check runs periodically, and the returned
  * function runs it on demand.

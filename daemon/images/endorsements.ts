@@ -12,7 +12,7 @@ import type { ImageStore } from '../../rollout/index.ts'
 /** Validates the signatures on an image, and decides which signature to store. */
 export interface Endorsements {
   counts(image: Digest, endorsement: Uint8Array): boolean
-  /** Stores a valid endorsement. A deployer's endorsement never replaces an existing valid one. */
+  /** Stores a valid signature for an image. One made with a deployer key never replaces an existing valid signature. */
   save(image: Digest, endorsement: Uint8Array): Promise<void>
 }
 
@@ -27,7 +27,8 @@ export function createEndorsements(
       const statement = open(ENDORSEMENT, current.fleet, endorsement)
       if (statement.body.image !== image) return undefined
       if (isPublisher(current, statement)) return 'publisher'
-      // If the manifest has not arrived yet, accept any deployer. The full check runs before the endorsement is stored.
+      // Checking that a deployer may sign this image needs the manifest. Until it arrives, accept any current or former
+      // deployer. The full check runs before the signature is stored.
       const manifest = store.image(image)?.manifest
       const { signers } = statement
       const isDeployer =

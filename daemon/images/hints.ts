@@ -6,10 +6,16 @@ import type { NodeContext } from '../cluster/node-context.ts'
 const SERVICE = 'image-hint'
 const parse = messageParser('image hint', 128)
 const REQUEST_TIMEOUT_MS = 5_000
-/** Limits both the number of hints remembered per neighbour and the number of images remembered as announced. */
+/**
+ * The maximum length of two kinds of list: the images that a neighbour has announced it has, and the images that this
+ * node has announced.
+ */
 const MAX_IMAGES = 32
 const MAX_PEERS = 64
-/** How long a hint stays valid. This is long enough for the image to appear in the neighbour's health report. */
+/**
+ * How long to remember a neighbour's message that it has an image. This is long enough for the image to appear in that
+ * neighbour's health report.
+ */
 const HINT_MS = 6 * 60_000
 
 /**
@@ -17,7 +23,10 @@ const HINT_MS = 6 * 60_000
  * spread over existing links, and hosts need not gossip each step of a rollout.
  */
 export interface ImageHints {
-  /** Announces an image to the neighbours, unless it was already announced. */
+  /**
+   * Tells the neighbours that they can fetch this image from this node. Does nothing if the image was already
+   * announced.
+   */
   tell(image: Digest): void
   /** Returns the neighbours that have announced the image to this node. */
   holders(image: Digest): NodeId[]
@@ -34,7 +43,7 @@ function remember<K, V>(map: Map<K, V>, key: K, value: V, most: number): V {
 export function createImageHints(node: Pick<NodeContext, 'network' | 'directory' | 'labels' | 'now'>): ImageHints {
   const { network, directory, labels, now } = node
   const told = new Map<Digest, true>()
-  /** The expiry time of each received hint, by neighbour and image. */
+  /** The images that each neighbour has said it has, and when that information expires. */
   const heard = new Map<NodeId, Map<Digest, number>>()
   const hasHinted = (peer: NodeId, image: Digest): boolean => (heard.get(peer)?.get(image) ?? 0) > now()
 
@@ -52,7 +61,8 @@ export function createImageHints(node: Pick<NodeContext, 'network' | 'directory'
         const member = directory.find(peer)
         if (member?.group !== labels().group || !isReachable(member) || !member.features.includes('deltas')) continue
         if (member.whole.includes(image) || hasHinted(peer, image)) continue
-        // Ignore failures: a neighbour that misses the hint dials a member whose health report lists the image.
+        // Ignore failures. A neighbour that does not learn that this node has the image will dial a member whose health
+        // report lists it.
         network.request(peer, SERVICE, encode(image), { signal: timeLimit(REQUEST_TIMEOUT_MS) }).catch(() => undefined)
       }
     },

@@ -107,7 +107,8 @@ function createLookup(init: ImagesInit): ImageLookup {
     servable: () => {
       const all = store.images()
       const pushed = all.filter(image => image.endorsement === undefined && init.vouched(image.digest))
-      // Put endorsed images last, because the health report keeps only the end of a list that is too long.
+      // Put signed images last so that they are still advertised: if the list is too long, the health report keeps only
+      // its end.
       return [...pushed, ...all.filter(image => image.endorsement !== undefined)].map(image => image.digest)
     },
   }

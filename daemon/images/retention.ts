@@ -41,7 +41,10 @@ export interface Retention {
   /** Total size of all stored chunks. */
   bytes(): number
   space(): Promise<SpaceUse>
-  /** Whether a replica of this size would fit after a collection, leaving the share reserved for rollouts. */
+  /**
+   * Whether a replica of this size would fit after garbage collection, without using the part of the store's quota that
+   * is reserved for rollouts.
+   */
   hasRoomForCopy(bytes: number): Promise<boolean>
   /** Garbage-collects images until the store has room for `bytes` bytes. Returns false if it cannot free enough. */
   makeRoom(bytes: number): Promise<boolean>

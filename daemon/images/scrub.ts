@@ -60,7 +60,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
   let repaired = 0
   let running: Promise<void> | undefined
 
-  /** Queues the chunks whose digests start with the next byte value. */
+  /** Queues the next batch of chunks to check: those whose digests start with 00, then 01, and so on in a cycle. */
   const fill = (): void => {
     const prefix = folder.toString(16).padStart(2, '0')
     folder = (folder + 1) & 255

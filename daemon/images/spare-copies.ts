@@ -120,7 +120,7 @@ function candidates(init: SpareCopiesInit, holder: NodeId, prefer: readonly Node
   const { network } = init
   const members = init.members()
   const { zone, addresses = [] } = members.find(({ id }) => id === holder) ?? {}
-  /** How many NAT uplinks the copy would cross. */
+  /** How many NATs (0 to 2) the image would cross on its way from `holder` to `member`. */
   const uplinks = (member: MemberSnapshot): number => {
     const count = Number(needsRelay(addresses)) + Number(needsRelay(member.addresses))
     return count === 2 && holder === network.self && network.routeTo(member.id) === 'direct' ? 0 : count

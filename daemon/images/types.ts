@@ -69,7 +69,10 @@ export interface ImageLookup {
 
 export interface ImageFetchOptions {
   readonly signal: AbortSignal
-  /** Set if the whole group is fetching the image now, to stagger the start. */
+  /**
+   * Set if the whole group is fetching the image now. This node may then wait for a neighbour to get it first, so that
+   * the hosts do not all start at once.
+   */
   readonly withAll?: boolean
   /** Set if the image will be unpacked while it arrives, to prefer fetching its chunks in order. */
   readonly isFollowed?: boolean
@@ -133,7 +136,7 @@ export interface ImageProviders {
 export interface ImageTrust {
   /** Whether a publisher of this fleet has signed the image. */
   readonly endorsed: (image: Digest, endorsement: Uint8Array) => boolean
-  /** Whether the image was pushed to a registry of this fleet, and so needs no endorsement. */
+  /** Whether the image was pushed to a registry of this fleet, and so needs no publisher's signature. */
   readonly vouched: (image: Digest) => boolean
   /** The image that `REPOSITORY:TAG` currently points to, if any. */
   readonly tagged: (reference: string) => Digest | undefined

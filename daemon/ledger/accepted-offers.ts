@@ -7,9 +7,12 @@ const FILE = 'voter-offers'
 const fileSchema = z.array(z.tuple([fields.label, fields.counter]))
 
 export interface AcceptedOffer {
-  /** The ledger epoch in which the offer was made. When that epoch ends, this node may become a voter in the next. */
+  /**
+   * The ledger epoch in which this node was invited to become a voter. When that epoch ends, it may be a voter in the
+   * next.
+   */
   readonly epoch: number
-  /** When the offer was accepted. Absent if that was before this daemon started. */
+  /** When this node agreed to become a voter. Absent if that was before this daemon started. */
   readonly at?: Millis
 }
 

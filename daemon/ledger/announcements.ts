@@ -27,19 +27,21 @@ const SERVICE = 'ledger-notice'
 const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
 const parse = messageParser('request for a ledger notice', 1_024)
 /**
- * The timeout for fetching a notice from a neighbour. The timeout is long because the neighbour may still be fetching
- * the notice too, and because giving up would also fail the fetches that are waiting on this node.
+ * The timeout for fetching a notice (a signed ledger value) from a neighbour. It is long because the neighbour may
+ * still be fetching the notice too, and because giving up would also fail the peers that are fetching it from this
+ * node.
  */
 const REQUEST_TIMEOUT_MS = 20_000
-// The next two limits apply separately to voters and non-voters, so that non-voters cannot displace a voter's notice.
+// A notice is a signed copy of a ledger value. The next two limits apply separately to notices from voters and from
+// non-voters, so that non-voters cannot displace a voter's notice.
 /**
- * The number of notices cached per group, to serve as delta bases and to answer lagging neighbours. It allows for
- * several voters publishing notices.
+ * The number of notices (signed ledger values) cached per group, to serve as delta bases and to answer lagging
+ * neighbours. It leaves room for notices from several voters.
  */
 const MAX_KEPT = 6
 /**
- * The maximum number of pending notice fetches. A limit is needed because any member, not just a voter, can trigger a
- * fetch on a node that does not poll the ledger.
+ * The maximum number of gossiped ledger values that may be waiting to be fetched. If this node does not poll the
+ * ledger, any member can trigger such a fetch, not just a voter.
  */
 const MAX_UNRESOLVED = 16
 const NOTHING = new Uint8Array()
@@ -48,16 +50,24 @@ export interface AnnouncementsDeps {
   readonly network: Pick<Network, 'request'>
 }
 
-/** A signed notice used as a delta base. `id` is `baseIdOf(bytes)`. */
+/**
+ * A notice (a signed message with a ledger value) against which later notices can be delta-encoded. `id` is
+ * `baseIdOf(bytes)`.
+ */
 export interface Base {
   readonly id: Uint8Array
   readonly bytes: Uint8Array
 }
 
 interface Resolved {
-  /** The signed NOTICE statement. Its id matches the announcement, but nothing else has been verified. */
+  /**
+   * The signed ledger value (a NOTICE statement). Its id matches the gossiped id, but nothing else has been verified.
+   */
   readonly bytes: Uint8Array
-  /** The notice as a delta against the announced base, if it was reconstructed from that base. */
+  /**
+   * The delta from which `bytes` was rebuilt. Undefined unless the delta applies to the base that the gossip message
+   * named.
+   */
   readonly delta: Uint8Array | undefined
 }
 
@@ -65,7 +75,7 @@ interface Entry extends Position {
   readonly id: Uint8Array
   readonly isFromVoter: boolean
   readonly resolved: Promise<Resolved | undefined>
-  /** The full notice, set once it has been reconstructed or fetched. */
+  /** The full signed ledger value, set once it has been rebuilt from a delta or fetched. */
   bytes?: Uint8Array | undefined
 }
 
@@ -82,14 +92,17 @@ export function serveAnnouncements(network: Network, of: (group: string) => Anno
   })
 }
 
-/** Caches a group's recent ledger notices, and converts between full notices and delta-encoded announcements. */
+/**
+ * Caches a group's recent notices (signed ledger values). Converts them to and from announcements, the gossip messages
+ * that carry a notice as a delta against an earlier one.
+ */
 export class Announcements {
   readonly #group: string
   readonly #deps: AnnouncementsDeps
   readonly #kept = new Map<string, Entry>()
   /**
-   * The highest epoch and version among the voter-signed notices evicted from the cache. Announcements that are no
-   * newer are ignored as replays.
+   * The highest epoch and version among the voter-signed ledger values evicted from the cache. Gossip about a value
+   * that is no newer is ignored as a replay.
    */
   #floor: Position = { epoch: 0, version: 0 }
   readonly #unresolved = { voters: 0, others: 0 }
@@ -99,7 +112,10 @@ export class Announcements {
     this.#deps = deps
   }
 
-  /** Caches a notice that this node signed, and returns the announcement to gossip for it. */
+  /**
+   * Caches a ledger value that this node signed, and returns the message to gossip for it. The message holds the
+   * value's id and, if small enough, a delta from the previous value.
+   */
   add({ value: { epoch, version }, bytes }: SignedValue): Announcement {
     const base = this.newest()
     const delta = encodeDelta(base?.bytes ?? NOTHING, bytes)
@@ -113,8 +129,9 @@ export class Announcements {
   }
 
   /**
-   * Reconstructs an announced notice from its delta, or fetches it from the neighbour `from`. Returns undefined if the
-   * announcement is not new. Otherwise returns a promise of the notice, which yields undefined if both methods fail.
+   * Gets the signed ledger value that a gossiped announcement refers to, by applying the announcement's delta or else
+   * by asking the neighbour `from`. Returns undefined if the announcement is not new. Otherwise returns a promise,
+   * which yields undefined if both methods fail.
    */
   take(announcement: Announcement, from: NodeId, isFromVoter: boolean): Promise<Uint8Array | undefined> | undefined {
     const { epoch, version, notice } = announcement
@@ -134,19 +151,19 @@ export class Announcements {
   }
 
   /**
-   * Looks up a notice, and waits if this node is still fetching it. Waiting lets a notice pass from its signer along
-   * the gossip path, with each node fetching from the previous one.
+   * Looks up a signed ledger value (a notice), and waits if this node is still fetching it. The wait lets each node
+   * fetch the value from the peer that gossiped its id, even before that peer has the value.
    */
   async find(id: Uint8Array): Promise<Resolved | undefined> {
     return this.#kept.get(keyOf(id))?.resolved
   }
 
-  /** Returns the latest voter-signed notice that this node has in full. */
+  /** Returns the latest voter-signed ledger value (a notice) whose full bytes this node has. */
   newest(): Base | undefined {
     return baseOf([...this.#kept.values()].findLast(entry => entry.isFromVoter && entry.bytes !== undefined))
   }
 
-  /** Returns the notice with this id, if this node has it in full. */
+  /** Returns the notice (a signed ledger value) with this id, if this node has its complete bytes. */
   get(id: Uint8Array): Base | undefined {
     return baseOf(this.#kept.get(keyOf(id)))
   }

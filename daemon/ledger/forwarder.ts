@@ -49,7 +49,7 @@ export function createForwarder(init: {
   readonly network: Pick<Network, 'self' | 'request'>
   readonly members: Pick<LedgerMembers, 'isAlive' | 'isDown' | 'isOldRelease' | 'addresses'>
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
-  /** Returns the group's newest ledger notice, against which the voter can delta-encode its answer. */
+  /** Returns the group's newest gossiped ledger value, so that the voter can answer with a delta against it. */
   readonly baseOf?: (group: string) => Base | undefined
   readonly known?: (group: string) => LedgerValue | undefined
   readonly now: () => Millis

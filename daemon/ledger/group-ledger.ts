@@ -28,16 +28,19 @@ const ACTIVE_POLL_MS = 5_000
 const IDLE_POLL_MS = 60_000
 /** A slow poll delays the next one by a multiple of its duration, so that polling does not prolong an overload. */
 const POLL_BACKOFF = { factor: 8, mostMs: 15_000 }
-/** How many neighbour polls may fail to fetch an announced value before this node reads from the voters. */
+/** How many times to poll neighbours for a newer ledger value that this node has heard of, before asking the voters. */
 const POLLS_BEFORE_READ = 3
 /**
  * The timeouts of successive attempts to read the ledger when the known voters may have been replaced. For each
  * attempt, neighbours are asked again who the voters are.
  */
 const DISCOVERY_TIMEOUTS_MS = [3_000, 6_000, 12_000, 24_000]
-/** How long a proposal waits for neighbours to name the voters. */
+/** How long a proposal waits for neighbours to report who the group's current voters are. */
 const PROPOSAL_DISCOVERY_MS = 1_000
-/** The jitter for quorum reads that verify an untrusted notice, since every node may receive that notice at once. */
+/**
+ * The maximum random delay before a quorum read that checks a ledger value gossiped by an untrusted signer. Every node
+ * may receive that value at once.
+ */
 const VERIFY_JITTER_MS = 10_000
 
 export interface GroupLedgerDeps extends NewsDeps, NoticePublisherDeps, OwnVoterDeps, QuorumDeps {
@@ -48,7 +51,8 @@ export interface GroupLedgerDeps extends NewsDeps, NoticePublisherDeps, OwnVoter
 
 /**
  * One group's ledger on this node. Only this class updates the last known value, using its own reads and writes and the
- * voters' notices. The fields below are in dependency order: a component calls only those declared after it.
+ * signed values that voters gossip. The fields below are in dependency order: a component calls only those declared
+ * after it.
  */
 export class GroupLedger {
   readonly quorum: Quorum
@@ -62,8 +66,8 @@ export class GroupLedger {
   #pollTimer: NodeJS.Timeout | undefined
   #needsQuorumRead = false
   /**
-   * The first ledger value that this node has heard of without getting a voter-signed notice for it: its epoch and
-   * version, and the number of polls since. Later missing values are not tracked meanwhile.
+   * A ledger version that this node has heard of but has not received with a voter's signature, and the number of polls
+   * for it so far. Only the first such version is tracked at a time.
    */
   #lacking: { readonly position: Position; polls: number } | undefined
   #lastPollMs = 0
@@ -130,7 +134,9 @@ export class GroupLedger {
     return outcome
   }
 
-  /** Applies a ledger notice if its signer is trusted. Returns whether to forward the notice to other peers. */
+  /**
+   * Applies a signed ledger value from a peer, if the signer is trusted. Returns whether to forward it to other peers.
+   */
   receive(notice: SignedValue, source: 'gossip' | 'poll' | 'link' = 'gossip'): boolean {
     const { view } = this
     const { value, signer } = notice
@@ -143,22 +149,22 @@ export class GroupLedger {
       return view.isBehind(value) && this.#learn(value)
     }
     if (!view.isBehind(value)) return false
-    // Voters delay their notices, so a neighbour may report a value that has no voter-signed notice yet. Poll again for
-    // that notice instead of doing a quorum read.
+    // Voters delay gossiping their writes, so a neighbour may know a value before it has a voter-signed copy. Poll
+    // again for that copy instead of doing a quorum read.
     if (source === 'poll' && value.epoch === epoch && spacingOf(value) > 0) {
       this.#missed(value)
       return false
     }
-    // Verify an untrusted notice by quorum read. A node that does not poll this ledger may not know the current voters,
-    // so it drops its cached value and forwards the notice instead.
+    // This gossiped value cannot be trusted as it is, so check it with a quorum read. A node that does not poll this
+    // ledger may not know the current voters, so it drops its cached value and forwards the message instead.
     if (this.#isFollowed) this.verifySoon()
     else view.forgetValue()
     return !this.#isFollowed
   }
 
   /**
-   * Handles a delta-encoded notice from the neighbour `from`. Returns whether to forward the notice, using the same
-   * rules as `receive`.
+   * Handles a delta-encoded ledger value gossiped by the neighbour `from`. Returns whether to forward the message,
+   * using the same rules as `receive`.
    */
   hear(announcement: SignedAnnouncement, from: NodeId): boolean {
     const { view } = this
@@ -191,10 +197,14 @@ export class GroupLedger {
       )
   }
 
-  /** If no ledger value is known, directs requests to the node that took over from the founder as initial voter. */
+  /**
+   * The fleet's first node is the initial voter of new ledgers, but may have handed that role on. If no ledger value is
+   * known, directs requests to the node that took over the role.
+   */
   async followHandovers(): Promise<void> {
     if (this.view.value !== undefined) return
-    // Ignore a failure to read the handovers: asking neighbours still finds the voters of an existing ledger.
+    // Ignore a failure to read which node took over as initial voter. If the ledger exists, this node can still find
+    // its voters by asking neighbours.
     const first = await this.voter.inherited().catch(() => undefined)
     if (first !== undefined) this.view.useVotersOf(first)
   }
@@ -244,7 +254,10 @@ export class GroupLedger {
     return this.#pollTimer !== undefined
   }
 
-  /** Schedules an early neighbour poll for a missed value. A quorum read would add load to voters that may be busy. */
+  /**
+   * Called when this node has missed a ledger value. Schedules an early request to a neighbour, because a quorum read
+   * would add load to voters that may be busy.
+   */
   #missed(position: Position): void {
     if (this.#isLacking) return
     this.#lacking = { position, polls: 0 }
@@ -313,8 +326,8 @@ export class GroupLedger {
       this.#poll(value)
         .catch(error => log.debug({ group, err: error }, 'failed to poll the ledger'))
         .finally(() => {
-          // Emit the value again even if it is unchanged: a permit holder may have been too busy to act on it, or a
-          // successor host may have taken over.
+          // Notify listeners even if the value is unchanged. A layer that holds a permit may have been too busy to act
+          // on it, or a replacement host may have taken over since.
           if (this.view.value !== undefined) this.#emit(this.view.value)
           this.#schedulePoll()
         })
@@ -324,7 +337,7 @@ export class GroupLedger {
   async #poll(known: LedgerValue | undefined): Promise<void> {
     const { network, stopping } = this.#deps
     this.#lastPollMs = 0
-    // While no value is known, use a short timeout so that discovery is repeated soon.
+    // While no ledger value is known, use a short timeout, so that neighbours are soon asked again who the voters are.
     if (known === undefined) await this.read(timeLimit(IDLE_POLL_MS / 4, stopping))
     else if (this.#needsQuorumRead || (isActive(known) && known.voters.includes(network.self)))
       await this.read(stopping)

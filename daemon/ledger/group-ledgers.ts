@@ -44,9 +44,9 @@ export interface LedgerTable extends GroupLedgers {
   used(): readonly string[]
   /** Lists the groups for which this node has stored a ledger or may be about to store one. */
   begun(): Promise<readonly string[]>
-  /** Handles a gossiped notice of a new value. */
+  /** Handles a gossiped notice: a signed message that carries a group's new ledger value. */
   gossip(message: Uint8Array): GossipVerdict
-  /** Handles a gossiped announcement of a notice. */
+  /** Handles a short gossip message that identifies a new signed ledger value, and may carry it as a delta. */
   hear(message: Uint8Array, from: NodeId): GossipVerdict
   /** Loads this node's stored voter state, and returns the groups in which it is or was a voter. */
   restore(): Promise<readonly string[]>
@@ -58,7 +58,7 @@ export interface LedgerTableInit
     Pick<GroupLedgerDeps, 'plans' | 'handovers' | 'rules' | 'onValue' | 'takesDeltas' | 'log'> {
   readonly dataDir: Pick<DataDir, 'ledger' | 'readFile' | 'writeDurably'>
   readonly validator: Pick<PlanValidator, 'checkStart'>
-  /** The trusted clock, by which the voter decides whether a plan has expired. */
+  /** The time against which the voter checks a plan's expiry. Setting the host's clock back does not lower it. */
   readonly latest: () => Millis
 }
 

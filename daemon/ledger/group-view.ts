@@ -115,7 +115,8 @@ export class GroupView {
   /** Caches a committed ledger value if it is new. Returns whether the cache changed. */
   update(value: LedgerValue): boolean {
     const before = this.#value
-    // Accept an older version if the cached value is implausibly far ahead. Such a value came from a false notice.
+    // Accept an older version if the cached one is implausibly far ahead, which means that a peer gossiped a false
+    // value.
     const isCorrection = value.epoch === before?.epoch && before.version - value.version > MAX_VERSION_JUMP
     if (value.group !== this.group || !this.isKnownEra(value) || !(this.isBehind(value) || isCorrection)) return false
     this.#value = value
@@ -126,7 +127,10 @@ export class GroupView {
     this.#value = undefined
   }
 
-  /** Applies an operator's recovery, which the caller must have stored. Returns false if the recovery is not new. */
+  /**
+   * Switches to the ledger that an operator's signed recovery creates. The caller must have stored the recovery first.
+   * Returns false if this or a later recovery is already applied.
+   */
   acceptRecovery(recovery: Recovery, review?: RecoveryReview): boolean {
     const first = recovered(recovery)
     if (first.epoch <= (this.#recovery?.first.epoch ?? 0)) return false

@@ -28,8 +28,8 @@ export const handoversSchema = z.array(fields.bytes(HANDOVER.maxBytes)).max(MAX_
 type Disk = Pick<DataDir, 'readFile' | 'writeDurably' | 'forbidDowngrade'>
 
 /**
- * Stores the chain of handovers, which pass the initial-voter role from node to node (rollout/ledger/succession.ts). A
- * handover is neither shared nor acted on until it is on disk.
+ * Stores the chain of handovers: statements in which a leaving node names its successor as first voter of new groups
+ * (rollout/ledger/succession.ts). A handover is neither shared nor acted on until it is on disk.
  */
 export class HandoverStore {
   readonly #disk: Disk
@@ -44,16 +44,16 @@ export class HandoverStore {
   }
 
   /**
-   * Returns the chain once pending writes have finished. Throws `corrupt` if the file is damaged. Ignoring a damaged
-   * file would be unsafe, because it may record that this node gave up the initial-voter role.
+   * Returns the signed handovers of the initial-voter role, once pending writes have finished. Throws `corrupt` if the
+   * file is damaged. Ignoring it would be unsafe, because it may record that this node gave up that role.
    */
   read(): Promise<Handovers> {
     return this.#enqueue(() => this.#load())
   }
 
   /**
-   * Returns a ledger's initial value according to the loaded handovers. A handover applies only to ledgers that did not
-   * exist when it was signed.
+   * Returns a ledger's initial value according to the loaded handovers. Each handover names a new first voter, but only
+   * for ledgers that did not exist when it was signed.
    */
   inherited(group: string): LedgerValue | undefined {
     return this.#chain && inheritedValue(this.#trust.demand(), this.#chain, group)
@@ -68,8 +68,8 @@ export class HandoverStore {
   }
 
   /**
-   * Appends a peer's handovers, which start at position `from`, stopping at the first invalid one. Returns the chain's
-   * new length.
+   * Appends handovers (signed transfers of the role of initial voter for new groups) received from a peer. `from` is
+   * the first one's position in the chain. Stops at the first invalid one, and returns the chain's new length.
    */
   add(
     from: number,
@@ -91,8 +91,8 @@ export class HandoverStore {
   }
 
   /**
-   * Irrevocably hands the initial-voter role to `heir`, except for the existing ledgers that `begun` lists. Any
-   * concurrent attempt to create a ledger blocks in `read` until the handover is stored.
+   * Irrevocably makes `heir` the initial voter for new groups. `begun` lists the groups to exclude, whose ledgers
+   * already exist. Any concurrent attempt to create a ledger blocks in `read` until this change is stored.
    */
   handTo(heir: NodeId, begun: () => Promise<readonly string[]>): Promise<void> {
     return this.#enqueue(async () => {
@@ -106,10 +106,12 @@ export class HandoverStore {
           'refused',
           'cannot hand over the role of initial voter for new groups: this node does not hold the role, or the limit on handovers has been reached',
         )
-      // Forbid downgrades: an older daemon would ignore the handover and create ledgers that now belong to `heir`.
+      // Forbid downgrades: an older daemon would not know that `heir` is now the initial voter for new groups, and
+      // would still create their ledgers itself.
       await this.#disk.forbidDowngrade()
       await this.#save([...chain, next]).catch(error => {
-        // Fail all later reads, because the handover may have reached the disk and would then apply after a restart.
+        // The failed write may still have reached the disk, and would then take effect after a restart. This node no
+        // longer knows whether it is the initial voter, so fail all later reads.
         this.#failure = error
         throw error
       })

@@ -56,8 +56,8 @@ export function createLedger(
       if (value?.plan !== plan.id) host.reconcile()
     },
     onEvicted: plan => directory.members()?.dropDocument(encodeDocument('plan', plan.bytes)),
-    // Evict no plans during startup: the ledgers are not known yet, and stored documents cannot be dropped yet. Any
-    // excess is evicted when the next plan arrives.
+    // Keep every plan during startup. The ledgers that say which plans are needed are not known yet, and membership
+    // cannot yet drop its copies. Any excess is evicted when the next plan arrives.
     isNeeded: plan => directory.members() === undefined || groups.isCurrent(plan),
   })
   const handovers = new HandoverStore(node.dataDir, trust)
@@ -72,8 +72,8 @@ export function createLedger(
   })
   serveVoter(groups, { network, trust, members, plans, validator, checkAsker: createAskerCheck(node, plans), now, log })
   const registers = registersOf(groups, handovers, network.self)
-  // When handing over the initial-voter role, assume that every known group already has a ledger, in case this node
-  // created one and has lost the record of it.
+  // One node is the first voter of every new ledger, and can hand that role over for groups that have no ledger yet.
+  // Count every known group as having one, in case this node created the ledger and has lost the record of it.
   const begun = async (): Promise<string[]> => [...(await groups.begun()), ...groupsOf(node)]
   const succession = new Succession(node, { handovers, members, begun })
   const host: HostLedger = createHostLedger(node, { groups, plans, validator, ...local })

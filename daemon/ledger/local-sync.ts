@@ -24,10 +24,16 @@ import type { Plans } from './plans.ts'
 
 /** How long to wait for the voters before continuing without them. */
 const VOTER_TIMEOUT_MS = 5_000
-/** The backoff between attempts to reach the voters while the local ledger differs from the group's. */
+/**
+ * The backoff between attempts to reach the voters while this host's own ledger (used for `coordination: local` plans)
+ * differs from the group's.
+ */
 const RETRY_MS = { first: 5_000, last: 60_000 }
 
-/** Starts the plans with `coordination: local`, and reconciles the local ledgers with the group's. */
+/**
+ * Starts plans with `coordination: local`, which this host follows without the voters. Reconciles the host's own
+ * ledgers for those plans with the group's ledger.
+ */
 export interface LocalSync {
   /** Starts a plan in the local ledger, for when no voter can be reached. */
   begin(plan: Statement<Plan>): Promise<ProposerOutcome>
@@ -119,7 +125,8 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
         const answer = refusal === undefined ? await begin(step.plan) : undefined
         if (answer?.type === 'committed') return true
         const reason = refusal?.reason ?? (answer?.type === 'refused' ? answer.refusal.reason : answer?.reason)
-        // A plan that is only blocked for now is retried later.
+        // Retry the plan later if the obstacle is temporary: the ledger write failed, or the plan must wait for its
+        // turn.
         const waits = answer?.type === 'no-quorum' || (answer?.type === 'refused' && answer.refusal.refused === 'turn')
         if (waits) return false
         refused.add(step.plan.id)
@@ -150,9 +157,11 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     const dismissed = plansToDismiss(inputOf(state, cached, false))
     if (dismissed !== undefined) await own.setDismissed(dismissed)
     const wanted = [true, false].flatMap(hasQuorum => reconcileSteps(inputOf(state, cached, hasQuorum)))
-    // True if the voters have not learned of a local plan, or if this node's copy of the group's ledger is stale.
+    // Whether this node has started a plan locally that is newer than its copy of the group's ledger. Either the voters
+    // have not learned of the plan, or the copy is stale.
     const isAhead = state.ledgers.some(({ value }) => (cached?.generation ?? 0) < value.generation)
-    // Keep polling while a plan is postponed, because no event signals that its next attempt is due.
+    // Keep polling if this node rolled back an update that it could not verify, because no event signals when to retry
+    // it.
     if (wanted.length === 0 && !isAhead)
       return state.ledgers.some(({ value }) => isPostponed(value)) ? retryLater() : undefined
     const read = await groups.read(ownGroup(), timeLimit(VOTER_TIMEOUT_MS, stopping.signal)).catch(() => null)

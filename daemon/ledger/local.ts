@@ -34,14 +34,17 @@ export interface FollowedLedger {
   read(token: number | null, signal: AbortSignal): Promise<LedgerValue | null>
 }
 
-/** The ledgers that this host's layers follow. */
+/** Gives each layer of this host the ledger that grants its permits: the group's, or one local to this host. */
 export interface HostLedger extends LocalSync {
   /**
    * Returns the ledger that `layer` follows, or the group's ledger if no layer is given. A request to return a permit
    * always goes to the ledger that granted that permit.
    */
   of(layer?: string): FollowedLedger
-  /** The local ledgers in effect, by app, oldest first. */
+  /**
+   * The ledgers that this host keeps alone for plans with `coordination: local` and still follows, by app, oldest
+   * first.
+   */
   local(): ReadonlyMap<string, EffectiveLedger>
   /** Returns the key in `local()` of a layer's local ledger, or undefined if the layer follows the group's ledger. */
   localKeyOf(layer: string): string | undefined
@@ -95,7 +98,8 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
             reason:
               "cannot record the update as inconclusive: only a host's local ledger supports that outcome, but this layer uses its group's ledger",
           }
-        // Replace the action's trusted-clock timestamp with wall-clock time, which all hosts use in the group's ledger.
+        // The action was timestamped with the clock used for expiry checks. Use wall-clock time instead, as all hosts
+        // do in the group's ledger.
         return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)
       },
       async read(token, signal) {

@@ -48,7 +48,9 @@ export function serveNews(network: Network, newsOf: (group: string) => GroupNews
   })
 }
 
-/** Counts a relayed notice as a claim by both its signer and the peer that relayed it. */
+/**
+ * Treats a signed ledger value as a report of who the voters are, from both its signer and the peer that relayed it.
+ */
 const claimsOf = (peer: NodeId, { value, signer }: SignedValue): Claim[] =>
   [...new Set([peer, signer])].map(from => ({ from, value }))
 
@@ -63,12 +65,12 @@ export class GroupNews {
     this.#deps = deps
   }
 
-  /** Caches a voter's notice, so that it can be relayed with the voter's signature. */
+  /** Caches the newest voter-signed ledger value, so that it can be relayed with the voter's signature. */
   keep(notice: SignedValue): void {
     if (this.#kept === undefined || isNewer(notice.value, this.#kept.value)) this.#kept = notice
   }
 
-  /** Returns a signed notice of a ledger value newer than `position`, if this node knows such a value. */
+  /** Returns the newest verified ledger value as a signed message, if that value is newer than `position`. */
   noticeAfter(position: Position): Uint8Array | undefined {
     // Never sign an unverified value. The requesting peer may mistake this node for a voter, or count the signature as
     // a confirmation of the value.
@@ -79,7 +81,7 @@ export class GroupNews {
     return (canRelay ? kept : signNotice(this.#deps, value)).bytes
   }
 
-  /** Asks one neighbour for a newer value. */
+  /** Asks one neighbour for a ledger value that is newer than `known`. */
   async askNeighbour(
     known: Position,
     signal: AbortSignal,
@@ -140,7 +142,8 @@ export class GroupNews {
         return notice === undefined ? [] : claimsOf(peer, notice)
       }),
     )
-    // Accept the members' claims leniently: the result is only shown to an operator, never used to route requests.
+    // Use the most lenient rules for trusting what members report. The result is only shown to an operator, never used
+    // to route requests.
     const context = { ...view.lastVoters(), isNew: true, isComplete: true, isAlive: members.isAlive }
     return credibleClaim(answers.flat(), context) ?? known
   }

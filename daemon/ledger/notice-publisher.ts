@@ -8,20 +8,24 @@ import { type NoticeDeps, signNotice } from './notices.ts'
 import type { LedgerStats } from './stats.ts'
 
 export interface NoticePublisherDeps extends NoticeDeps {
-  /** Whether every member understands delta-encoded notices (announcements). */
+  /** Whether every member understands a ledger value that is gossiped as a delta against an earlier value. */
   readonly takesDeltas: () => boolean
   readonly stats: LedgerStats
 }
 
-/** How long a voter waits for another voter's overdue notice before it gossips the value itself. */
+/**
+ * The voter that writes a ledger value should gossip it. Once that gossip is this long overdue, another voter gossips
+ * the value instead.
+ */
 const BACKUP_MS = 1_500
 /**
- * The minimum wait for another voter's notice, as a multiple of the interval between notices. It extends BACKUP_MS in a
- * large rollout, where gossip is slower. A duplicate notice is costly because members may have to fetch its delta base.
+ * The minimum wait for another voter to gossip its write, as a multiple of the interval between gossiped values. It
+ * extends BACKUP_MS in a large rollout, where gossip is slower. Gossiping a value twice is costly: it is sent as a
+ * delta, and members may have to fetch the older value that the delta is based on.
  */
 const BACKUP_SPACINGS = 3
 
-/** Gossips the values that this node writes to one ledger. Under load, one notice covers several writes. */
+/** Gossips the values that this node writes to one ledger. Under load, one message covers several writes. */
 export class NoticePublisher {
   readonly #news: GroupNews
   readonly #announcements: Announcements
@@ -49,7 +53,10 @@ export class NoticePublisher {
     this.#schedule(value, takesBatches(value) ? Math.max(BACKUP_MS, BACKUP_SPACINGS * spacingOf(value)) : 0)
   }
 
-  /** Records that another voter has gossiped this value, and cancels any pending notice that is no newer. */
+  /**
+   * Records that another voter has gossiped this ledger value. Cancels this node's pending gossip unless it has a newer
+   * value.
+   */
   heard(value: LedgerValue): void {
     if (this.#last === undefined || isNewer(value, this.#last.value)) this.#last = { value, at: performance.now() }
     if (this.#pending === undefined || isNewer(this.#pending.value, value)) return
@@ -68,7 +75,7 @@ export class NoticePublisher {
     else flush()
   }
 
-  /** Gossips the value that is waiting, if there is one. */
+  /** Gossips the ledger value whose publication was delayed, if there is one. */
   flush(): void {
     const { network, trust, stats, takesDeltas } = this.#deps
     const value = this.#pending?.value

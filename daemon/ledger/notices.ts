@@ -34,7 +34,10 @@ export function signNotice({ trust, network }: NoticeDeps, value: LedgerValue): 
   return { value, signer: network.self, bytes }
 }
 
-/** Verifies a ledger notice. If it is unusable, returns the gossip verdict `ignore` or `reject` instead. */
+/**
+ * Verifies and decodes a signed ledger value from a peer. If it is unusable, returns `ignore`, or `reject` to penalize
+ * the sender.
+ */
 export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Array): SignedValue | GossipVerdict {
   let notice: Statement<Notice>
   let value: LedgerValue
@@ -64,7 +67,10 @@ export interface SignedAnnouncement {
   readonly signer: NodeId
 }
 
-/** Verifies an announcement. If it is unusable, returns the gossip verdict `ignore` or `reject` instead. */
+/**
+ * Verifies the signature, signer and timestamp of a gossiped ledger update. If it is unusable, returns the gossip
+ * verdict `ignore` or `reject` instead.
+ */
 export function openAnnouncement(
   { trust, members, now }: NoticeDeps,
   message: Uint8Array,

@@ -3,7 +3,8 @@ import { decodeOutcome, encodeOutcome, type LedgerValue, type ProposerOutcome } 
 import type { Base } from './announcements.ts'
 
 // Delta-encodes the answer to a forwarded proposal. The answer holds the whole ledger value, which grows with the
-// number of permits, so the caller identifies its newest notice and the voter sends only the difference.
+// number of permits. So the caller names the newest signed ledger value that it has, and the voter sends only the
+// difference.
 
 /** The first byte of a delta-encoded answer. msgpack never uses this value. */
 const DELTA = 0xc1
@@ -28,7 +29,10 @@ export function encodeAnswer(outcome: ProposerOutcome, base: Base | undefined): 
   return answer
 }
 
-/** Decodes a voter's answer, which may be a delta against the notice `base`. Throws `corrupt` or `too-large`. */
+/**
+ * Decodes a voter's answer, which may be a delta against `base`, an earlier signed ledger value. Throws `corrupt` or
+ * `too-large`.
+ */
 export const decodeAnswer = (answer: Uint8Array, base: Base | undefined): ProposerOutcome =>
   decodeOutcome(
     answer[0] === DELTA && base !== undefined ? applyDelta(base.bytes, answer.subarray(1), LIMITS.rpcMessage) : answer,

@@ -39,9 +39,11 @@ export class OwnVoter {
   readonly #view: GroupView
   readonly #news: GroupNews
   readonly #deps: OwnVoterDeps
-  /** The catch-ups in progress, by epoch. */
+  /** The running attempts to catch up with the other voters' state, by epoch. */
   readonly #attempts = new Map<number, Promise<void>>()
-  /** The epoch in which this process has caught up. */
+  /**
+   * The epoch for which this voter has adopted the other voters' promises and accepted values since the daemon started.
+   */
   #caughtUpIn: number | undefined
 
   constructor(view: GroupView, news: GroupNews, deps: OwnVoterDeps) {
@@ -58,8 +60,8 @@ export class OwnVoter {
     await this.#enterRecovery(epoch)
     if (epoch <= (await store.lostUpTo(group)))
       throw abstentionError('lost-state', lossText(true, this.#view.lastVoters().voters.join() === network.self))
-    // Mark the group as in use before checking the handovers, so that any later handover of this node's initial-voter
-    // role excludes this group.
+    // Calling `epoch()` marks the group as in use. Do this before reading the handovers: if this node later hands over
+    // its role as the initial voter of new ledgers, that handover will then exclude this group.
     if (request.type === 'install') this.#view.epoch()
     const inherited = await this.inherited()
     if (inherited !== undefined && epoch < inherited.epoch) return { type: 'moved', first: inherited }
@@ -73,8 +75,8 @@ export class OwnVoter {
   }
 
   /**
-   * Returns the ledger's initial value according to the handovers of the initial-voter role. Returns undefined if the
-   * ledger has been recovered, or if this voter has or once had state for it.
+   * Returns the ledger's initial value if the fleet's founder has passed on its role as first voter of new ledgers.
+   * Returns undefined if the ledger has been recovered, or if this voter has or once had state for it.
    */
   async inherited(): Promise<LedgerValue | undefined> {
     const { handovers } = this.#deps
@@ -144,8 +146,8 @@ export class OwnVoter {
       const result = catchUp({ self, state, hasForgotten, answers, witnessed: witnessed.position, hasWaited })
       if (result.type === 'abstain') throw abstentionError('lost-state', result.reason)
       if (result.type === 'wait') continue
-      // Store the caught-up state unless a later epoch was installed meanwhile, which is the only way that the stored
-      // state can change during a catch-up.
+      // Store the state learned from the other voters, unless a later epoch was installed meanwhile. Nothing else can
+      // change the stored state while this voter is catching up.
       await voter.update(group, now => (now !== null && now.first.epoch > epoch ? now : result.state))
       this.#caughtUpIn = epoch
       if (hasForgotten) log.warn({ group }, `restored the ledger state of group ${group} from the other voters`)

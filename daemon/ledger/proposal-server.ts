@@ -78,8 +78,8 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
     const began = now()
     const outcome = await init.run(proposal, timeLimit(PROPOSE_TIMEOUT_MS, signal))
     if (outcome.type === 'no-quorum') throw new FleetError('no-quorum', outcome.reason)
-    // Timestamp the value with the proposal's start time, since a newer value may have been committed before the answer
-    // arrived.
+    // Measure the value's age from when the proposal began. By the time the answer arrived, the value may already have
+    // been out of date.
     if (began >= (committed.get(group)?.at ?? 0)) committed.set(group, { value: outcome.value, at: began })
     return outcome
   }

@@ -32,8 +32,9 @@ const MAX_MOVES = 3
  */
 const HEDGE_MS = 2_000
 /**
- * A host that holds a permit may wait longer than HEDGE_MS: `perPermit` for each permit held in the group, up to
- * `most`. Otherwise, when the proposing voter is busy, all permit holders would dial the other voters at once.
+ * A host that holds a permit may wait longer than HEDGE_MS before it asks all voters directly: `perPermit` for each
+ * permit held in the group, up to `most`. Otherwise, when the proposing voter is busy, all permit holders would dial
+ * the other voters at once.
  */
 const HOLDER_HEDGE_MS = { perPermit: 500, most: 15_000 }
 
@@ -72,7 +73,7 @@ export class Quorum {
   /**
    * Like `read`, for a node that already knows the voters. If the node is not connected to all of them, it first asks
    * only the voter that proposes for the group. This saves handshakes, which cost more than the read itself and add up
-   * because every host reads the ledger before its flip.
+   * because every host reads the ledger before switching images.
    */
   async readNearby(signal: AbortSignal): Promise<LedgerValue | null> {
     const { network, members, forward } = this.#deps
@@ -165,8 +166,8 @@ export class Quorum {
   }
 
   /**
-   * Sends an epoch's committed first value to that epoch's live voters, in case they missed the value. Failures are
-   * only logged.
+   * Sends the committed value that starts an epoch (a period with fixed voters) to that epoch's live voters, in case
+   * they missed it. Failures are only logged.
    */
   async install(first: LedgerValue, signal: AbortSignal): Promise<void> {
     const { members, log } = this.#deps
@@ -196,7 +197,8 @@ export class Quorum {
 
   async #askAnyEra(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
     if (to !== this.#deps.network.self) return askRemoteVoter(this.#deps, to, request, signal)
-    // Yield to the event loop, because the local voter is about to repeat the work that the proposer just did.
+    // The local voter checks an `accept` by recomputing the value that the proposer just computed. Yield to the event
+    // loop between the two computations.
     if (request.type === 'accept') await (request.change?.action.type === 'batch' ? nextTurn() : yieldIfBusy())
     return this.#voter.answer(request)
   }

@@ -34,7 +34,10 @@ export interface DraftInput {
   readonly mayBeOut: Recovery['members']
   /** The known peers, if this daemon has reached none of them since it started. See `unreachedPeers`. */
   readonly unreached: readonly NodeId[] | undefined
-  /** The ledger value from before the last recovery, if this node disputes that recovery. */
+  /**
+   * The ledger value that this node knew before the last recovery. Set only if that recovery conflicts with what this
+   * node knew.
+   */
   readonly disputed: LedgerValue | undefined
   readonly plans: Plans
   readonly now: Millis
@@ -59,7 +62,8 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   const noneHasState = survey.hasLostState && voters.every(voter => survey.silent.has(voter))
   const rebuilt = noneHasState && plan === null && input.disputed === undefined
   const lost = lostVoters(survey)
-  // The operator must also confirm unreached peers as lost, since this daemon cannot tell which are out of service.
+  // If this daemon has reached no peer since it started, it cannot tell which peers are out of service. The operator
+  // must then confirm all of them as lost, along with the lost voters.
   const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !isFenced(survey.newest, node))
   const known = withDisputed(survey.newest, input.disputed)
   const base: LedgerValue = {
@@ -94,7 +98,10 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   return { recovery, silent, ...(rebuilt ? { rebuilt } : {}) }
 }
 
-/** Restores the host exclusions, the generation and the permit counter that a disputed recovery lost. */
+/**
+ * If this node disputes the last ledger recovery, `before` is the value from before it. Restores from that value the
+ * excluded hosts, the generation and the permit counter, which the recovery may have lost.
+ */
 const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValue => ({
   ...withExclusionsOf(base, before),
   generation: Math.max(base.generation, before.generation),

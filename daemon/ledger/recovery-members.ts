@@ -30,7 +30,10 @@ export const mayBeOut = (all: ReturnType<MemberLookup['all']>, group: string): M
     .filter(member => isReachable(member) || member.status === 'failed')
     .map(({ id, zone }) => ({ node: id, zone }))
 
-/** Serves this node's `mayBeOut` list, and returns a function that merges the lists of all live members. */
+/**
+ * Tells peers, on request, which members might hold a permit that was lost with the voters. Returns a function that
+ * asks all live members the same question and merges their answers.
+ */
 export function createMemberCensus({
   network,
   directory,

@@ -19,11 +19,11 @@ import type { VoterSurvey } from './survey.ts'
 
 /** Lets operators restart a ledger that has permanently lost a majority of its voters. */
 export interface Recoveries {
-  /** Drafts the recovery for operators to sign. Throws `refused` while a majority of the voters answers. */
+  /** Drafts the statement that operators sign to restart the ledger. Throws `refused` if most voters still answer. */
   draft(group: string, signal: AbortSignal): Promise<RecoveryDraft>
   /**
-   * Throws `refused` if a majority of the voters still answers, unless `recovery` is the active recovery being signed
-   * again.
+   * Throws `refused` if a majority of the voters still answers, since the ledger then needs no recovery. Signing the
+   * recovery that is already in force again is allowed.
    */
   assertNeeded(recovery: Recovery, signal: AbortSignal): Promise<void>
   /**
@@ -54,8 +54,8 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
   const isInForce = (body: Recovery): boolean => isDeepStrictEqual(inForce.get(body.group)?.copies[0]?.body, body)
 
   /**
-   * Returns any conflict between the active recovery and this node's earlier view of the ledger. Conflicts are no
-   * longer reported once the recovered ledger has committed a newer value.
+   * Checks the recovery order in force against what this node knew of the ledger before, and returns any conflict.
+   * Returns undefined once the recovered ledger has committed a newer value.
    */
   function dispute(group: string, stored: LedgerValue | undefined) {
     const { copies, before } = inForce.get(group) ?? {}

@@ -4,7 +4,7 @@ import type { VoterRequest } from '../../rollout/index.ts'
 export interface LedgerStats {
   /** The number of request rounds, by type. A round sends one request to every voter of a group. */
   readonly rounds: Map<VoterRequest['type'], number>
-  /** The number of ledger notices that this node has gossiped, and the size of the largest. */
+  /** The number of signed ledger values that this node has gossiped, and the size of the largest. */
   notices: number
   largestNoticeBytes: number
 }

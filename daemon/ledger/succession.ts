@@ -18,28 +18,31 @@ import { readsAppLedger } from './legacy/format.ts'
 import type { LedgerMembers } from './members.ts'
 
 /**
- * The RPC that sends a peer the chain of handovers, starting at a given position. The response is the length of the
- * peer's chain.
+ * The RPC that sends a peer the chain of handovers from a given position on. Each handover passes on the role of
+ * initial voter for new groups. The response is the length of the peer's chain.
  */
 const SYNC_SERVICE = 'handovers'
 const syncSchema = z.tuple([fields.counter, handoversSchema])
 /** The RPC that offers a peer the role of initial voter for new groups. The response says whether the peer accepts. */
 const OFFER_SERVICE = 'handover-offer'
-/** The RPC that asks a peer which handover it has at a position in the chain. The response is a `Testimony`. */
+/**
+ * The RPC that asks a peer which handover of the initial-voter role it has at a given position in the chain of
+ * handovers. The response is a `Testimony`.
+ */
 const WITNESS_SERVICE = 'handover-witness'
 /**
- * A member's answer about one position in the chain: the handover's id, null if there is no handover, or false if the
- * member has not been connected long enough to be sure.
+ * A member's answer when asked which handover of the initial-voter role it has at a given position in the chain: the
+ * handover's id, null if it has none, or false if it has not been connected long enough to be sure.
  */
 const testimonySchema = z.union([fields.digest, z.null(), z.literal(false)])
 type Testimony = z.infer<typeof testimonySchema>
 const MAX_WITNESSES = 16
 /**
- * The timeout for asking peers to confirm a handover. This happens while serving a sync request, so it must be shorter
- * than that request's timeout.
+ * The timeout for asking peers to confirm a transfer of the initial voter role. They are asked while this node serves a
+ * sync request, so this must be shorter than that request's timeout.
  */
 const WITNESS_TIMEOUT_MS = 2_000
-/** How long a member must have had neighbours before it is assumed to have received every handover. */
+/** How long a member must have had neighbours before it is assumed to know every transfer of the initial voter role. */
 const UP_TO_DATE_MS = 60_000
 const REQUEST_TIMEOUT_MS = 3_000
 /**
@@ -65,11 +68,11 @@ export interface SuccessionInit {
 export class Succession {
   readonly #node: Node
   readonly #init: SuccessionInit
-  /** The number of handovers that have been sent to each neighbour. */
+  /** For each neighbour, how many handovers of the initial voter role this node has sent to it. */
   #sent = new Map<NodeId, number>()
   #accepted: { readonly from: NodeId; readonly until: number } | undefined
   #isLeaving = false
-  /** The time since which this node has had a neighbour that supports handovers. */
+  /** Since when this node has had a neighbour whose fleetd supports handing over the role of initial voter. */
   #linkedSince: Millis | undefined
 
   constructor(node: Node, init: SuccessionInit) {
@@ -97,7 +100,7 @@ export class Succession {
     })
   }
 
-  /** Sends the handover history to the neighbours that may lack it. Never throws. */
+  /** Sends all handovers of the initial-voter role to the neighbours that may lack some. Never throws. */
   async spread(): Promise<void> {
     const { directory, now, log } = this.#node
     const { handovers, members } = this.#init
@@ -124,8 +127,8 @@ export class Succession {
   }
 
   /**
-   * Hands over the initial-voter role if this node has it, and declines offers of the role until `stay` is called. A
-   * failure is logged, not thrown.
+   * If this node is the initial voter for new groups, passes that role to another member. Refuses to take the role
+   * until `stay` is called. A failure is logged, not thrown.
    */
   async leave(successor: NodeId | undefined): Promise<void> {
     const { network, trust, log } = this.#node
@@ -146,8 +149,8 @@ export class Succession {
   }
 
   /**
-   * Adds a peer's handovers and returns the chain's length. A handover signed by a revoked node is added only if other
-   * members confirm it.
+   * Stores a peer's handovers (signed transfers of the initial voter role), and returns how many this node now has. A
+   * handover signed by a revoked node is stored only if other members confirm it.
    */
   async #receive(sender: NodeId, from: number, statements: readonly Uint8Array[]): Promise<number> {
     const { handovers } = this.#init
@@ -180,7 +183,7 @@ export class Succession {
       [network.self, ...asked].map(async id => {
         const answer =
           id === network.self ? this.#testify(position) : this.#ask(id, WITNESS_SERVICE, position, WITNESS_TIMEOUT_MS)
-        // Count a missing answer as a denial of the handover, since that member might have contradicted the sender.
+        // Treat a missing answer as "there was no such handover", since that member might have contradicted the sender.
         const testimony = await answer.then(testimonySchema.parse).catch(() => null)
         if (testimony !== false) witnesses.set(id, testimony)
       }),

@@ -13,11 +13,14 @@ export interface VoterSurvey {
   readonly abstaining: ReadonlySet<NodeId>
   /** Whether this node or one of the voters is known to have lost its ledger state. */
   readonly hasLostState: boolean
-  /** The value on this node's disk. */
+  /** The ledger value stored on this node's disk. */
   readonly stored?: LedgerValue | undefined
 }
 
-/** Asks each voter separately for its state. Throws `refused` if one has applied a recovery that this node lacks. */
+/**
+ * Asks each voter separately for its state. Throws `refused` if a voter's state comes from a ledger recovery (an
+ * operator's reset after quorum loss) that this node has not received.
+ */
 export async function surveyVoters(
   known: LedgerValue,
   init: {
@@ -57,7 +60,7 @@ export async function surveyVoters(
   }
 }
 
-/** The voters that a recovery would write off. */
+/** The voters that a ledger recovery would declare permanently lost. Excludes those that answer but decline to vote. */
 export const lostVoters = ({ silent, abstaining }: VoterSurvey): NodeId[] =>
   [...silent.keys()].filter(node => !abstaining.has(node))
 

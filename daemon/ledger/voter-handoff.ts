@@ -43,7 +43,8 @@ export async function handOffVote(
     const value = await groups.read(group, timeLimit(READ_TIMEOUT_MS, signal))
     if (value === null && !registers.isMajorityAlive(group)) break
     if (value === null) continue
-    // Cap the offer's epoch at the ledger's epoch, so that a bogus offer from a future epoch cannot block the leave.
+    // `offeredIn` is the epoch in which this node agreed to become a voter. Cap it at the ledger's epoch, so that a
+    // bogus future epoch cannot keep this node from leaving.
     offeredIn = Math.min(offeredIn, value.epoch)
     if (!withdrawals.isSupported(value) && hasOfferExpired(offer, init.now())) offeredIn = 0
     const isVoter = nextLeaveStep(value, self, offeredIn) === 'hand-off'

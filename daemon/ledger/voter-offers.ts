@@ -50,7 +50,7 @@ export interface VoterOffers {
     declined: Map<NodeId, Declined>,
     signal: AbortSignal,
   ): Promise<readonly NodeId[] | undefined>
-  /** Sets whether this node is leaving the fleet. A leaving node declines all offers. */
+  /** Sets whether this node is leaving the fleet. A leaving node declines all requests to become a voter. */
   setLeaving(isLeaving: boolean): void
   isLeaving(): boolean
 }

@@ -9,8 +9,8 @@ import { unreachedPeers } from './recovery-members.ts'
 import { decidingVoters, isLost, lostVoters, type VoterSurvey } from './survey.ts'
 
 /**
- * The timeout for each step of a report, such as the quorum read or querying the members. All steps, plus the survey of
- * the voters, must fit within fleetctl's 10 s request timeout.
+ * The timeout for each step of building a voter report, such as the quorum read or querying the members. All steps,
+ * plus asking each voter for its state, must fit within fleetctl's 10 s request timeout.
  */
 const STEP_TIMEOUT_MS = 2_000
 const MAX_CONCURRENT_GROUPS = 32

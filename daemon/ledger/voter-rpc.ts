@@ -33,8 +33,8 @@ export function requireKnownEra(view: GroupView, reply: VoterReply): VoterReply 
 
 /**
  * Creates the error for a voter that is alive but must not vote. The cause goes in `detail`, which every fleetd version
- * accepts. `message` must contain the matching phrase from legacy/abstention-texts.ts, or a recovery drafted on fleetd
- * 0.2 would write the voter off.
+ * accepts. `message` must contain the matching phrase from legacy/abstention-texts.ts, or a ledger recovery drafted on
+ * fleetd 0.2 would treat the voter as permanently lost.
  */
 export const abstentionError = (abstains: 'lost-state' | 'disputed-recovery', message: string): FleetError =>
   new FleetError('unavailable', message, { detail: { abstains } })

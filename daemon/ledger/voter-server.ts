@@ -31,7 +31,10 @@ import type { Plans } from './plans.ts'
 import { createProposalServer, withVoterTime } from './proposal-server.ts'
 import { VOTER_SERVICE } from './voter-rpc.ts'
 
-/** The time limit for verifying a new epoch that a peer reports. On a timeout, the peer retries. */
+/**
+ * The time limit for verifying a peer's report that the ledger has a new epoch (voter configuration). On a timeout, the
+ * peer retries.
+ */
 const VERIFY_TIMEOUT_MS = 5_000
 /**
  * The server yields to the event loop before sending an answer larger than this, because encrypting a whole batch of
@@ -81,7 +84,8 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     const { group } = request
     if (request.type === 'read') return 'vote'
     const { voter, view } = groups.of(group)
-    // Read from the local voter first, which applies any received recovery and throws if this node must not vote.
+    // First send this node's own voter a read request. That makes it apply any ledger recovery that it has received,
+    // and throws if this node must not vote.
     const own =
       request.type === 'install' ? undefined : await voter.answer({ type: 'read', group, epoch: request.epoch })
     if (own?.type === 'moved') return own
@@ -94,8 +98,8 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
   }
 
   /**
-   * Verifies a peer's claimed epoch with a quorum read. If this node is a new voter, the read also initializes its
-   * voter state.
+   * Uses a quorum read to check a peer's assertion that the ledger has a new set of voters. If this node is a new
+   * voter, the read also initialises its voter state.
    */
   async function verify(from: NodeId, request: VoterRequest): Promise<VoterReply> {
     const { group } = request

@@ -18,11 +18,20 @@ const SERVICE = 'voter-withdraw'
  * same voters, which invalidates any pending voter change.
  */
 export interface VoterWithdrawals {
-  /** Whether any voter might support withdrawals. False only if every voter is known to run an older fleetd. */
+  /**
+   * Whether any voter might accept a member's request to withdraw as a voter candidate. False only if every voter is
+   * known to run an older fleetd.
+   */
   isSupported(value: LedgerValue): boolean
-  /** Sends the withdrawal to one live voter, choosing a different voter for each attempt. Never throws. */
+  /**
+   * Tells one live voter that this node no longer agrees to become a voter. Each attempt picks a different voter. Never
+   * throws.
+   */
   request(value: LedgerValue, attempt: number, signal: AbortSignal): Promise<void>
-  /** Records when this voter first sees the group's current epoch, so that a withdrawal can check the epoch's age. */
+  /**
+   * Records when this voter first sees the group's current epoch. A leaving member can have an epoch closed only once
+   * the epoch has reached a minimum age.
+   */
   observe(group: string): void
 }
 
@@ -49,8 +58,8 @@ export function createVoterWithdrawals(
   async function close(group: string, epoch: number): Promise<void> {
     const signal = timeLimit(CHANGE_TIMEOUT_MS)
     const outcome = await groups.propose(group, { type: 'close-epoch', of: epoch }, signal)
-    // Install the value even after a refusal, because the epoch may have closed anyway: a proposal that is retried in
-    // the new epoch is refused there.
+    // Send the resulting value to the voters even after a refusal. The first attempt may have closed the epoch, in
+    // which case only its retry was refused, by the new epoch.
     if (outcome.type !== 'no-quorum') await registers.install(outcome.value, signal)
   }
 

@@ -23,7 +23,7 @@ const RECONCILE_SECONDS = 2
 const TURN_MS = 4_000
 /** The delay before retrying a failed voter change. */
 const RETRY_MS = 6_000
-/** How long a leave, or the search for new voters, may take. */
+/** The time limit for handing over this node's voter role when it leaves, and for a search for new voters. */
 const HAND_OFF_TIMEOUT_MS = 30_000
 
 /** Maintains enough live voters in each group in which this node is a voter. */
@@ -37,8 +37,8 @@ export interface VoterUpkeep {
    */
   handOff(successor: NodeId | undefined, signal: AbortSignal): Promise<void>
   /**
-   * Like `handOff`, for a node that leaves even if the handover fails. Logs and returns the votes that could not be
-   * handed over. Repeated calls share one attempt.
+   * Like `handOff`, for a node that leaves even if the handover fails. Logs and returns the groups in which its voter
+   * role could not be handed over. Repeated calls share one attempt.
    */
   leave(): Promise<readonly KeptVote[]>
 }
@@ -92,8 +92,8 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
 
   async function handOffAll(successor: NodeId | undefined, signal: AbortSignal) {
     offers.setLeaving(true)
-    // Hand over the initial-voter role first. Otherwise a new ledger could be created on this node after it has listed
-    // the groups in which it is a voter.
+    // First hand over the role of first voter of new ledgers. Otherwise a new ledger could be created on this node
+    // after the code below has listed the groups in which it is a voter.
     await succession.leave(successor)
     const handOff = { ...upkeep, electorate: (value: LedgerValue) => electorate(value, successor) }
     const offered = await accepted.all().catch(error => {
@@ -154,8 +154,8 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
 }
 
 /**
- * Drops accepted voter offers that can no longer take effect, so that this node can later leave the fleet without a
- * quorum in those groups.
+ * Forgets this node's agreements to become a voter once they can no longer take effect. While one is on record, this
+ * node needs a quorum of that group to leave the fleet.
  */
 function forgetSettledOffers({ self, groups, log }: Upkeep, accepted: AcceptedOffers): void {
   const isSettled = (group: string, epoch: number): boolean => {
@@ -196,7 +196,8 @@ function checkOwnVote({ self, registers, unableSince, stopped, now }: Upkeep, va
     () => unableSince.delete(group),
     () => {
       unableSince.set(group, unableSince.get(group) ?? now())
-      // Try to restore lost state from the other voters now, since an idle ledger's next poll may be a minute away.
+      // This node cannot vote, perhaps because it lost its state. Try to restore the state from the other voters now,
+      // since an idle ledger's next poll may be a minute away.
       registers.useVotersOf(value)
     },
   )
@@ -218,7 +219,7 @@ function withoutSelfIfUnable({ self, unableSince, now }: Upkeep, electorate: Ele
  */
 async function hasAbsentVoterAnswered({ registers }: Upkeep, electorate: Electorate): Promise<boolean> {
   const { group, voters, candidates, isGone } = electorate
-  // Skip the probes if a voter has left, or was revoked or written off. It must be removed whatever they show.
+  // A voter that has left, or was revoked or written off, must be removed whatever the probes show, so skip them.
   if (voters.some(isGone)) return false
   const absent = candidates.filter(({ node, here }) => !here && voters.includes(node))
   const probes = absent.map(({ node }) => registers.probe(node, group, timeLimit(CHANGE_TIMEOUT_MS)))
@@ -241,7 +242,8 @@ async function change(
   const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), searching)
   if (voters === undefined) return
   if (voters.length < value.voters.length && (await hasAbsentVoterAnswered(upkeep, electorate))) return
-  // Recheck that the change is needed: the offers took seconds, during which an absent voter may have returned.
+  // Recheck that the change is needed: asking members to become voters took seconds, during which an absent voter may
+  // have returned.
   const stillDue = nextVoters(withoutSelfIfUnable(upkeep, upkeep.electorate(value)))
   if (stillDue === undefined || Math.min(stillDue.length, value.voters.length) > wanted.length) return
   const instead = electorate.voters.filter(node => !voters.includes(node))

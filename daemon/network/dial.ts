@@ -84,8 +84,8 @@ export async function dial(
 }
 
 /**
- * Gives direct attempts more time if the peer's port is open. Otherwise a relay could win the race between two busy
- * hosts of one site, and all their traffic would cross the uplink twice.
+ * Gives direct dials more time if the peer's port is open. Otherwise a dial through a relay could finish first when two
+ * hosts at one site are busy, and all their traffic would then leave the site and come back.
  */
 async function awaitHandshakes(
   endpoints: readonly Endpoint[],
@@ -93,7 +93,8 @@ async function awaitHandshakes(
   race: AbortSignal,
 ): Promise<void> {
   if (endpoints.length === 0) return
-  // Resolves when all direct attempts have failed. After a success, `race` aborts and cuts the pause short.
+  // Resolves when all direct attempts have failed. If one succeeds, this waits instead until `race` is aborted, for at
+  // most HANDSHAKE_GRACE_MS.
   const allFailed = Promise.any(attempts).then(
     () => pause(HANDSHAKE_GRACE_MS, race),
     () => undefined,

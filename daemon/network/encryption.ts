@@ -82,7 +82,7 @@ interface Wire extends Duplex {
   write(bytes: Uint8Array): Promise<void> | undefined
   /** Whether the socket is open and has nothing left to write. */
   isDrained(): boolean
-  /** Writes immediately, without batching with later writes. The socket must be drained. */
+  /** Writes immediately, without batching with later writes. Call only while `isDrained()` is true. */
   writeNow(bytes: Uint8Array): void
   end(): void
   /**

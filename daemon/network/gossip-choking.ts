@@ -14,8 +14,8 @@ interface GossipSubInternals extends ForwardingInternals {
 }
 
 /**
- * How many mesh neighbours stay unchoked and send full messages. Two are kept so that losing one does not delay
- * messages.
+ * How many gossip mesh neighbours keep sending this node full messages instead of only message ids. With two, losing
+ * one does not delay messages.
  */
 const EAGER_PEERS = 2
 

@@ -39,7 +39,7 @@ export function topicName(fleet: string, topic: Topic): string {
 const MAX_RPC_BYTES = 4 * 1024 * 1024
 /** How long a gossip stream waits for its peer's link to come up. */
 const JOIN_TIMEOUT_MS = 5_000
-/** Grace period for a connection to close after its gossip stream has ended. */
+/** After a peer's gossip stream ends, how long to wait for the connection to close by itself before aborting it. */
 const CLOSE_GRACE_MS = 1_000
 /**
  * The maximum number of bytes queued for a slow neighbour. Further messages to it are dropped, and anti-entropy
@@ -125,8 +125,8 @@ export async function createGossip(
 
   announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
-  // Keep these two calls in this order, so that the forwarding delay runs before choking. A message's id is then not
-  // announced to peers that send their own copy during the delay.
+  // Keep these two calls in this order, so that the forwarding delay of `skipCrossingCopies` applies first. A peer that
+  // sends its own copy of a message during the delay is then not even sent the message's id.
   chokeRedundantPeers(pubsub, topicName(fleet, 'deltas'))
   skipCrossingCopies(pubsub, topicName(fleet, 'deltas'))
   restWhileQuiet(pubsub)

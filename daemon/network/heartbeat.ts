@@ -34,7 +34,10 @@ export function setShortcut({ timeline }: WithTimeline, shortcut: BeatShortcut):
   Object.assign(timeline, { [SHORTCUT]: shortcut })
 }
 
-/** Returns a connection's heartbeat fast path, or undefined for a relayed connection. */
+/**
+ * Returns the object that sends and receives heartbeats directly on a connection's socket, bypassing the muxer.
+ * Undefined for a relayed connection.
+ */
 export function shortcutOf({ timeline }: WithTimeline): BeatShortcut | undefined {
   return (timeline as { [SHORTCUT]?: BeatShortcut })[SHORTCUT]
 }

@@ -24,14 +24,14 @@ const REPEATS = 2
  */
 export function announceToNewMeshPeers(pubsub: GossipSub): void {
   pubsub.addEventListener('gossipsub:graft', ({ detail: { peerId, topic } }) => {
-    // The event is also dispatched for a GRAFT that was refused.
+    // Check that the peer really joined the mesh, because gossipsub also emits this event when it refuses a GRAFT.
     if (pubsub.getMeshPeers(topic).includes(peerId)) announce(pubsub, peerId, topic)
   })
 }
 
 /**
- * Announces a topic's recent messages to each new subscriber. Queries need this, because anti-entropy does not recover
- * a missed query.
+ * Sends the ids of a topic's recent messages (IHAVE) to each new subscriber, so that it can fetch them. Queries need
+ * this, because anti-entropy does not recover a missed query.
  */
 export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void {
   const internals = pubsub as unknown as GossipSubInternals

@@ -32,7 +32,7 @@ export interface Libp2pNetworkOptions extends AdvertiseSettings {
   readonly key: KeyPair
   /** The addresses to listen on: `HOST:PORT`, `[IPV6]:PORT` or a multiaddr. Port 0 picks a free port. */
   readonly listen: readonly string[]
-  /** Addresses that peers should dial, in the same forms. Empty means the listen addresses. */
+  /** Addresses that peers should dial, in the same formats as `listen`. If empty, the listen addresses are used. */
   readonly advertise: readonly string[]
   /** Whether to announce this node and discover other members on the LAN. */
   readonly mdns: boolean
@@ -270,7 +270,8 @@ function watchHostNetwork(sockets: ReturnType<typeof followSockets>, onChange: (
 
 async function resolveName(name: Address, lanOnly: boolean, endpointsOf: FindEndpoints): Promise<Address[]> {
   const records = await resolveEndpoint(endpointOf(name), lanOnly)
-  // Classify each record separately, because each may belong to a different host.
+  // Pass each DNS record separately: `endpointsOf` expects one host's addresses, but the records may name several
+  // hosts.
   const found = await Promise.all(records.slice(0, MAX_RECORDS).map(record => endpointsOf([addressOf(record)])))
   return found.flatMap(inDialOrder).map(addressOf)
 }

@@ -113,8 +113,8 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
   async function openOver(opening: Opening): Promise<void> {
     const { id, session } = opening
     const { peer } = session
-    // Take the list of dead link ids now, while no link is up. After the next await, it could include a live link that
-    // the peer has just opened.
+    // Collect the ids of earlier links, which the request declares dead, while no link is up. After the next await,
+    // they could include a live link that the peer has just opened.
     const dead = know(peer, id)
     const stream = await session.connection.newStream(LINK_PROTOCOL, {
       signal: timeLimit(OPEN_TIMEOUT_MS),
@@ -134,7 +134,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     if (!up.has(peer)) await untilUp(peer)
   }
 
-  /** Records a link id and returns the earlier ones. */
+  /** Records the id of a link to `peer`, and returns the ids of recent earlier links to that peer. */
   function know(peer: NodeId, id: string): readonly string[] {
     const before = known.get(peer) ?? []
     known.set(peer, [...before, id].slice(-MAX_KNOWN))
@@ -235,7 +235,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
         return false
       }
       if (link.over.queuedBytes + frame.byteLength > MAX_QUEUED_BYTES) return false
-      link.over.send(frame).catch(() => {}) // `down` reports the failure
+      link.over.send(frame).catch(() => {}) // a failure is reported as the link going down
       return true
     },
     async close(peer) {

@@ -28,7 +28,7 @@ const NOISE_MESSAGE = 65_535 - 16
 const guards = new WeakMap<Stream, MuxerGuard>()
 const endings = new WeakMap<Stream, () => void>()
 
-/** Returns the guard of the connection that carries this stream. */
+/** Returns the admission and heartbeat controls of the connection that carries this stream. */
 export function guardOf(stream: Stream): MuxerGuard | undefined {
   return guards.get(stream)
 }
@@ -45,7 +45,7 @@ export function onStreamEnd(stream: Stream, listener: () => void): void {
 /** yamux with a stream limit before admission and a callback for incoming bytes. */
 export function guardedYamux(): (components: { logger: ComponentLogger }) => StreamMuxerFactory {
   const create = yamux({
-    enableKeepAlive: false, // the failure detector's probes do this
+    enableKeepAlive: false, // the failure detector's probes serve as keepalives
     maxInboundStreams: MEMBER_STREAMS,
     maxOutboundStreams: MEMBER_STREAMS,
     // The window also bounds how much data can delay a probe on the same connection.

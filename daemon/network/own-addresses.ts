@@ -20,7 +20,10 @@ export interface OwnAddresses {
 export function createOwnAddresses(settings: AdvertiseSettings, log: Logger): OwnAddresses {
   let bound: readonly Endpoint[] = []
   let direct: readonly Address[] = []
-  /** The value of `Advertised.reach` when the `direct` addresses were chosen. */
+  /**
+   * Who could reach this host when the `direct` addresses were chosen: 0 for only itself, 1 for its containers, and 2
+   * for other hosts.
+   */
   let reach = 0
   /** Whether the host has lost the interfaces through which it reaches its peers. */
   let cutOff = false

@@ -3,7 +3,7 @@ import { yieldIfBusy } from '../base/round-budget.ts'
 
 /** Delays a connection's incoming frames while the event loop is busy. */
 export interface ReadPacer {
-  /** Await this before each frame. */
+  /** Yields to the event loop if it is busy. Await this before handling each incoming frame. */
   wait(): Promise<void> | undefined
   /**
    * Delivers all delayed frames, then calls `close`. libp2p closes a connection as soon as the socket ends, which would

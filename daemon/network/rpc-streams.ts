@@ -23,7 +23,7 @@ const idleStreams = new WeakMap<Session, Map<RpcStream, NodeJS.Timeout>>()
 
 function readAhead(over: Frames): RpcStream {
   const next = over.incoming.next().then(({ value }) => value ?? undefined)
-  next.catch(() => {}) // nobody waits for it while the stream is idle
+  next.catch(() => {}) // avoids an unhandled rejection while the stream is idle
   return { over, next }
 }
 

@@ -48,7 +48,7 @@ export function serveRequests(
 ): Promise<void> {
   async function serveStream(session: Session, over: Frames): Promise<void> {
     let gone: AbortController | undefined
-    // If the stream's sending side ends before we have responded, the caller has gone, so cancel the handler.
+    // If the stream closes for writing before the response is sent, the caller has gone, so cancel the handler.
     void over.over.then(() => gone?.abort())
     for (let waitMs = REQUEST_TIMEOUT_MS; ; waitMs = IDLE_TIMEOUT_MS) {
       const { value: request } = await within(

@@ -360,9 +360,9 @@ function newEntry(connection: Connection): Entry {
   const settled = new Promise<Session>((...settle) => {
     ;[resolve, reject] = settle
   })
-  settled.catch(() => {}) // most of the time nobody waits for a stranger
+  settled.catch(() => {}) // avoid an unhandled rejection: usually nothing awaits an unadmitted peer
   const ended = new AbortController()
-  setMaxListeners(0, ended.signal) // every request and channel over the connection listens
+  setMaxListeners(0, ended.signal) // each request and channel adds an abort listener
   return {
     connection,
     peer: nodeOf(connection),

@@ -23,7 +23,10 @@ const SLICE_MS = 10
 
 let sliceStartedAt: number | undefined
 
-/** Resolves when one step of work for an unadmitted peer may run. All such peers share one time slice per turn. */
+/**
+ * Resolves when one step of work may run for a peer that has not yet proved its fleet membership. All such peers share
+ * SLICE_MS per turn of the event loop.
+ */
 export async function unadmittedTurn(): Promise<void> {
   do {
     await nextTurn()
@@ -41,7 +44,7 @@ type Piece = Uint8Array | Uint8ArrayList
 
 export interface Metered {
   readonly source: AsyncIterableIterator<Piece>
-  /** Ends the limit and the pacing. */
+  /** Removes the byte limit and stops throttling `source`. */
   lift(): void
 }
 

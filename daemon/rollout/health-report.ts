@@ -122,14 +122,15 @@ function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfV
     return progress > 0 && (1 - progress) * (images.get(layer.wanted()!)?.manifest.size ?? 0) >= LARGE_DOWNLOAD_BYTES
   }
   const wanted = moving.map(layer => layer.wanted()!)
-  // Detects a release that no layer wants yet: a new app's manifest arrives before its layer is created.
+  // Whether an image is a release that no layer is installing and that is not kept as a replica. This happens with a
+  // new app, whose manifest arrives before its layer is created.
   const isUnclaimed = (image: Digest): boolean =>
     images.get(image)?.manifest.release !== undefined && !wanted.includes(image) && !replicator.kept().includes(image)
   return {
     layers: moving.map(({ name }) => name),
     permitted: moving.filter(layer => layer.holdsPermit()).map(({ name }) => name),
-    // A successor host leaves `expected` empty, so that reports of its new layers are not delayed. Otherwise the host
-    // that it replaces could consider it ready while an app is still starting.
+    // A host launched to replace another leaves `expected` empty, because listing a new layer there delays its health
+    // report. The old host could then consider this one ready while an app is still starting.
     expected: isSpare ? [] : moving.filter(layer => layer.updatedHosts() !== undefined).map(({ name }) => name),
     images: [
       ...moving.flatMap(layer => (hasMuchToFetch(layer) ? [] : [layer.wanted()!])),
@@ -157,7 +158,8 @@ function vitalsOf(sources: HealthSources): SelfVitals {
   const reason = (failing ?? states.find(state => state.health !== 'passing'))?.reason ?? ''
   // The report lists a limited number of images. Those being staged come first, since peers are fetching them too.
   const wanted = layers.flatMap(layer => layer.wanted() ?? []).filter(image => images.get(image) !== undefined)
-  // Limit replicas to half of the list, since peers can compute for themselves which nodes should hold them.
+  // Images stored as replicas may fill only half of the report's image list, since peers can compute for themselves
+  // which nodes should store them.
   const copies = replicator
     .kept()
     .filter(image => images.get(image) !== undefined)

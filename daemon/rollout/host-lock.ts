@@ -31,7 +31,7 @@ export interface HostLock {
   isHeldBy(layer: string): boolean
   /** Whether this layer must stay out of service because of a drain, a reboot or an update of the system layer. */
   keepsDown(layer: string): boolean
-  /** Why the host may be out of service; undefined while the lock is free. */
+  /** Describes what holds the lock (a drain, a reboot or a layer's update). Undefined while the lock is free. */
   reason(): string | undefined
 }
 
@@ -53,7 +53,10 @@ export function createHostLock(): HostLock {
   }
 }
 
-/** Returns the lock mode that a layer needs before it requests a permit, given the last known ledger value. */
+/**
+ * Returns the mode in which a layer must take the host lock before requesting a permit. It is `shared` only if the last
+ * known ledger value shows that this host's permits are per app.
+ */
 export const lockModeFor = (value: LedgerValue | undefined, node: NodeId): LockMode =>
   value !== undefined &&
   (isPerApp(value) || isLocalToken(value.nextToken)) &&
@@ -62,8 +65,8 @@ export const lockModeFor = (value: LedgerValue | undefined, node: NodeId): LockM
     : 'exclusive'
 
 /**
- * Finds the permit that a layer may use, given a ledger value and the lock mode that the layer held when requesting a
- * permit.
+ * Finds the permit that a layer may use. `mode` is how the layer held the host lock when it requested a permit. In
+ * `shared` mode the layer may use only its own app's permit, not a whole-host one.
  */
 export const permitOfLayer = (
   { permits }: LedgerValue,

@@ -14,7 +14,10 @@ import type { Ledger } from '../ledger/index.ts'
 
 const INTERVAL_MS = 1_000
 const PROPOSE_TIMEOUT_MS = 10_000
-/** Each voter waits this much longer than the previous one to reclaim a host, so that proposals do not conflict. */
+/**
+ * Each voter waits this much longer than the previous one before proposing to free a lost host's permits, so that
+ * proposals do not conflict.
+ */
 const TURN_MS = 2_000
 
 /**
@@ -41,8 +44,8 @@ export function createReclaimer(
     )
     if (outcome.type === 'no-quorum' || (outcome.type === 'refused' && outcome.refusal.refused !== 'unchanged')) return
     const member = directory.find(node)
-    // A member that has left no longer counts against the budget, so mark this one as left only after the ledger has
-    // recorded its loss.
+    // Force-leave the member only now that the ledger has recorded its loss. Doing so earlier would free its share of
+    // the max-unavailable budget too soon, because members that have left do not count as down.
     if (member?.status === 'failed') directory.members()?.dismiss(node, false)
     const freed = tokens.length === 0 ? '' : `, and freed permit ${tokens.join(', ')}`
     const text = `reclaimed ${member?.name ?? node}${freed}: the host was unreachable for longer than the reclaimAfter period of group ${group}, so rollouts continue without it`

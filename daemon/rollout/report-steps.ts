@@ -9,11 +9,11 @@ const STEPS: ReadonlySet<LayerState> = new Set(['fetching', 'staged', 'waiting',
 const REBOOT_STEPS: ReadonlySet<LayerState> = new Set(['draining', 'starting'])
 
 /**
- * The delay before a step is gossiped grows by this much for each fleet member. This limits a whole group to about one
- * extra message a second.
+ * An intermediate update step, such as `fetching`, is gossiped only after a delay, which grows by this much per fleet
+ * member. This limits a whole group to about one extra message a second.
  */
 const DELAY_PER_MEMBER_MS = 1_000
-/** The largest fleet in which every step is gossiped without delay. */
+/** The largest fleet in which each step of an update, such as fetching or draining, is gossiped without delay. */
 const SMALL_FLEET = 3
 export const MAX_DELAY_MS = 5 * 60_000
 
@@ -26,9 +26,12 @@ export interface Incoming {
   readonly layers: readonly string[]
   /** The layers that hold a permit. */
   readonly permitted: readonly string[]
-  /** The layers whose active rollout includes this host. Peers already expect them here, even if they are new. */
+  /**
+   * The layers whose active rollout includes this host. Peers already expect the host to have these layers, even if it
+   * has never reported them.
+   */
   readonly expected: readonly string[]
-  /** The incoming images that do not need to be announced to peers yet. */
+  /** The images that layers are about to switch to, and that peers do not yet need to see in a health report. */
   readonly images: readonly Digest[]
 }
 

@@ -25,8 +25,8 @@ const RECHECK_MS = 1_000
 const JITTER_PER_NODE_MS = 20
 
 /**
- * Ends soaks and pauses stalled rollouts. Every voter runs these timers, and the voter whose timer fires first proposes
- * the change.
+ * Timers that end the wait between a rollout's stages (the soak), and that pause a stalled rollout. Every voter runs
+ * them, and the voter whose timer fires first proposes the change.
  */
 export interface RolloutTimers {
   observe(value: AppState, plan: Statement<Plan> | undefined): void
@@ -34,14 +34,16 @@ export interface RolloutTimers {
 }
 
 // `ends` and `since` below are monotonic times. The ledger's timestamps are not used because they come from other
-// hosts' wall clocks: with clock skew, a soak could end immediately or last a year.
+// hosts' wall clocks: with clock skew, a soak (the wait between stages) could end immediately or last a year.
 interface Soak {
-  /** The ledger's `soakUntil`. */
+  /** The ledger's `soakUntil`: when the wait before the rollout's next stage ends. */
   readonly until: Millis
   readonly ends: number
 }
 interface LastProgress {
-  /** The ledger's `progressAt`. */
+  /**
+   * The ledger's `progressAt`: the wall-clock time of the rollout's last permit grant, permit release or phase change.
+   */
   readonly at: Millis
   /** The monotonic time at which this node saw `progressAt` change. */
   readonly since: number
@@ -58,7 +60,10 @@ export function createRolloutTimers(init: {
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
-  /** True if this node was following the ledger before the rollout began, and so sees each soak from its start. */
+  /**
+   * True if this node was following the ledger before the rollout began, and so sees the start of each soak (the wait
+   * between stages).
+   */
   readonly isWatching?: boolean
 }): RolloutTimers {
   const { groups, members, now, random, log } = init

@@ -17,8 +17,9 @@ const PROPOSE_TIMEOUT_MS = 5_000
 const MAX_NAMED = 20
 
 /**
- * The background tasks of a ledger voter. It ends soaks and pauses stalled rollouts. It also skips and reclaims lost
- * hosts, ends their job runs and moves their replicas.
+ * The background tasks of a ledger voter. The voter ends a rollout stage's soak period when it is due, and pauses
+ * stalled rollouts. For lost hosts, it skips their updates, frees their permits, ends their job runs and moves their
+ * replicas.
  */
 export interface VoterDuties {
   observe(value: LedgerValue): void
@@ -37,7 +38,7 @@ export function createVoterDuties(
   const lostRuns = watchForLostRuns(node, ledger)
   /** The timers of each active rollout, keyed by group and then by app. */
   const timers = new Map<string, Map<string, RolloutTimers>>()
-  /** The plans for which a `skip` is being proposed. */
+  /** The plans that have a `skip` proposal in flight. A `skip` makes a rollout stop waiting for hosts that are gone. */
   const skipping = new Set<Plan>()
   let isStopped = false
 

@@ -57,8 +57,8 @@ export function createCoordinatePublisher(members: () => number = () => 1): Coor
     },
     publish(now) {
       if (current === undefined) return undefined
-      // Every publication restarts the interval. The interval grows only if the coordinate was due, not if it was
-      // merely added to a health report that was being sent anyway.
+      // Publishing the coordinate always restarts the wait for the next publication. The wait does not grow if the
+      // coordinate went out early, in a health report that was being sent anyway.
       if (published === undefined || due(now)) wait = Math.min(MAX_DELAY_MS, BACKOFF_FACTOR * wait)
       published = current
       since = now

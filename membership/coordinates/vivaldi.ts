@@ -114,7 +114,10 @@ export function createCoordinates(random: Random): Coordinates {
   }
 }
 
-/** Clamps an overestimate (negative `off`). An underestimate is already bounded by the round-trip time. */
+/**
+ * Clamps `off`, the measured minus the estimated round-trip time. Only a negative value needs a limit, since a positive
+ * one cannot exceed `rtt`.
+ */
 const bounded = (off: number, rtt: number): number => Math.max(off, -Math.max(rtt, MIN_CLAMP_SECONDS))
 
 /**

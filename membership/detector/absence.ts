@@ -10,11 +10,11 @@ const STALE_AFTER_MS = 24 * 3_600_000
 /** Tracks how long this node has been out of touch, and resets its member list after a long absence. */
 export interface Absence {
   /**
-   * Records contact with the fleet. An intermittent node observes no members, so for such a node only an open link
-   * counts as contact.
+   * Records that this node is in contact with the fleet. An intermittent (often offline) node monitors no members, so
+   * it counts as in contact only while it has an open link.
    */
   informed(now: Millis): void
-  /** Whether this node has been away so long that its table may list members that the fleet has forgotten. */
+  /** Whether this node has been out of contact so long that it may still list members that the fleet has forgotten. */
   isStale(now: Millis): boolean
   /** Call when a link to a non-intermittent member comes up. Resets the member list if it is stale. */
   met(now: Millis): void

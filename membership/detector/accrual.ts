@@ -2,7 +2,10 @@ import { RINGS } from '../state/placement.ts'
 
 /** A safety margin that is added to the measured heartbeat loss rate, because the measurement lags behind. */
 const ASSUMED_LOSS = 0.1
-/** Cap on the loss estimate, so that a subject cannot slow down its observers by being late on purpose. */
+/**
+ * The cap on the estimated heartbeat loss rate. Without it, a member could slow down its neighbours' failure detection
+ * by sending late heartbeats on purpose.
+ */
 const WORST_LOSS = 0.5
 /** Weight of one round in the loss estimate, like alpha in TCP's RTT estimate (RFC 6298). */
 const GAIN = 1 / 8
@@ -24,9 +27,9 @@ export interface Silence {
  * fleet's size. The target is about one false suspicion per probe interval in the whole fleet.
  */
 export interface Accrual {
-  /** Records that a subject with an overdue heartbeat turned out to be alive. */
+  /** Records that a monitored member with an overdue heartbeat turned out to be alive. */
   falseAlarm(): void
-  /** Ends a probe round in which this many subjects were observed. */
+  /** Updates the packet loss estimate after a probe round. `subjects` is the number of members that were monitored. */
   round(subjects: number): void
   isSignificant(silence: Silence, members: number): boolean
 }

@@ -13,7 +13,10 @@ const LOOP_DELAY_PER_POINT_MS = 250
 export interface Awareness {
   readonly score: number
   probeAnswered(): void
-  /** Records that the probed peer and at least one relay failed to answer, which suggests a local fault. */
+  /**
+   * Records that neither the probed peer nor one of the members asked to probe it indirectly has answered, which
+   * suggests a local fault.
+   */
   missedNack(): void
   /** This node had to refute a suspicion. */
   refuted(): void

@@ -10,7 +10,10 @@ export interface Deadlines {
   readonly sets: SuspicionSet[]
   /** When to check each suspect next. A suspect cannot be declared failed before that time. */
   readonly checkAt: number[]
-  /** The member's index in the arrays, valid until the next `close`; -1 if it is not a suspect. */
+  /**
+   * Returns the index in `rows`, `sets` and `checkAt` of the member with this row number, or -1 if it is not a suspect.
+   * The index is valid until `close` next removes a suspect.
+   */
   indexOf(row: number): number
   /** Adds a suspect or replaces its suspicions. Returns its index. */
   put(row: number, held: SuspicionSet): number

@@ -6,9 +6,12 @@ import { createSilences, FRESH_INTERVALS } from './silences.ts'
 import { createTcpProbes } from './tcp-probes.ts'
 import type { DetectorInit } from './types.ts'
 
-/** A heartbeat is skipped if the observer was sent any other frame within this fraction of a probe interval. */
+/**
+ * Skip the heartbeat to a peer that monitors this node if any other frame was sent to that peer within this fraction of
+ * a probe interval.
+ */
 const RECENTLY_SENT_INTERVALS = 0.1
-/** How many times per probe interval the detector checks for silent subjects. */
+/** How many times per probe interval the detector checks whether the members that it monitors have gone silent. */
 const CHECKS_PER_INTERVAL = 32
 
 interface Probe {
@@ -16,21 +19,22 @@ interface Probe {
   readonly sentAt: Millis
   /** When to request indirect probes; undefined once they have been requested. */
   relayAt: Millis | undefined
-  /** When the indirect probes time out. From then on a failed TCP probe counts against the subject. */
+  /** When the indirect probes time out. From then on, a failed TCP probe is evidence that the probed member is down. */
   readonly concludeAt: Millis
   readonly failAt: Millis
-  /** The probe was started because a heartbeat on the subject's link was overdue. */
+  /** The probe was started because a heartbeat from the probed member was overdue. */
   missed: boolean
   /** A TCP probe of the host was started. */
   tcpProbed: boolean
   /** The result of the TCP probe, if it failed. */
   tcp: Exclude<TcpProbeResult, 'open'> | undefined
-  /** Relays that have not reported yet. Reports from any other node are ignored. */
+  /** The peers asked for an indirect probe that have not answered yet. Answers from any other node are ignored. */
   readonly asked: Set<NodeId>
   /** True if the probe only measures the round-trip time, so that a timeout raises no suspicion. */
   readonly measureOnly: boolean
   /**
-   * True once an indirect probe has reached the subject, which is then not suspected or probed again before `failAt`.
+   * True once an indirect probe has reached the probed member, which is then not suspected or probed again before
+   * `failAt`.
    */
   cleared: boolean
 }
@@ -54,9 +58,10 @@ export interface Detector {
 export const MAX_SERIAL = 0x7fff_ffff
 
 /**
- * SWIM's failure detector (Das et al., DSN 2002), run over the overlay. Each silent subject is probed directly once per
- * interval, and indirectly if it does not answer. Unlike in SWIM, a TCP probe runs in parallel to distinguish a stalled
- * process from a dead host. The detector only raises suspicions; suspect-to-failed.ts decides when they expire.
+ * SWIM's failure detector (Das et al., DSN 2002), applied to the overlay neighbours that this node monitors (its
+ * subjects). Each silent subject is probed directly once per interval, and indirectly if it does not answer. Unlike in
+ * SWIM, a TCP probe runs in parallel to distinguish a stalled process from a dead host. The detector only raises
+ * suspicions; suspect-to-failed.ts decides when a suspect has failed.
  */
 export function createDetector(init: DetectorInit, start: Millis): Detector {
   const { profile, awareness, random, topology, traffic, actions } = init
@@ -138,12 +143,14 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
     for (const outstanding of probes.values()) if (outstanding.subject === subject) return true
     return false
   }
-  /** Rounds a time up to the next check, so that the wake timer does not move with every received frame. */
+  /**
+   * Rounds a time up to a fixed fraction of the probe interval, so that not every received frame moves the wake timer.
+   */
   const roundUpToCheck = (at: number): number => {
     const grain = profile.probeInterval / CHECKS_PER_INTERVAL
     return Math.ceil(at / grain) * grain
   }
-  /** Probes the subjects whose heartbeat is overdue. */
+  /** Probes each member that this node monitors and whose heartbeat is overdue. */
   const watch = (now: Millis): void => {
     for (const subject of topology.subjects()) {
       silences.endBackoffIfHeard(now, subject)
@@ -164,8 +171,8 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
 
   const beginRound = (now: Millis): void => {
     nextRound = roundAfter(now)
-    // Send heartbeats, so that observers need to probe only silent subjects. This saves traffic, because a heartbeat is
-    // one frame whereas a probe and its ack are two.
+    // Send heartbeats to the members that monitor this node, so that they need to probe it only if it falls silent.
+    // This saves traffic, because a heartbeat is one frame whereas a probe and its ack are two.
     for (const observer of topology.observers())
       if (
         traffic.linked(observer) &&

@@ -14,7 +14,10 @@ interface Relayed {
 
 /** Probes that this node makes on behalf of other nodes (SWIM's ping-req). */
 export interface IndirectProbes {
-  /** Returns the serial to probe the subject with; undefined if too many probes are in flight. */
+  /**
+   * Registers a probe of `subject` for `asker`. Returns the serial number to send in it, or undefined if too many
+   * probes are in flight.
+   */
   begin(now: Millis, asker: NodeId, serial: number, subject: NodeId): number | undefined
   /** Returns the requester to forward an ack to; undefined if the serial does not belong to an indirect probe. */
   answered(serial: number, from: NodeId): { asker: NodeId; serial: number } | undefined

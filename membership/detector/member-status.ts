@@ -30,13 +30,16 @@ const OVERDUE_LISTED_MS = 90 * DAY_MS
 const CONTACT_DEADLINE_MS = DAY_MS
 const SWEEP_INTERVAL_MS = 15_000
 
-/** Which of a member's own statements a merge replaced. */
+/** Whether newly received statements replaced a member's record, its health report (`vitals`), or both. */
 export interface EntryChange {
   record: boolean
   vitals: boolean
 }
 
-/** Derives each member's status from the table and the suspicion timers, and emits an event for every change. */
+/**
+ * Derives each member's status from the stored statements about it and the suspicion timers. Emits an event for every
+ * change.
+ */
 export interface StatusTracker {
   readonly members: MemberStore
   /** Recomputes a member's status after its table entry changed. */
@@ -133,8 +136,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     if (member.missing && !known && status !== 'overdue' && now - since < profile.reapAfter) init.failed(member.id)
   }
   /**
-   * Removes a member from the member list if it was dismissed with `prune`. Like a reaped member, it keeps its table
-   * entry.
+   * Removes a member from the member list after `force-leave --prune`. As with a reaped member, its signed statements
+   * stay in the replicated membership table.
    */
   const prune = (member: Member): void => {
     if (member.status !== 'left' || member.reaped || dismissal(member)?.body.prune !== true) return
@@ -155,7 +158,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     if (!absent && suspicions.size > 0) timers.update(now, member, true)
     const failsAt = timers.failsAt(now, member)
     const status = statusOf(now, member)
-    // A dismissed member counts as left from the time of its dismissal: its own last statement may be days older.
+    // After a `force-leave`, the member counts as left from the time of that command. The member's own last statement
+    // may be days older.
     const dismissedAt = (dismissal(member)?.clock ?? 0) + init.leadMs()
     const leftAt = record.body.presence === 'left' ? signedAt : Math.max(signedAt, dismissedAt)
     const began = { left: leftAt, overdue: signedAt, failed: failsAt, alive: now, suspect: now, away: now }
@@ -213,8 +217,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
       const known = members.get(node)
       if (known === undefined) return introduce(now, node)
       const { body } = known.entry.record
-      // Do not count a dismissed member's health report as contact, because the report may be an old one that arrived
-      // late. A member that is really alive will send a new record.
+      // If the member is marked as left, e.g. by force-leave, do not count its health report as contact: the report may
+      // be an old one that arrived late. A member that is really alive will send a new member record.
       if (change.record || (change.vitals && known.status !== 'left')) known.heardAt = now
       if (change.vitals && known.entry.vitals?.body.coordinate !== undefined) known.coordinate = undefined
       if (body.class === 'intermittent') {

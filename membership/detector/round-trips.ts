@@ -1,7 +1,10 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { DetectorInit } from './types.ts'
 
-/** How many probe intervals pass between round-trip time measurements of a subject with regular heartbeats. */
+/**
+ * How many probe intervals pass between round-trip time measurements of a monitored peer whose heartbeats arrive on
+ * time.
+ */
 const RTT_INTERVALS = 10
 /**
  * The longest gap between measurements, in probe intervals. The gap triples whenever the coordinates predict the
@@ -20,15 +23,18 @@ const WARMUP_SAMPLES = 20
  */
 const TOLERANCE = { share: 0.1, ms: 5 }
 
-/** Decides when to measure the round-trip time of each subject that needs no probe otherwise. */
+/** Decides when to probe a monitored member only to measure its round-trip time. */
 export interface RoundTrips {
   /** Schedules the measurements of this round. */
   beginRound(now: Millis, subjects: readonly NodeId[]): void
-  /** Calls `probe` for each subject that is due. `probe` returns false if the subject cannot be measured now. */
+  /**
+   * Calls `probe` for each monitored member that is due a round-trip measurement. `probe` returns false if the member
+   * cannot be measured now.
+   */
   wake(now: Millis, probe: (subject: NodeId) => boolean): void
   nextAt(): number
   measured(subject: NodeId, rttMs: number, predictedMs: number): void
-  /** Returns to frequent measurements. */
+  /** Goes back to measuring round-trip times frequently. */
   reset(): void
 }
 
@@ -42,7 +48,8 @@ export function createRoundTrips({ profile, awareness, random, traffic }: Detect
     const last = schedules.get(subject)
     if (last === undefined) return true
     if (traffic.measurements() < WARMUP_SAMPLES) return round - last.round >= WARMUP_RTT_INTERVALS
-    // Measure more often while local health is degraded, because only answered probes restore the health score.
+    // Measure more often while this node rates itself unhealthy (Lifeguard's local health score). Each measurement is a
+    // probe, and only answered probes restore the score.
     return round - last.round >= (awareness.score > 0 ? RTT_INTERVALS : last.intervals)
   }
 

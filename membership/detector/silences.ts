@@ -24,12 +24,15 @@ interface FailedProbe {
 
 /** Decides which failed probes raise a suspicion, and how long a suspect is then left unprobed. */
 export interface Silences {
-  /** Counts a failed probe. True if its subject is to be suspected. */
+  /** Counts a failed probe. Returns true if the probed member should now be suspected. */
   probeFailed(now: Millis, probe: FailedProbe, cause: SuspicionCause): boolean
-  /** A subject whose heartbeat was overdue has answered. */
+  /**
+   * Records that a monitored member answered although its heartbeat was overdue. The count is used to estimate packet
+   * loss.
+   */
   falseAlarm(): void
   beginRound(subjects: readonly NodeId[]): void
-  /** The subject is not probed before this time. */
+  /** Returns the earliest time at which a suspected member may be probed again. */
   backoffUntil(subject: NodeId): number
   endBackoffIfHeard(now: Millis, subject: NodeId): void
   pruneBackoffs(subjects: readonly NodeId[]): void
@@ -39,11 +42,11 @@ export interface Silences {
 
 export function createSilences({ profile, topology, traffic }: DetectorInit): Silences {
   /**
-   * Backoff state for each subject that has not been heard from directly since it was suspected: the number of
+   * Backoff state for each monitored member that has not been heard from directly since it was suspected: the number of
    * consecutive suspicions, and when to probe it again.
    */
   const backoffs = new Map<NodeId, { readonly times: number; readonly until: number }>()
-  /** Subjects that have been silent since a probe was sent. */
+  /** The monitored members that have been silent since this node probed them. */
   const silences = new Map<NodeId, { readonly since: Millis; probes: number; tcpProbes: number }>()
   const accrual = createAccrual()
 

@@ -15,8 +15,8 @@ import { type HeldSuspicion, NO_SUSPICIONS, review, type SuspicionSet, suspicion
 export const MAX_CONFIRMATIONS = 2
 
 /**
- * Suspects are rechecked at least this often: a change in the rings, in local health or among the observers can bring a
- * deadline forward without any new suspicion.
+ * Suspects are rechecked at least this often. Their timeouts can shorten without any new suspicion, after a change in
+ * the hash rings, in this node's health score or among the members that monitor them.
  */
 const RECHECK_MS = 1_000
 /**
@@ -26,9 +26,9 @@ const RECHECK_MS = 1_000
  */
 const UNREACHABLE_QUORUM = 3
 /**
- * How long a failed observer's replacement is left out when counting a subject's observers. The replacement does not
- * know yet whether the host normally answers TCP probes, so it can report only `silence`, not `unreachable`. This
- * period is long enough to mark a subject as failed if it died together with its observers.
+ * When a member that monitors a host fails, another takes over. For this long, the new one is not counted among the
+ * host's observers. It does not know yet whether the host normally answers TCP probes, so it can report only `silence`,
+ * not `unreachable`. The period is long enough to mark a host as failed if it died together with its observers.
  */
 const VACANCY_MS = 10_000
 /** The timer resolution: deadlines this close together expire in one pass, and receipt times are rounded up to it. */
@@ -48,15 +48,15 @@ const NO_NODES: readonly NodeId[] = []
  */
 export interface SuspicionTimers {
   /**
-   * Updates a member's timer from the suspicions in the table. `introduced` means that the suspicions arrived with the
-   * member's first record. Their age is then taken from their signed timestamps.
+   * Updates a member's timer from the stored suspicions against it. Set `introduced` if this node has only just learned
+   * of the member. The suspicions' age is then counted from their signed timestamps instead of from now.
    */
   update(now: Millis, member: Member, introduced: boolean): void
   /** Stops the timer of a member that failed, left or was removed. The suspicions against it stay in the table. */
   cancel(member: Member): void
   /** Removes and returns the suspects whose timers have expired: they are now failed. */
   expire(now: Millis): readonly NodeId[]
-  /** True if the member's timer has expired. */
+  /** True if the member is a suspect whose time to refute the suspicion has run out. */
   hasFailed(now: Millis, member: Member): boolean
   /** Returns when the member will be marked failed unless it refutes, or Infinity if it is not a suspect. */
   failsAt(now: Millis, member: Member): number
@@ -66,7 +66,7 @@ export interface SuspicionTimers {
    * costs every member a message. A single report is never enough, because it is withdrawn if its sender is revoked.
    */
   isConfirmed(now: Millis, member: Member, cause: SuspicionCause): boolean
-  /** True if an assigned observer suspects the member. */
+  /** True if the member is suspected by one of the nodes that the overlay assigns to monitor it. */
   suspected(member: Member): boolean
   /** Postpones all deadlines after this process was paused for `by` ms, since it may have missed refutations. */
   postpone(now: Millis, by: number): void
@@ -138,8 +138,8 @@ export function createSuspicionTimers(
   const withSuspicion = (held: SuspicionSet, observer: NodeId, suspicion: HeldSuspicion): SuspicionSet =>
     nodeIndex.derived(suspicion, held, () => suspicionSetOf(new Map(held.by).set(observer, suspicion)))
   /**
-   * Marks a suspicion as `assigned` if a ring change has since made the node that raised it one of the suspect's
-   * observers.
+   * Rechecks which suspicions come from nodes that are assigned to monitor the suspect. The hash rings decide this, and
+   * they may have changed since a suspicion arrived.
    */
   const assign = (index: number): void => {
     for (const [observer, suspicion] of deadlines.sets[index]!.by)
@@ -148,14 +148,15 @@ export function createSuspicionTimers(
         deadlines.sets[index] = withSuspicion(deadlines.sets[index]!, observer, assigned)
       }
   }
-  /** Returns the set with the table's new suspicions added and the refuted ones removed. */
+  /** Updates `known` from the member's entry in the membership table: adds new suspicions and drops refuted ones. */
   const updated = (now: Millis, { id, entry }: Member, known: SuspicionSet, introduced: boolean): SuspicionSet => {
     const { kept, added } = nodeIndex.derived(entry, known, () => review(known, entry))
     let held = kept
     for (const each of added) {
       const { observer, statement, earlier } = each
-      // A failed observer may be on the other side of a partition, from where every host on this side looks down.
-      // Downgrade its report to `silence`, so that the subject has time to refute.
+      // If the member that raised the suspicion is itself listed as failed, it may be across a partition, from where
+      // every host on this side looks down. Downgrade its evidence to `silence`, so that the suspect has time to
+      // refute.
       const observerLost = overlay.isLost(observer)
       const cause = observerLost ? 'silence' : statement.body.evidence
       if (earlier !== undefined && strength(earlier.cause) >= strength(cause)) continue
@@ -163,8 +164,8 @@ export function createSuspicionTimers(
         GRANULARITY_MS * Math.ceil((introduced ? Math.min(now, statement.clock + leadMs()) : now) / GRANULARITY_MS),
       )
       const assigned = overlay.mayObserve(observer, id)
-      // Simulated members share cached suspicions, so the cache key encodes everything that can differ between members
-      // that receive the same statement.
+      // In the simulator, nodes share cached suspicion objects. This cache key therefore encodes everything that can
+      // differ between nodes that receive the same statement.
       const taken = 4 * (causeAt - statement.clock) + (observerLost ? 2 : 0) + (assigned ? 1 : 0)
       const make = (): HeldSuspicion => ({ statement, at: earlier?.at ?? causeAt, causeAt, cause, assigned })
       held = withSuspicion(held, observer, nodeIndex.derived(each, taken, make))
@@ -213,8 +214,8 @@ export function createSuspicionTimers(
     isConfirmed(now, member, cause) {
       const { by } = suspicionsOf(member)
       let agreeing = 0
-      // Count only reports from the member's exact observers. Reports that are accepted only because of
-      // OBSERVER_TOLERANCE might not be counted by a newly joined node.
+      // Count only the nodes that the hash rings assign to monitor this member. Reports from nearby nodes are accepted
+      // elsewhere (OBSERVER_TOLERANCE), but a newly joined node might not count them.
       for (const observer of overlay.observersOf(member.id)) {
         const suspicion = by.get(observer.node)
         if (suspicion !== undefined && strength(suspicion.cause) >= strength(cause)) agreeing += 1
@@ -246,7 +247,10 @@ export function createSuspicionTimers(
   }
 }
 
-/** Suspicion timeouts for a fleet size. `silence` is indexed by the number of confirmations. */
+/**
+ * Suspicion timeouts for a fleet size. `silence[n]` is the timeout for a silent member once n more observers have
+ * confirmed the suspicion.
+ */
 const timeoutsFor = (profile: Profile, members: number) => ({
   members,
   silence: CONFIRMATIONS.map(confirmations => suspicionTimeout(profile, members, confirmations)),

@@ -5,13 +5,19 @@ import { counts, type MemberEntry } from '../state/table.ts'
 /** One observer's suspicion of a member's current incarnation, plus the metadata that this node recorded on receipt. */
 export interface HeldSuspicion {
   readonly statement: Statement<Suspicion>
-  /** When the suspicion was received, or when it was signed if it arrived with the member's first record. */
+  /**
+   * When the suspicion was received. If this node first learned of the member at the same time, the suspicion's signed
+   * timestamp is used instead.
+   */
   readonly at: Millis
-  /** The cause as accepted on receipt. It is not re-evaluated later. */
+  /**
+   * The cause that the observer reported, or `silence` if this node considered the observer itself lost when the report
+   * arrived. It is not re-evaluated later.
+   */
   readonly cause: SuspicionCause
   /** When the observer first reported this cause, which may be later than `at`. */
   readonly causeAt: Millis
-  /** The observer is assigned to the subject in this node's view of the rings. */
+  /** Whether the reporting node is close enough to the suspect on this node's hash rings to be one of its monitors. */
   readonly assigned: boolean
 }
 
@@ -23,15 +29,20 @@ export interface SuspicionSet {
   readonly by: ReadonlyMap<NodeId, HeldSuspicion>
   /** When the first suspicion from any observer was received. */
   readonly since: number
-  /** At least one suspicion is from an unassigned observer. */
+  /** At least one suspicion is from a node that, in this node's view, is not assigned to monitor the member. */
   readonly hasUnassigned: boolean
-  /** The number of suspicions from assigned observers. The fields below cover only those suspicions. */
+  /**
+   * The number of suspicions from nodes that are assigned to monitor this member. The fields below cover only those
+   * suspicions.
+   */
   readonly observers: number
-  /** When an assigned observer first reported the subject. */
+  /** When one of the nodes assigned to monitor the member first reported it as suspect. */
   readonly silentSince: number
-  /** When an assigned observer first reported a refused connection. */
+  /** When one of the nodes assigned to monitor the member first reported that it refused a connection. */
   readonly refusedAt: number
-  /** When each assigned observer reported the host as unreachable or refusing connections, earliest first. */
+  /**
+   * When each node assigned to monitor the member reported it as unreachable or refusing connections, earliest first.
+   */
   readonly unreachableAt: readonly number[]
 }
 
@@ -54,7 +65,7 @@ export function suspicionSetOf(by: ReadonlyMap<NodeId, HeldSuspicion>): Suspicio
 
 export const NO_SUSPICIONS: SuspicionSet = suspicionSetOf(new Map())
 
-/** How a suspicion set differs from the member's current table entry. */
+/** How the tracked suspicions against a member differ from those now stored in the member table. */
 export interface Review {
   /** The set without refuted and withdrawn suspicions. */
   readonly kept: SuspicionSet

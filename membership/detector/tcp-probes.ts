@@ -10,7 +10,7 @@ const TCP_RETRY_INTERVALS = 60
 /** A link that is silent this long while the host answers TCP probes is half-open, and is replaced. */
 const DEAD_LINK_INTERVALS = 30
 
-/** How a subject's host responds to TCP probes. */
+/** How the host of a monitored member responds to TCP probes. */
 interface TcpHistory {
   probedAt: Millis
   inFlight: boolean
@@ -23,18 +23,18 @@ interface TcpHistory {
   answeredAt: Millis | undefined
 }
 
-/** TCP probes of the subjects' hosts, which tell a stalled process from a dead host. */
+/** TCP probes of the hosts that this node monitors. They distinguish a stalled daemon from a dead host. */
 export interface TcpProbes {
   /** Starts a probe, unless one is in flight. */
   start(now: Millis, subject: NodeId): void
   /**
-   * Sends a TCP probe to a healthy subject's host to learn whether the host normally answers. Does nothing if the host
-   * is already known to answer or was probed recently.
+   * Sends a TCP probe to a monitored member while it is healthy, to learn whether its host normally answers. Does
+   * nothing if the host is already known to answer or was probed recently.
    */
   learnBaseline(now: Millis, subject: NodeId): void
   /**
-   * Records a TCP probe result. Returns the result if it is evidence of failure, which requires that the subject's
-   * daemon has also missed a probe (`unanswered`).
+   * Records a TCP probe result, and returns it if it is evidence that the probed member has failed. That requires
+   * `unanswered`: the member's daemon has also missed an ordinary probe.
    */
   finished(
     now: Millis,
@@ -43,11 +43,14 @@ export interface TcpProbes {
     unanswered: boolean,
   ): Exclude<TcpProbeResult, 'open'> | undefined
   forget(subject: NodeId): void
-  /** Drops the history of former subjects once many have accumulated. Returns true if it pruned. */
+  /**
+   * Drops the probe history of members that this node no longer monitors, once there are many. Returns true if it
+   * pruned.
+   */
   prune(subjects: readonly NodeId[]): boolean
 }
 
-/** Creates the TCP prober. `fresh` returns whether a subject was heard from recently. */
+/** Creates the TCP prober. `fresh` returns whether a monitored member was heard from recently. */
 export function createTcpProbes(
   { profile, traffic, actions }: DetectorInit,
   fresh: (now: Millis, subject: NodeId) => boolean,
@@ -77,8 +80,9 @@ export function createTcpProbes(
       const { answeredAt } = tcp
       tcp.answeredAt = answer === 'open' ? now : undefined
       const directAt = traffic.directAt(subject) ?? now
-      // A silent link to a reachable host is dead. Require two successful TCP probes first, because the host's kernel
-      // may answer one before an idle daemon has had anything to send.
+      // If the host accepts TCP connections but nothing arrives on the link to it, the link is dead. Require two
+      // successful TCP probes first, because the host's kernel may answer one before an idle daemon has had anything to
+      // send.
       const isDead = answer === 'open' && answeredAt !== undefined && answeredAt > directAt && traffic.linked(subject)
       if (isDead && now - directAt > DEAD_LINK_INTERVALS * profile.probeInterval) actions.deadLink(subject)
       if (answer === 'open' || !unanswered) {

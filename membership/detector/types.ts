@@ -5,9 +5,9 @@ import type { Awareness } from './awareness.ts'
 
 /** This node's position in the overlay. */
 export interface DetectorTopology {
-  /** The number of live members on the rings. */
+  /** The number of live members on the hash rings, which decide who probes whom. */
   size(): number
-  /** The members that this node observes. */
+  /** The members that this node monitors for failure. */
   subjects(): readonly NodeId[]
   /** The members that observe this node. */
   observers(): readonly NodeId[]
@@ -16,7 +16,7 @@ export interface DetectorTopology {
    * no suspicions.
    */
   attachments(): readonly NodeId[]
-  /** Linked neighbours that can probe the subject for this node. */
+  /** Connected neighbours that can probe the member `subject` on this node's behalf. */
   relays(subject: NodeId): readonly NodeId[]
 }
 

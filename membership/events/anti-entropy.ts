@@ -7,7 +7,8 @@ import { bucketOf } from './vector.ts'
 /** Mean interval, ±50%, of anti-entropy with a random neighbour. */
 const SYNC_INTERVAL_MS = 10_000
 /**
- * The delay before an extra sync, which forwards newly synced events or fetches those that gossip's rate limit dropped.
+ * The delay before an unscheduled sync with a neighbour. Such a sync passes on events that another sync just brought,
+ * or fetches events that gossip's rate limit dropped.
  */
 const EAGER_SYNC_MS = 200
 
@@ -17,14 +18,17 @@ export interface AntiEntropy {
   linkUp(peer: NodeId): void
   linkDown(peer: NodeId): void
   send(peer: NodeId, frame: EventFrame | undefined): void
-  /** Schedules an extra digest for these neighbours. */
+  /** Schedules an extra sync with these neighbours. */
   soon(now: Millis, peers: Iterable<NodeId>): void
-  /** Schedules an extra digest for a random neighbour. */
+  /** Schedules an extra sync with a random neighbour. */
   soonWithAny(now: Millis): void
   answerDigest(now: Millis, peer: NodeId, digests: readonly number[]): void
   /** Sends a peer the list of authors in these buckets for which this node has newer events than the peer. */
   sendAhead(peer: NodeId, buckets: readonly number[], theirs: readonly Have[]): void
-  /** Makes `floorsFor` report every event delivered so far as history, even to neighbours that are already linked. */
+  /**
+   * Makes newly joined neighbours treat all events delivered so far as predating their join, even events delivered
+   * after their link came up. See `floorsFor`.
+   */
   markAsHistory(): void
   wake(now: Millis): void
   nextAt(): number
@@ -39,10 +43,10 @@ export function createAntiEntropy(
   const { buffer } = log
   const { vector } = log.order
   const links = new Set<NodeId>()
-  /** Neighbours that have not sent a digest yet, with the cursor at which their link came up. */
+  /** Neighbours that have not sent a digest yet, each with the position of this node's event log when it connected. */
   const metAt = new Map<NodeId, number>()
   let syncAt = init.now + random.int(SYNC_INTERVAL_MS)
-  /** Neighbours that are due an extra digest. */
+  /** When the next extra sync is due, and with which neighbours. */
   let eager: { at: number; readonly peers: Set<NodeId> } | undefined
 
   const send = (peer: NodeId, frame: EventFrame | undefined): void => {
@@ -56,9 +60,9 @@ export function createAntiEntropy(
   const have = (node: NodeId, floor: number): Have => [node, floor, buffer.from(node, floor)]
 
   /**
-   * Returns each author's floor (its highest delivered or skipped seq) to report to a peer. The first answer to a peer
-   * excludes events delivered since the link came up, as they may have been fired after the peer joined. If they were
-   * included, a newly joined peer would treat them as history and never announce them.
+   * Returns each author's floor (its highest delivered or skipped seq) to report to a peer. A newly joined peer treats
+   * events up to the floor as old, and runs no handlers for them. So the first answer excludes events delivered since
+   * the link came up, which may have been fired after the peer joined.
    */
   const floorsFor = (now: Millis, peer: NodeId): [NodeId, number][] => {
     const met = metAt.get(peer)

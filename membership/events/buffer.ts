@@ -6,7 +6,10 @@ export interface Delivered {
   /** Position in this node's delivery order, from 1 and without gaps. */
   readonly cursor: number
   readonly statement: Statement<FleetEvent>
-  /** False for an event from before this node joined, which is kept for replay but not announced. */
+  /**
+   * Whether listeners are notified of the event. False for an event from before this node joined, which is only kept
+   * for replay.
+   */
   readonly told: boolean
 }
 
@@ -15,7 +18,7 @@ export interface BufferedEvent {
   readonly cursor: number
   readonly node: NodeId
   readonly seq: number
-  /** See `Delivered.told`. */
+  /** False for an event from before this node joined, which is kept only for replay. */
   readonly told: boolean
   /** A copy of the event's envelope. A view into the received frame would keep the whole frame in memory. */
   readonly bytes: Uint8Array

@@ -12,8 +12,8 @@ export type Range = readonly [node: NodeId, from: number, to: number]
 /** The event anti-entropy messages on a link between neighbours. */
 export type EventFrame =
   /**
-   * One digest per bucket of authors. The receiver replies with a `vector`, which is empty if all digests match its
-   * own.
+   * Hashes of the sender's version vector, one for each bucket of event authors. The receiver replies with a `vector`
+   * frame, which is empty if all hashes match its own.
    */
   | { readonly type: 'digest'; readonly digests: readonly number[] }
   /**

@@ -5,7 +5,10 @@ import type { Waiting, WaitingEvents } from './waiting.ts'
 
 /** How long an event waits for its predecessors before it is delivered without them. */
 export const GAP_TIMEOUT_MS = 10_000
-/** The longest wait while a neighbour is still sending predecessors, and how often such a wait is rechecked. */
+/**
+ * An event waits up to MAX_GAP_WAIT_MS for the events before it, as long as a neighbour is still sending them. That
+ * condition is rechecked every RECHECK_MS.
+ */
 const MAX_GAP_WAIT_MS = 60 * 60_000
 const RECHECK_MS = 1_000
 
@@ -16,8 +19,8 @@ export interface EventGaps {
   /** Notes that a requested event of this author arrived, so more are probably in flight. */
   coming(now: Millis, node: NodeId): void
   /**
-   * Stops waiting for missing predecessors and delivers the events that have timed out, unless their predecessors are
-   * in flight. `isAsked` tells whether a request for an author's events up to `upTo` is outstanding.
+   * Delivers the events that have waited too long for missing predecessors, unless those are on their way. `isAsked`
+   * tells whether a request for an author's events up to `upTo` is outstanding.
    */
   giveUp(now: Millis, isAsked: (node: NodeId, upTo: number) => boolean): void
   /** When the next wait times out; Infinity if no event is waiting. */
@@ -44,7 +47,7 @@ export function createGaps(pending: WaitingEvents, order: Order): EventGaps & { 
   const { vector, unmet } = order
   /** When anti-entropy last brought an event of each author. */
   const cameAt = new Map<NodeId, Millis>()
-  /** No wait times out before this time. */
+  /** Events that are waiting for missing predecessors do not time out before this time. */
   let postponedTo = 0
 
   /** Returns the event and all waiting events that must precede it, in delivery order. */

@@ -10,31 +10,39 @@ import type { EventsEffect, EventsMachineInit } from './types.ts'
 const HISTORY_WAIT_MS = 30_000
 
 /**
- * The event history that a new node learns from its first neighbour: each author's highest completed seq, and the
- * events still buffered for replay. The neighbour could hide events from this node, but is trusted because the
- * operator's invite named it.
+ * The past events that a new node learns from its first neighbour: the highest delivered or skipped sequence number of
+ * each node that fired events, and the events still buffered for replay. The neighbour could hide events from this
+ * node, but is trusted because the operator's invite named it.
  */
 interface History {
   readonly peer: NodeId
   readonly floors: Map<NodeId, number>
   readonly events: Statement<FleetEvent>[]
-  /** The neighbour's whole vector has arrived. */
+  /** Whether the neighbour has sent its whole version vector, so that `floors` covers every author. */
   complete: boolean
   readonly until: Millis
 }
 
 /** Learns the event history for a new node, and delays event delivery until the history is known. */
 export interface HistoryLearner {
-  /** Whether this node has yet to learn the history. */
+  /** Whether this node has yet to learn which events were sent before it joined. */
   isFresh(): boolean
-  /** Keeps a neighbour's digest, to answer it once the history is known. */
+  /**
+   * Keeps a neighbour's anti-entropy digest, to answer it once this node has learned which events preceded its join.
+   */
   deferDigest(peer: NodeId, digests: readonly number[]): void
   takeVector(now: Millis, peer: NodeId, entries: readonly Have[], last: boolean): void
-  /** Stores an event if it belongs to the history. Returns false otherwise. */
+  /** Stores an event if it is one of the past events that this new node is catching up on. Returns false otherwise. */
   takeEvent(event: Statement<FleetEvent>, peer: NodeId): boolean
-  /** Calls `settle` if this peer has now sent the whole history. */
+  /**
+   * Handles the end of a peer's reply. Calls `settle` if the peer has now sent all the events from before this node
+   * joined.
+   */
   answered(now: Millis, peer: NodeId): void
-  /** Marks the history as complete. Later events count as new, so they are passed to handlers and not only stored. */
+  /**
+   * Stops learning the events from before this node joined. Later events count as new, so they are passed to handlers
+   * and not only stored.
+   */
   settle(now: Millis): void
   linkUp(now: Millis): void
   linkDown(now: Millis, peer: NodeId): void
@@ -52,11 +60,11 @@ export function createHistoryLearner(
   let { fresh } = init.state
   let history: History | undefined
   /**
-   * Digests to answer once this node knows the history. An answer sent before then would be empty, and peers would
-   * conclude that there is no history.
+   * Neighbours' anti-entropy digests, which this new node answers only once it has learned the fleet's past events. An
+   * earlier answer would be empty, and the neighbours would conclude that there are no past events.
    */
   const unanswered = new Map<NodeId, readonly number[]>()
-  /** When a new node that meets only other new nodes stops waiting for the history. */
+  /** When this newly joined node stops waiting to learn of past events, if all the peers that it meets are new too. */
   let aloneUntil = Number.POSITIVE_INFINITY
   if (fresh) order.hold()
 
@@ -81,7 +89,8 @@ export function createHistoryLearner(
     history = undefined
     fresh = false
     for (const event of known === undefined ? [] : inOrder(known)) order.recall(event)
-    // Neighbours that connected while this node was learning the history must also treat these events as history.
+    // These events predate this node's join. Report them as old even to neighbours that connected in the meantime, so
+    // that a newly joined neighbour does not run handlers for them.
     sync.markAsHistory()
     const floors = [...(known?.floors ?? [])]
     emit({ type: 'settled', floors })
@@ -112,7 +121,8 @@ export function createHistoryLearner(
       unanswered.delete(peer)
       if (links.size === 0) aloneUntil = Number.POSITIVE_INFINITY
       if (history?.peer !== peer) return
-      // Use the history if its vector is complete. Otherwise start over with the next neighbour.
+      // This peer was sending the past events. If its whole version vector has arrived, go ahead with what was
+      // received. Otherwise start over with the next neighbour.
       if (history.complete) settle(now)
       else history = undefined
     },

@@ -3,7 +3,7 @@ import { BUFFER, createBuffer, type Delivered, type EventBuffer, toBuffered } fr
 import { type CausalOrder, createCausalOrder } from './order.ts'
 import type { EventsEffect, EventsMachineInit, EventsState, JournaledEffect } from './types.ts'
 
-/** The events that this node has delivered or is holding back. */
+/** The events that this node has delivered, and those that it is delaying until earlier events arrive. */
 export interface EventLog {
   readonly order: CausalOrder
   readonly buffer: EventBuffer

@@ -13,7 +13,8 @@ export interface EventsMachine {
   step(now: Millis, input: EventsInput): EventsEffect[]
   /**
    * Classifies a gossiped event. On `news`, the event counts against its author's rate limit, and the caller must
-   * forward it and pass it to `step`. On `excess`, the caller must call `step` with a `wake` input.
+   * forward it and pass it to `step`. On `excess` (the author is over that limit or unknown), the caller must pass
+   * `wake` to `step`, so that the event is fetched later.
    */
   classify(now: Millis, event: FleetEvent, peer: NodeId): EventVerdict
   readonly buffer: Omit<EventBuffer, 'add'>
@@ -47,7 +48,7 @@ export function createEvents(init: EventsMachineInit): EventsMachine {
   const receiver = createReceiver(init, { log, sync, pulls, history })
 
   const wake = (now: Millis): void => {
-    // A neighbour timed out, so sync with a random one.
+    // If a request for events has timed out, sync with a random neighbour.
     if (pulls.expire(now)) sync.soonWithAny(now)
     history.wake(now)
     order.giveUp(now, (node, upTo) => pulls.isAsked(now, node, upTo))

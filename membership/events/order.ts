@@ -31,7 +31,7 @@ export interface EventDelivery {
   known(event: FleetEvent): boolean
   /** Delivers an event fired on this node, ordered after everything delivered so far. */
   fire(event: Event): void
-  /** Records an event from the history without announcing it. */
+  /** Records an event from before this node joined. It is kept for replay, but not delivered to subscribers. */
   recall(event: Event): void
   /** The ordering fields for this node's next event. */
   next(): Pick<FleetEvent, 'seq' | 'ltime' | 'after'>
@@ -41,7 +41,10 @@ export interface EventDelivery {
   expel(node: NodeId): void
   /** Suspends delivery, requests and timeouts until `release`. */
   hold(): void
-  /** Undoes `hold`. Waiting events get a full GAP_TIMEOUT_MS, since their predecessors have not been requested yet. */
+  /**
+   * Resumes delivery, requests and timeouts. Each waiting event gets a full GAP_TIMEOUT_MS again, since its missing
+   * predecessors were not requested during `hold`.
+   */
   release(now: Millis): void
 }
 
@@ -69,7 +72,9 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
   const expelled = new Set<NodeId>()
   let held = false
 
-  /** Raises an author's floor to `seq`, and drops that author's waiting events up to and including `seq`. */
+  /**
+   * Records an author's events up to and including `seq` as delivered or skipped, and drops any that are still waiting.
+   */
   const raise = (node: NodeId, seq: number): void => {
     if (!vector.raise(node, seq)) return
     for (const waiting of byAuthor.get(node)?.values() ?? []) if (waiting.event.body.seq <= seq) remove(waiting)
@@ -119,8 +124,9 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
     // Report the skipped events as lost. They must exist, because their author has signed a later seq.
     if (seq > floor + 1) hooks.lost(node, floor + 1, seq - 1)
     for (const [cause, at] of unmet(event)) {
-      // Skip a dependency's seq only if its author is known to have signed that seq or a later one. Otherwise a forged
-      // dependency could make this node skip that author's future events.
+      // This event depends on event number `at` of node `cause`. Mark that node's events up to `at` as lost only if it
+      // is known to have signed that number or a later one. Otherwise a forged dependency could suppress its future
+      // events.
       const signed = Math.max(0, ...(byAuthor.get(cause)?.keys() ?? []))
       if (signed < at) {
         hooks.without(event, cause, at)

@@ -11,14 +11,14 @@ const ABANDON_AFTER_MS = 10 * 60_000
 /** A full queue can drop a frame, so an unanswered request is repeated once after this long. */
 const RESEND_AFTER_MS = 60_000
 /**
- * How long an unanswered request can keep dependent events waiting. It exceeds both RESEND_AFTER_MS and the time that a
- * 128 KiB answer takes at 20 kbit/s.
+ * How long an unanswered request for missing events can hold back the events that depend on them. It exceeds both
+ * RESEND_AFTER_MS and the time that a 128 KiB answer takes at 20 kbit/s.
  */
 const MAX_IN_FLIGHT_MS = 75_000
 
 type Want = Extract<EventFrame, { type: 'want' }>
 interface Pull {
-  /** The requested ranges that have not arrived yet. */
+  /** For each event author, the range of sequence numbers that was requested and has not arrived yet. */
   readonly active: Map<NodeId, readonly [from: number, to: number]>
   readonly queue: Map<NodeId, readonly [from: number, to: number]>
   askedAt: Millis
@@ -30,17 +30,21 @@ interface Pull {
   again: boolean
 }
 
-/** Requests each author's events from one neighbour at a time, with one bounded `want` in flight per neighbour. */
+/**
+ * Fetches missing events. Events fired by the same node are requested from one neighbour at a time. Each neighbour has
+ * at most one request (a `want`) in flight, and its size is limited.
+ */
 export interface Pulls {
   /**
-   * Queues the ranges that have not been requested yet. Returns the `want` to send, or undefined if the peer already
-   * has a request in flight or there is nothing to request.
+   * Queues the event ranges that have not been requested yet, and returns the request to send. Returns undefined if a
+   * request to this peer is already in flight, or if there is nothing to request.
    */
   ask(now: Millis, peer: NodeId, ranges: readonly Range[]): Want | undefined
   /** Records a received event. False if it was not requested from this peer. */
   took(peer: NodeId, node: NodeId, seq: number): boolean
   /**
-   * Records the end of a peer's answer. `more` means that the peer has more to send. Returns the next `want`, if any.
+   * Records the end of a peer's answer. `more` means that the peer has more to send. Returns the next request for
+   * events to send to that peer, if any.
    */
   answered(now: Millis, peer: NodeId, more: boolean): Want | undefined
   /** Forgets a peer. True if it had an outstanding request. */

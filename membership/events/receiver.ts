@@ -11,11 +11,14 @@ import type { EventsMachineInit, EventVerdict } from './types.ts'
 // request is delayed. The delay is short because the event may really have been dropped.
 const REQUEST_DELAY_MS = 50
 const REQUEST_INTERVAL_MS = 1_000
-/** The size limit of an answer to a `want`, unless one event is larger. Verifying this much takes about 20 ms. */
+/**
+ * The size limit of the reply to a request for missing events, unless one event is larger. Verifying this much takes
+ * about 20 ms.
+ */
 const ANSWER_BYTES = 128 * 1024
 /**
- * Once this many authors are known, events from non-members are dropped. The limit is needed because per-author state
- * is kept forever, and anyone can generate new author keys.
+ * Once events from this many nodes have been seen, events from non-members are dropped. The limit is needed because
+ * state is kept forever for each node that fires an event, and anyone can generate new node keys.
  */
 const MAX_AUTHORS = 10_000
 
@@ -50,7 +53,7 @@ export function createReceiver(
     if (revoked.has(node) || order.known(event.body)) return
     if (isStranger(node) && vector.authors >= MAX_AUTHORS) return
     // This node fired the event, but has no record of it because the data directory was damaged or restored from a
-    // backup. Store the event without announcing it again.
+    // backup. Store the event without passing it to handlers again.
     if (node === self) return order.recall(event)
     if (history.takeEvent(event, peer)) return
     order.take(now, event, peer)
@@ -65,7 +68,7 @@ export function createReceiver(
       const { node } = event.body
       const floor = vector.floor(node)
       take(now, event, peer)
-      // Only an event that advances the author's delivered seq counts as progress towards closing the gap.
+      // Expect more of this author's missing events only if this one let delivery of the author's events move forward.
       if (vector.floor(node) > floor) order.coming(now, node)
     }
     if (frame.last) sync.send(peer, pulls.answered(now, peer, frame.more))
@@ -113,7 +116,8 @@ export function createReceiver(
   return {
     classify(now, event, peer) {
       if (revoked.has(event.node) || order.known(event)) return 'known'
-      // The author's record may still be in flight. Fetch the event later from the peer that forwarded it.
+      // The event's author may be a new member that this node has not heard of yet. Drop the event for now, and fetch
+      // it later from the peer that forwarded it.
       if (isStranger(event.node)) {
         sync.soon(now, [peer])
         return 'excess'

@@ -6,7 +6,7 @@ import type { OrderState } from './order.ts'
 export interface EventsState extends OrderState {
   /** The cursor of the newest event. */
   readonly cursor: number
-  /** The node has not yet learned the event history from a neighbour. */
+  /** True while a new node has not yet learned from a neighbour which events were sent before it joined. */
   readonly fresh: boolean
 }
 
@@ -42,7 +42,7 @@ export type EventsInput =
 
 /**
  * The event machine's outputs. `deliver`, `lost` and `settled` change persistent state: write them to disk, in order,
- * before announcing anything.
+ * before passing any event on.
  */
 export type EventsEffect =
   /** Requests the next `wake`, replacing any earlier request. Emitted only when the requested time changes. */

@@ -7,7 +7,10 @@ import { BUCKETS } from './frames.ts'
  */
 export interface Vector {
   floor(node: NodeId): number
-  /** Raises an author's floor to `to`. Returns false if it was already at least that high. */
+  /**
+   * Records that `node`'s events up to sequence number `to` were delivered or skipped. Returns false if that was
+   * already recorded.
+   */
   raise(node: NodeId, to: number): boolean
   entries(): IterableIterator<[NodeId, number]>
   readonly authors: number
@@ -51,7 +54,10 @@ function hashOf(node: NodeId): number {
   return hash >>> 0
 }
 
-/** Combines an author's hash with its floor. Returns 0 for floor 0, so an author without events hashes as if absent. */
+/**
+ * Combines an event author's hash with `floor`, the sequence number up to which its events were delivered or skipped.
+ * Returns 0 if `floor` is 0, so an author without events hashes as if absent.
+ */
 function mix(hash: number, floor: number): number {
   if (floor === 0) return 0
   let value = hash ^ Math.imul(floor >>> 0, 0x9e3779b1) ^ Math.imul(Math.floor(floor / 2 ** 32), 0x85ebca77)

@@ -48,8 +48,8 @@ export function createWaitingEvents(vector: Vector): WaitingEvents {
       const own = byAuthor.get(node) ?? new Map<number, Waiting>()
       const size = event.bytes.byteLength
       if (arrivals.size >= MAX_WAITING || bytes + size > MAX_WAITING_BYTES || own.size >= MAX_WAITING_PER_AUTHOR) {
-        // Always accept the author's next event, since its later ones wait for it. To make room, evict the author's
-        // newest waiting event, which will be fetched again.
+        // Even if the buffer is full, accept the author's next event in sequence, since its later events depend on that
+        // one. To make room, evict the author's newest waiting event, which will be fetched again.
         if (seq !== vector.floor(node) + 1) return false
         if (own.size > 0) remove(own.get(Math.max(...own.keys()))!)
       }

@@ -24,12 +24,14 @@ export interface CurrentMembers {
  */
 export interface AddressBook {
   of(node: NodeId): readonly Address[]
-  /** Whether the book holds the addresses of a node that is not in the table. */
+  /** Whether the book holds addresses for a node that is missing from the member table. */
   has(node: NodeId): boolean
   nodes(): readonly NodeId[]
-  /** Notes that the node's record is now in the table. True if its addresses differ from `known`. */
+  /** Call when a node's record is stored in the member table. Returns true if `addresses` differs from `known`. */
   learn(now: Millis, node: NodeId, addresses: readonly Address[], known: readonly Address[]): boolean
-  /** Keeps the addresses of a node that is dropped from the table. Returns the node evicted to make room, if any. */
+  /**
+   * Keeps the addresses of a node that is dropped from the member table. Returns the node evicted to make room, if any.
+   */
   keep(node: NodeId, addresses: readonly Address[]): NodeId | undefined
   forget(now: Millis, node: NodeId): void
   /** Returns the whole book if it is due to be saved. */
@@ -43,7 +45,8 @@ export interface AddressBook {
  */
 export function createAddressBook(peers: Peers, written: boolean, present: CurrentMembers): AddressBook {
   /**
-   * Peers that are not in the table: saved by an earlier run and not heard from since, or dropped long after failing.
+   * Addresses of peers that are not in the member list. Each was either saved by an earlier run and not heard from
+   * since, or dropped from the list long after it failed.
    */
   const strays = new Map<NodeId, readonly Address[]>(peers.slice(-MAX_KNOWN))
   let writeAt = Number.POSITIVE_INFINITY

@@ -16,7 +16,7 @@ export interface Neighbourhood {
   readonly topology: DetectorTopology
   /** Changes whenever the wanted peers may have changed. */
   version(): number
-  /** Reports a change outside the overlay that affects the wanted peers. */
+  /** Call when the peers to connect to may have changed although the hash rings have not, as when this node leaves. */
   invalidate(): void
   neighbours(): ReadonlySet<NodeId>
   /**
@@ -35,7 +35,7 @@ interface NeighbourhoodParts {
   readonly overlay: Overlay
   readonly localNode: LocalNode
   readonly output: Output
-  /** Peers remembered from an earlier run that are not in the table. */
+  /** Peers whose addresses were saved by an earlier run, but for which this node has no member record. */
   readonly strays: MembershipInit['peers']
 }
 
@@ -76,7 +76,8 @@ export function createNeighbourhood(init: MembershipInit, parts: NeighbourhoodPa
   const lost = (): readonly NodeId[] => {
     if (localNode.leaving) return []
     if (!attached()) return overlay.lostNearby()
-    // An intermittent node has no ring neighbours to redial it, so when cut off it dials every known address.
+    // An intermittent node is not on the hash rings, so no member redials it. When cut off, it dials every known
+    // address.
     return cutOff() ? book.nodes() : []
   }
   const cutOff = (): boolean => {

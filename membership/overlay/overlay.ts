@@ -4,8 +4,8 @@ import { type Placement, placementOf, RINGS } from '../state/placement.ts'
 import { createRings, type Direction, type Rings, type Role } from './rings.ts'
 
 /**
- * A node is accepted as a subject's observer if it is at most this many ring positions before the subject. The
- * tolerance is needed because nodes' views of the rings differ briefly after every change.
+ * A node is accepted as a member's observer (one of the nodes that monitor it) if it is at most this many positions
+ * before the member on a hash ring. Nodes need this tolerance because their rings differ briefly after every change.
  */
 const OBSERVER_TOLERANCE = 2 * RINGS
 /** Up to this many live members, including this node, form a full mesh. */
@@ -16,23 +16,23 @@ const BOTH_WAYS: readonly Direction[] = [-1, 1]
 
 /** Decides which members observe and connect to each other: hash rings over the live members, as seen by `self`. */
 export interface Overlay {
-  /** Sets a node's role on the rings: live, lost or none. */
+  /** Sets whether a node is on the hash rings (`live`), would be if it had not failed (`lost`), or neither (`none`). */
   put(node: NodeId, role: Role): void
   has(node: NodeId): boolean
   isLost(node: NodeId): boolean
   /** The number of live members, including this node. */
   readonly size: number
-  /** Increases whenever this node's neighbours or nearby lost members may have changed. Use it to invalidate caches. */
+  /** Increases whenever the result of `neighbours` or `lostNearby` may have changed. Use it to invalidate caches. */
   readonly version: number
-  /** The next member on each ring: this node's subjects. */
+  /** The next member on each hash ring. This node monitors these members for failure. */
   successors(): readonly NodeId[]
   /** The previous member on each ring: this node's observers. */
   predecessors(): readonly NodeId[]
   /** The members to keep links to: successors and predecessors, or all members in a small fleet. */
   neighbours(): readonly NodeId[]
   /**
-   * Returns the three members that this node links to if it is not on the rings. They are chosen by rendezvous hashing
-   * (Thaler and Ravishankar, 1998).
+   * Returns the three members that an intermittent node links to, since it has no place on the hash rings. They are
+   * chosen by rendezvous hashing (Thaler and Ravishankar, 1998).
    */
   attachments(): readonly NodeId[]
   /**
@@ -42,16 +42,16 @@ export interface Overlay {
    */
   lostNearby(): readonly NodeId[]
   /**
-   * The subject's predecessor on each ring. A ring is skipped if a lost member for which `isGone` is true lies between
-   * that predecessor and the subject.
+   * The members that monitor `subject`: its live predecessor on each hash ring. A ring is skipped if, between those
+   * two, it has a failed member for which `isGone` is true.
    */
   observersOf(subject: NodeId, isGone?: (lost: IndexedNode) => boolean): readonly IndexedNode[]
   /**
-   * Whether `observer` is close enough to `subject` on the rings to be a plausible observer. This also works if either
-   * node has since left the rings.
+   * Whether `observer` is close enough to `subject` on the hash rings that it could be one of the nodes that probe
+   * `subject`. This also works if either node has since left the rings.
    */
   mayObserve(observer: NodeId, subject: NodeId): boolean
-  /** The role of every node. */
+  /** Records whether each node is live on the hash rings, has failed, or does not belong on them. */
   readonly rings: Rings
 }
 

@@ -6,8 +6,8 @@ const YIELD_MS = 300
 /** A link that breaks sooner than this is flapping, so the next attempt backs off. */
 const STABLE_LINK_MS = 10_000
 /**
- * Limits on concurrent dials and on the number of lost peers being redialled. A lost peer is dialled only while fewer
- * than MAX_LOST_DIALS dials are in flight, so that neighbours never wait behind lost peers.
+ * Limits on concurrent dials and on the number of lost (failed) peers being redialled. A lost peer is dialled only
+ * while fewer than MAX_LOST_DIALS dials are in flight, which leaves room to dial live neighbours.
  */
 const MAX_DIALS = 16
 const MAX_LOST = 32
@@ -46,7 +46,10 @@ interface Link {
 interface JoinTarget extends Attempt {
   readonly peer: NodeId | undefined
   readonly addresses: readonly Address[]
-  /** After a successful dial, the address is not dialled before this time unless this node is cut off. */
+  /**
+   * After a successful dial, the address is not dialled again before this time, unless this node has no link to the
+   * fleet.
+   */
   restsUntil: Millis
 }
 
@@ -200,7 +203,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
         continue
       }
       link.unwantedSince = now
-      soon(now + profile.unwantedGrace) // the link may stay up for an open request or channel
+      soon(now + profile.unwantedGrace) // check again: an open request or channel may keep the link up
       init.release(peer)
     }
     for (const [peer, at] of brokeAt) if (now - at > RECENT_BREAK_MS) brokeAt.delete(peer)

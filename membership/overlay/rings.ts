@@ -16,7 +16,10 @@ export interface Rings {
   roleOf(node: NodeId): Role
   put(node: NodeId, role: Role): void
   live(): IterableIterator<NodeId>
-  /** The nearest live node other than the one at `place`, if any. `passing` is called for each lost node on the way. */
+  /**
+   * Returns the nearest live node other than the one at `place`, if any. Calls `passing` for each failed node on the
+   * way.
+   */
   nearest(
     place: Placement,
     ring: number,
@@ -27,7 +30,7 @@ export interface Rings {
    * True if, on at least one ring, fewer than `limit` live nodes lie clockwise from `from` to `to`, which must differ.
    */
   isNear(from: Placement, to: Placement, limit: number): boolean
-  /** A copy of the roles over the same shared node index. */
+  /** Copies the rings. The copy tracks on its own which nodes are live or lost, but shares the node index. */
   clone(): Rings
 }
 
@@ -39,7 +42,7 @@ const LOST = 2
 export function createRings(nodeIndex: NodeIndex, initial = new Uint8Array(0)): Rings {
   let roles = initial
   const roleAt = ({ row }: IndexedNode): number => (row < roles.length ? roles[row]! : 0)
-  /** The number of nodes of any role that lie clockwise between two different placements. */
+  /** Counts the nodes, live or not, that lie clockwise between two different positions on a ring. */
   const nodesBetween = (from: Placement, to: Placement, ring: number): number => {
     const order = nodeIndex.rings[ring]!
     const start = nodeIndex.find(ring, from)
@@ -55,7 +58,8 @@ export function createRings(nodeIndex: NodeIndex, initial = new Uint8Array(0)): 
     },
     put(node, role) {
       const indexed = nodeIndex.hold(node)
-      // If the node already had a role, undo the `hold` above: the rings keep exactly one reference per node.
+      // `nodeIndex.hold` added a reference to the node. Drop it if the node already had a role, because the rings keep
+      // exactly one reference per node.
       if (roleAt(indexed) !== 0) nodeIndex.release(indexed)
       roles = grownTo(roles, indexed.row)
       roles[indexed.row] = ROLES.indexOf(role)

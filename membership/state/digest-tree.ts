@@ -3,9 +3,9 @@ import type { Digest } from '../../protocol/index.ts'
 // Anti-entropy compares member tables with a two-level hash tree (Merkle, CRYPTO 1987; Dynamo, SOSP 2007, §4.7).
 // Each of the 64 top-level buckets (ids 0 to 63) has 64 sub-buckets, called parts. Part ids start at 64.
 
-/** The number of top-level buckets, and of parts in each. */
+/** The number of top-level buckets, and of sub-buckets in each. */
 export const BUCKETS = 64
-/** The number of buckets on both levels. */
+/** The number of top-level buckets plus all their sub-buckets. */
 export const ALL_BUCKETS = BUCKETS + BUCKETS * BUCKETS
 /** Size of the digests of one bucket's parts: two big-endian 32-bit words each. */
 export const PARTS_BYTES = 8 * BUCKETS
@@ -22,10 +22,12 @@ export function leafOf(hash: Digest): Leaf {
   return { bucket: tail % BUCKETS, part: (tail >> 8) % BUCKETS }
 }
 
-/** The bucket number of a part. */
+/** Returns the id of a sub-bucket (a part). These ids follow those of the top-level buckets. */
 export const numberOf = ({ bucket, part }: Leaf): number => BUCKETS * (bucket + 1) + part
 
-/** Items grouped by bucket, on both levels. */
+/**
+ * Items grouped by their position in the hash tree. Each is listed under both its top-level bucket and its sub-bucket.
+ */
 export interface BucketIndex<T> {
   add(leaf: Leaf, item: T): void
   delete(leaf: Leaf, item: T): void

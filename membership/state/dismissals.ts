@@ -8,20 +8,22 @@ const MAX_DISMISSALS = 4
 
 type Version = Pick<Dismissal, 'epoch' | 'presence' | 'seq'>
 
-/** Orders incarnations like records: by epoch, then presence (`left` is final), then seq. */
+/** Orders a member's incarnations, oldest first: by epoch, then with `left` after any other presence, then by seq. */
 const compareVersions = (a: Version, b: Version): number =>
   a.epoch - b.epoch || Number(a.presence === 'left') - Number(b.presence === 'left') || a.seq - b.seq
 
 /**
- * Orders dismissals of the same incarnation. One with `prune` ranks higher, and the id breaks ties so that all members
- * pick the same dismissal.
+ * Orders two `force-leave` statements about the same incarnation of a node. One with `prune` ranks higher, and the id
+ * breaks ties so that all members pick the same statement.
  */
 const compare = (a: Statement<Dismissal>, b: Statement<Dismissal>): number =>
   Number(a.body.prune) - Number(b.body.prune) || compareIds(a.id, b.id)
 
 const compareIds = (a: Digest, b: Digest): number => (a < b ? -1 : a > b ? 1 : 0)
 
-/** True if the record is newer than the dismissed incarnation. */
+/**
+ * Whether a node's record cancels a `force-leave`, by being newer than the incarnation that the `force-leave` names.
+ */
 export const voids = (record: Statement<NodeRecord>, { body }: Statement<Dismissal>): boolean =>
   compareVersions(body, record.body) < 0
 
@@ -32,9 +34,11 @@ export const dismissalOf = (
 ): Statement<Dismissal> | undefined => dismissals.find(({ body }) => compareVersions(body, record.body) === 0)
 
 /**
- * Adds a dismissal, keeping one per incarnation. Returns the same array if nothing changes. If there are more than
- * MAX_DISMISSALS, those for the lowest incarnations are kept, regardless of signer, since they may match the subject's
- * next record. A flood of forged dismissals can therefore evict only those for incarnations that do not exist yet.
+ * Adds a dismissal (a force-leave statement), keeping one per incarnation of the member. Returns the same array if
+ * nothing changes.
+ *
+ * Above MAX_DISMISSALS, the lowest incarnations are kept, regardless of signer, since they may match the member's next
+ * record. A flood of forged dismissals can therefore evict only those for incarnations that do not exist yet.
  */
 export function withDismissal(
   held: readonly Statement<Dismissal>[],

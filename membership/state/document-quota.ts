@@ -1,8 +1,8 @@
 import { decodeDocument } from '../../protocol/index.ts'
 
 /**
- * The limits on the number and total size of documents. There are two quotas with these limits: one for plans and
- * replica orders, and one for all other documents.
+ * The limits on the number and total size of gossiped documents. They apply separately to two sets: plans and orders to
+ * replicate images, and all other documents (such as policies and revocations).
  */
 export const MAX_DOCUMENTS = 20_000
 const MAX_DOCUMENT_BYTES = 64 * 1024 * 1024

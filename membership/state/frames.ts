@@ -29,12 +29,15 @@ export type GossipKind = 'record' | 'vitals' | 'suspicion' | 'dismissal' | 'docu
  */
 export type Rank = readonly [epoch: number, left: 0 | 1, seq: number, id: number]
 
-/** The versions of the statements held about one member. Neighbours compare keys to find what each lacks. */
+/**
+ * A summary of which versions of one member's statements a node has. Neighbours compare these summaries to find what
+ * each lacks.
+ */
 export interface Key {
   readonly node: NodeId
   readonly record: Rank
   readonly vitals: Rank | null
-  /** The first 32 bits of the id of each suspicion and dismissal of the member. */
+  /** The first 32 bits of the id of each suspicion and force-leave statement about the member. */
   readonly claims: readonly number[]
 }
 
@@ -79,7 +82,9 @@ export type Item = readonly [kind: GossipKind, bytes: Uint8Array]
 
 /** Limit on keys per frame: twice what one bucket of a full table holds. */
 export const MAX_KEYS = 2_048
-/** The maximum number of member or document ids in a `want`, which bounds the size of its answer. */
+/**
+ * The maximum number of members or documents that one `want` frame may request, which bounds the size of the answer.
+ */
 export const MAX_WANTED = 128
 const MAX_ITEMS = 2_048
 /** The maximum length of `Key.claims`: a member can have up to 64 suspicions and 4 dismissals (force-leaves). */

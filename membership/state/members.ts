@@ -37,8 +37,8 @@ export interface Member {
   /** The member's latest coordinate, from a probe ack or from its health report. */
   coordinate: Coordinate | undefined
   /**
-   * True if this node has itself detected that the member is failed or overdue. A dismissal takes effect only on such a
-   * member.
+   * True if this node has itself detected that the member is failed or overdue. `force-leave` takes effect only on such
+   * a member.
    */
   missing: boolean
   /**
@@ -85,7 +85,7 @@ export interface MemberStore {
   values(): IterableIterator<Member>
   having(...statuses: readonly Status[]): IterableIterator<Member>
   count(status: Status): number
-  /** Like `count`, without the reaped members. */
+  /** Like `count`, but omits members that are hidden from the member list because they were pruned or are long gone. */
   countListed(status: Status): number
   /** Copies the members of another store that shares the node index. */
   copy(other: MemberStore): void
@@ -100,7 +100,10 @@ interface Columns {
   heardAt: Float64Array
   readonly rare: Map<number, Rare>
   readonly counts: number[]
-  /** The number of reaped members in each status. They are also included in `counts`. */
+  /**
+   * For each status, the number of members that are no longer listed because they were pruned or are long gone. They
+   * are also included in `counts`.
+   */
   readonly reaped: number[]
 }
 

@@ -2,7 +2,10 @@ import { type NodeId, sha256 } from '../../protocol/index.ts'
 import { type BucketIndex, createBucketIndex, type Leaf, leafOf } from './digest-tree.ts'
 import { type Placement, placementOf, RINGS } from './placement.ts'
 
-/** A node's entry in the index: its row number, its ring positions and its digest bucket. */
+/**
+ * A node's entry in the index: its row in the per-node arrays, its positions on the hash rings, and its bucket in the
+ * anti-entropy hash tree.
+ */
 export interface IndexedNode extends Placement, Leaf {
   readonly row: number
 }
@@ -22,7 +25,7 @@ export interface NodeIndex {
   /** All indexed nodes on each ring, clockwise. */
   readonly rings: readonly (readonly IndexedNode[])[]
   readonly buckets: Pick<BucketIndex<IndexedNode>, 'in'>
-  /** The index on the ring of the first node at or after a placement. */
+  /** Returns the index in `rings[ring]` of the first node whose hash position is at or after `place`. */
   find(ring: number, place: Placement): number
   /**
    * Returns the result of `make`. A shared index memoizes it by (`from`, `by`), so that all simulated nodes get the

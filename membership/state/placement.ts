@@ -6,7 +6,7 @@ import { type NodeId, sha256 } from '../../protocol/index.ts'
  */
 export const RINGS = 5
 
-/** A node's position on each ring. */
+/** A node's position on each of the overlay's hash rings. */
 export interface Placement {
   readonly node: NodeId
   readonly at: readonly number[]

@@ -19,14 +19,16 @@ export function subjectOf(item: VerifiedStatement): NodeId | undefined {
   }
 }
 
-/** True for a suspicion or dismissal of an older incarnation of this record. */
+/**
+ * True if `heard` is a suspicion or force-leave of the record's node, but names an older incarnation than the record.
+ */
 export const isOutdated = (record: Statement<NodeRecord>, heard: VerifiedStatement): boolean =>
   (heard.kind === 'suspicion' &&
     heard.statement.body.subject === record.body.node &&
     refutes(record, heard.statement)) ||
   (heard.kind === 'dismissal' && heard.statement.body.subject === record.body.node && voids(record, heard.statement))
 
-/** True if the table would accept the statement, so that it is worth forwarding. */
+/** Whether the statement would add anything to this node's membership state, and so is worth forwarding. */
 export function isNews(table: MembershipTable, revoked: ReadonlySet<NodeId>, item: VerifiedStatement): boolean {
   if (item.kind === 'document') return !table.documents.has(documentId(item.bytes))
   const subject = subjectOf(item)!

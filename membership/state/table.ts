@@ -40,11 +40,11 @@ export interface MemberEntry extends Sum {
    * `record` takes effect, and those for earlier incarnations are dropped.
    */
   readonly dismissals: readonly Statement<Dismissal>[]
-  /** The versions of these statements, for anti-entropy. */
+  /** The versions of this entry's statements, which peers compare during anti-entropy. */
   readonly key: Key
 }
 
-/** The entries by node. */
+/** Read access to the member table, which has one entry per node. */
 export interface Entries {
   readonly size: number
   get(node: NodeId): MemberEntry | undefined
@@ -61,11 +61,11 @@ export interface MemberTable {
   mergeSuspicion(statement: Statement<Suspicion>, observer: NodeId): boolean
   mergeDismissal(statement: Statement<Dismissal>): boolean
   remove(node: NodeId): void
-  /** Withdraws all of an observer's suspicions. Returns their subjects. */
+  /** Withdraws all suspicions that `observer` has raised. Returns the members that it suspected. */
   dropSuspicionsBy(observer: NodeId): NodeId[]
 }
 
-/** The operators' documents, which membership replicates without reading them. */
+/** Signed documents, such as rollout plans, which the membership protocol replicates as opaque bytes. */
 export interface DocumentTable {
   readonly documents: ReadonlyMap<Digest, Uint8Array>
   /** Adds a document. Returns false if it is already stored or the table is full. */
@@ -80,19 +80,19 @@ export interface TableDigests {
   readonly documents: ReadonlyMap<Digest, Uint8Array>
   /** Two 32-bit numbers per top-level bucket: the XOR of the ids of its statements. */
   digests(): readonly number[]
-  /** The digests of a top-level bucket's parts, PARTS_BYTES in total. */
+  /** The digests of a top-level bucket's sub-buckets, PARTS_BYTES in total. */
   parts(bucket: number): Buffer
-  /** True if the bucket holds more than `count` entries and documents. */
+  /** True if this hash bucket holds more than `count` member entries and documents in total. */
   exceeds(bucket: number, count: number): boolean
-  /** The contents of a bucket of either level. */
+  /** Lists the members and documents in a top-level bucket or a sub-bucket of the hash tree. */
   keys(bucket: number): { members: Key[]; documents: Digest[] }
   key(node: NodeId): Key | undefined
 }
 
 /**
- * The replicated state, a join-semilattice: each node's newest record and health report, each observer's newest
- * suspicion of each subject, and one dismissal per incarnation. Merging is commutative, associative and idempotent,
- * so members that have seen the same statements in any order hold the same table.
+ * The replicated state, a join-semilattice: each node's newest record and health report, each member's newest suspicion
+ * of each other member, and one `force-leave` statement per incarnation. Merging is commutative, associative and
+ * idempotent, so members that have seen the same statements in any order hold the same table.
  */
 export interface MembershipTable extends MemberTable, DocumentTable, TableDigests {
   stats(): { documents: number; documentBytes: number; orphans: number }
@@ -117,7 +117,10 @@ export function compareVitals(a: Statement<Vitals>, b: Statement<Vitals>): numbe
   return a.body.epoch - b.body.epoch || a.body.seq - b.body.seq || compareIds(a.id, b.id)
 }
 
-/** Orders one observer's suspicions of one subject by the subject's incarnation, then by the strength of the cause. */
+/**
+ * Orders two suspicions that one node raised about the same member: by that member's incarnation, then by cause
+ * (`silence` < `unreachable` < `refused`).
+ */
 export function compareSuspicions(a: Statement<Suspicion>, b: Statement<Suspicion>): number {
   return (
     a.body.epoch - b.body.epoch ||
@@ -271,7 +274,7 @@ function createMemberTable(
     held[row] = entry
     changes.note(entry.node)
   }
-  /** Holds a statement about a node whose record has not arrived yet. */
+  /** Buffers a health report, suspicion or force-leave about a node whose member record has not arrived yet. */
   const orphan = (node: NodeId, change: (known: OtherStatements) => Partial<OtherStatements>): void => {
     const known = orphans.get(node) ?? NOTHING
     orphans.set(node, { ...known, ...change(known) })
@@ -408,7 +411,7 @@ function withSuspicion(
 const without = (suspicions: MemberEntry['suspicions'], observer: NodeId): MemberEntry['suspicions'] =>
   new Map([...suspicions].filter(([by]) => by !== observer))
 
-/** Builds an entry, dropping the suspicions and dismissals that the record supersedes. */
+/** Builds a member's entry, dropping the suspicions and force-leaves that its newer record supersedes. */
 function entryOf(record: Statement<NodeRecord>, { vitals, ...held }: OtherStatements): MemberEntry {
   let { suspicions, dismissals } = held
   if (suspicions.size > 0) suspicions = new Map([...suspicions].filter(([, suspicion]) => !refutes(record, suspicion)))

@@ -169,7 +169,7 @@ export interface Membership {
   neighbours(): readonly NodeId[]
   /** True if a gossiped statement is new here and so worth forwarding. */
   news(heard: VerifiedStatement): boolean
-  /** True if the document is held already, or can be added. */
+  /** Whether this node already stores the gossiped document (such as a plan or policy), or has quota left for it. */
   hasRoomFor(document: Uint8Array): boolean
   /** True if the node's record was accepted in this run or an earlier one, and the node is not revoked. */
   knows(node: NodeId): boolean

@@ -11,8 +11,8 @@ import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table
  */
 const FRAME_BYTES = 64 * 1024
 /**
- * The size limit of the reply to one `want`, chosen to fit a link's send queue. If a reply is cut short, the peer
- * requests the missing items again.
+ * The size limit of the reply to one request for missing items (a `want` frame), chosen to fit a link's send queue. If
+ * a reply is cut short, the peer requests the rest again.
  */
 const ANSWER_BYTES = 2 * 1024 * 1024
 /** The number of keys per `keys` or `offer` frame. A `keys` frame may exceed it, because buckets are not split. */
@@ -24,11 +24,11 @@ const KEYS_PER_FRAME = 256
  */
 const MAX_LISTED = 32
 /**
- * The maximum number of ids queued for fetching from one neighbour, which is enough for a full table. Without a limit,
- * a hostile peer could offer ids endlessly.
+ * The maximum number of ids queued for fetching from one neighbour, which is enough for every member and document.
+ * Without a limit, a hostile peer could offer ids endlessly.
  */
 const MAX_QUEUED = MAX_MEMBERS + 2 * MAX_DOCUMENTS
-/** How long a neighbour has to answer a `want` before another is asked. */
+/** How long a neighbour has to answer a request for statements (a `want` frame) before another neighbour is asked. */
 const WANT_TIMEOUT_MS = 5_000
 
 // Anti-entropy (Demers et al., PODC 1987). Two peers (1) compare digests by bucket, and by sub-bucket for large
@@ -44,7 +44,10 @@ interface Names {
   readonly documents: readonly Digest[]
 }
 
-/** Answers a neighbour's digests with keys or part digests for the buckets that differ. */
+/**
+ * Compares a neighbour's bucket digests with this node's. For each bucket that differs, replies with its keys or, if it
+ * is large, with the digests of its sub-buckets (parts).
+ */
 export function answerDigests(table: TableDigests, theirs: readonly number[]): (Keys | Parts)[] {
   const ours = table.digests()
   const listed: number[] = []
@@ -53,7 +56,7 @@ export function answerDigests(table: TableDigests, theirs: readonly number[]): (
     const high = theirs[2 * bucket]
     const low = theirs[2 * bucket + 1]
     if (ours[2 * bucket] === high && ours[2 * bucket + 1] === low) continue
-    // The neighbour's bucket is empty, so comparing parts would save nothing.
+    // If the neighbour's bucket is empty, it lacks every entry, so comparing sub-buckets first would save nothing.
     const isEmpty = high === 0 && low === 0
     if (!isEmpty && table.exceeds(bucket, MAX_LISTED)) buckets.push([bucket, table.parts(bucket)])
     else listed.push(bucket)
@@ -62,7 +65,10 @@ export function answerDigests(table: TableDigests, theirs: readonly number[]): (
   return buckets.length === 0 ? keys : [{ type: 'parts', buckets }, ...keys]
 }
 
-/** Answers a neighbour's part digests with the keys of the parts that differ. */
+/**
+ * Compares a neighbour's sub-bucket hashes with this node's. Returns frames that list the versions of this node's
+ * entries in the sub-buckets that differ.
+ */
 export function answerParts(table: TableDigests, { buckets }: Parts): Keys[] {
   const differing = new Set<number>()
   for (const [bucket, theirs] of new Map(buckets)) {
@@ -92,7 +98,10 @@ function keysIn(table: TableDigests, buckets: Iterable<number>): Keys[] {
   return frames
 }
 
-/** Builds `offer` frames for the entries that this node has in the listed buckets and the peer lacks. */
+/**
+ * Builds `offer` frames that list the members and documents that the peer lacks or has older versions of. Only the hash
+ * buckets in `theirs` are compared.
+ */
 export function offersFor(table: TableDigests, theirs: Keys): Offer[] {
   const known = new Map(theirs.members.map(key => [key.node, key]))
   const documentsKnown = new Set(theirs.documents)
@@ -170,17 +179,20 @@ function itemsOf(entry: MemberEntry): Item[] {
   return [...items, ...claimItems(entry)]
 }
 
-/** The suspicions and dismissals of a member. */
+/** Returns what other nodes have stated about a member: suspicions, and `force-leave` statements (dismissals). */
 export const claimItems = (entry: MemberEntry): Item[] => [
   ...[...entry.suspicions.values()].map(suspicion => ['suspicion', suspicion.bytes] as const),
   ...entry.dismissals.map(dismissal => ['dismissal', dismissal.bytes] as const),
 ]
 
-/** Requests each missing member or document from one neighbour at a time, with one bounded `want` per neighbour. */
+/**
+ * Requests each missing member or document from one neighbour at a time. Each neighbour has at most one request (a
+ * `want` frame of limited size) in flight.
+ */
 export interface Puller {
   /**
-   * Queues the ids that have not been requested yet. Returns the `want` to send, unless a request to this peer is
-   * already in flight.
+   * Queues the ids that have not been requested yet. Returns the request frame to send, unless a request to this peer
+   * is already in flight.
    */
   ask(now: Millis, peer: NodeId, names: Names): Frame | undefined
   /** Records that the peer has fully answered this node's `want`. Returns the next request to send, if any. */

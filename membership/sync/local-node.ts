@@ -37,19 +37,24 @@ export interface LocalNode {
   change(now: Millis, change: Partial<SelfRecord>): void
   /** Sets the health report. A new one is published only if it differs from the last. */
   setVitals(now: Millis, vitals: SelfVitals): void
-  /** Sets the coordinate, which is included in every health report. A large enough change triggers a new report. */
+  /**
+   * Sets this node's network (Vivaldi) coordinate, which every health report includes. A large enough change triggers a
+   * new report.
+   */
   locate(now: Millis, coordinate: Coordinate): void
-  /** Schedules a newer record to refute a suspicion or dismissal. */
+  /** Schedules a newer member record, to refute a suspicion or a `fleetctl force-leave` of this node. */
   refute(now: Millis): void
   /**
    * Raises this node's epoch above `epoch`. This is needed when a peer holds a record of this node that is newer than
    * any that this process has signed, e.g. after the data directory was restored from a backup.
    */
   bumpEpoch(now: Millis, epoch: number): void
-  /** Reports in the record, for a while, that a second daemon runs with this node's key. */
+  /** Sets a temporary flag in this node's gossiped record, saying that a second daemon runs with this node's key. */
   reportDuplicate(now: Millis): void
   leave(now: Millis): void
-  /** Signs and returns the statements that are due. */
+  /**
+   * Signs and returns this node's member record and health report. Each is undefined unless it is due to be published.
+   */
   signDue(now: Millis): { record: Statement<NodeRecord> | undefined; vitals: Statement<Vitals> | undefined }
   nextAt(): number
 }
@@ -95,8 +100,8 @@ export function createLocalNode(
     },
     setVitals(now, next) {
       if (vitalsSeq > 0 && isDeepStrictEqual(next, vitals)) return
-      // Report a new image at once. Otherwise, if the device goes offline first, members would keep showing the old
-      // image until the device reconnects.
+      // An intermittently connected host reports a new image at once. If it went offline before reporting, members
+      // would keep showing its old image until it reconnected.
       if (localNode.record.class === 'intermittent' && runsNewImage(vitals, next)) vitalsDue = now
       if (isUrgent(next.services)) vitalsDue = now
       vitals = next

@@ -10,8 +10,8 @@ import type { VerifiedStatement } from '../state/types.ts'
 import type { LocalNode } from './local-node.ts'
 
 /**
- * How many times in a row this node's new epoch must be superseded before it reports that another daemon has its key.
- * Once may be a coincidence.
+ * This node raises its epoch when it sees a newer statement signed with its own key. If the raised epoch is overtaken
+ * this many times in a row, the node reports that another daemon has its key. Once may be a coincidence.
  */
 const DUPLICATE_AFTER_OUTBIDS = 2
 const NO_ADDRESSES: readonly Address[] = []
@@ -51,13 +51,15 @@ export interface Merger {
   take(now: Millis, items: readonly VerifiedStatement[], onNews?: (index: number) => void): number
 }
 
-/** Merges statements from gossip and anti-entropy into the table, and refutes those about this node. */
+/**
+ * Merges statements from gossip and anti-entropy into the member table, and refutes false statements about this node.
+ */
 export function createMerger(init: MergerInit): Merger {
   const { self, table, profile, localNode, tracker, overlay, awareness, revoked, addressesOf } = init
   let hasBumped = false
   /**
-   * How many times in a row this node has raised its epoch, only to be superseded again by a statement signed with its
-   * own key.
+   * How many times in a row this node has raised its epoch (part of its incarnation number), and then received a still
+   * newer statement signed with its own key.
    */
   let outbids = 0
 
@@ -124,9 +126,9 @@ export function createMerger(init: MergerInit): Merger {
     }
   }
   /**
-   * Raises this node's epoch above `epoch`. If the new epoch keeps being superseded, another live process has this
-   * node's key. Timestamps cannot detect such a duplicate, because host clocks get reset and statements from an earlier
-   * run may arrive late.
+   * Raises this node's epoch above `epoch`. If newer statements signed with this node's key keep arriving even so,
+   * another live process has the key. Timestamps cannot detect such a duplicate, because host clocks get reset and
+   * statements from an earlier run may arrive late.
    */
   const bumpEpoch = (now: Millis, epoch: number, addresses?: readonly Address[]): void => {
     if (epoch < localNode.epoch) return
@@ -158,7 +160,7 @@ export function createMerger(init: MergerInit): Merger {
         // Ignore a suspicion about an incarnation that this process never signed. The suspicion may be forged to
         // inflate this node's epoch. If the incarnation is real, its signed record will arrive too.
         if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
-        // Penalize local health only once per incarnation: further suspicions add no information.
+        // Worsen this node's Lifeguard health score only once per incarnation: further suspicions add no information.
         if (localNode.nextAt() > now + profile.probeInterval && overlay.mayObserve(item.observer, self))
           awareness.refuted()
         return localNode.refute(now)
@@ -166,9 +168,9 @@ export function createMerger(init: MergerInit): Merger {
       case 'dismissal': {
         const { body } = item.statement
         if (voids(record, item.statement)) return
-        // Ignore the dismissal of an incarnation that this run never signed.
-        // A dismissal of a `left` record in the current epoch means that the stored epoch was lost, and this run reuses
-        // the epoch of an earlier run. Only a new epoch can override that record.
+        // Ignore a force-leave of an incarnation that this process never signed. If the force-leave refers to a `left`
+        // record, an earlier run must have left under the same epoch, which was reused because the stored epoch was
+        // lost. Only a new epoch can override that record.
         if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
         if (body.presence === 'left') return localNode.bumpEpoch(now, body.epoch)
         return localNode.refute(now)

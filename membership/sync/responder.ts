@@ -38,14 +38,15 @@ export interface ResponderInit {
   send(peer: NodeId, frame: Frame): void
 }
 
-/** True if the table holds a current suspicion of the member. */
+/** True if this node holds a suspicion of the member's current incarnation. */
 export const isSuspected = (member: Member | undefined): member is Member => member?.entry.suspected === true
 
 export function createResponder(init: ResponderInit): Responder {
   const { self, tracker, relays, detector, sync, coordinates, absence, linked, send } = init
   /**
-   * Selects the entries that this node shares while its table is stale. The other entries may be for members that the
-   * fleet has forgotten, and another intermittent node that received them could reintroduce those members.
+   * While its member list is stale, this node shares entries only for itself and its connected peers. Other entries may
+   * be for members that the fleet has forgotten, and another intermittent node that received them could reintroduce
+   * those members.
    */
   const isSelfOrLinked = (node: NodeId): boolean => node === self || linked(node)
 

@@ -13,7 +13,7 @@ const MAX_REGOSSIPED = 16
 const EAGER_SYNC_MS = 400
 /**
  * The number of new statements within EAGER_SYNC_MS that counts as a burst. Syncs are deferred during a burst, because
- * tables then differ mostly by statements that are already in flight.
+ * they would mostly fetch statements that are already on their way.
  */
 const BURST_STATEMENTS = 128
 /**
@@ -24,8 +24,8 @@ const DECLINED_MS = 5 * 60_000
 const FORGOTTEN_MS = 24 * 3_600_000
 const MAX_DECLINED = 4_096
 /**
- * The rate limit on one neighbour's digests. An honest peer sends one when the link comes up, one every 30 s, and one
- * after a burst.
+ * The rate limit on one neighbour's sync requests (`digest` frames). An honest peer sends one when the link comes up,
+ * one every 30 s, and one after a burst of gossip.
  */
 const DIGEST_RATE = { perSecond: 4, burst: 16 }
 /**
@@ -39,7 +39,10 @@ export type SyncFrame = Extract<Frame, { type: 'digest' | 'parts' | 'keys' | 'of
 
 /** Schedules anti-entropy: which neighbour to sync with, when, and what to request from it. */
 export interface SyncScheduler {
-  /** Sends a peer this node's digests. A gossip burst delays this by up to a third of `unwantedGrace`. */
+  /**
+   * Starts a sync by sending a peer the digests of this node's member table. A burst of gossip delays this by up to a
+   * third of `unwantedGrace`, the time for which an unneeded link stays open.
+   */
   compare(now: Millis, peer: NodeId): void
   /** Counts new statements, to detect bursts. */
   learned(now: Millis, count: number): void
@@ -50,9 +53,9 @@ export interface SyncScheduler {
   forget(now: Millis, document: Digest): void
   /** Schedules rejected documents to be requested again soon. Call it after a policy change. */
   reconsider(now: Millis): void
-  /** Syncs with a random neighbour soon, or after the current burst. */
+  /** Schedules a sync with a random neighbour soon. If a burst of gossip is arriving, the sync is deferred. */
   syncSoon(now: Millis): void
-  /** Whether this node has compared its table with a peer's since it started, and fetched what it lacked. */
+  /** Whether this node has compared its member table with a peer's since startup, and fetched the entries it lacked. */
   hasSynced(now: Millis): boolean
   drop(peer: NodeId): void
   wake(now: Millis): void
@@ -115,8 +118,8 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   const isCalm = (now: Millis): boolean => now >= recent.calmAt && !isCatchingUp()
   const defer = (now: Millis, wait: number): void => {
     deferred.at = Math.min(deferred.at, now + wait)
-    // Cap the delay, because any member can prolong a burst. The sync must also run before an unwanted link is
-    // released, since that link may be the only one between two partitions.
+    // Cap the delay, because any member can prolong a gossip burst. The sync must also run before the overlay closes a
+    // link that it no longer needs, since that link may be the only one between two partitions.
     deferred.latest = Math.min(deferred.latest, now + profile.unwantedGrace / 3)
   }
   const compare = (now: Millis, peer: NodeId): void => {
@@ -146,7 +149,9 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   }
   const isDeclined = (now: Millis, peer: NodeId, id: Digest): boolean =>
     (forgotten.get(id) ?? 0) > now || (declined.get(`${peer} ${id}`) ?? 0) > now
-  /** Rate-limits digests: a frame of a few hundred bytes can trigger a listing of the whole table. */
+  /**
+   * Rate-limits a peer's sync requests: a few hundred bytes of digests can make this node list its whole member table.
+   */
   const mayCompare = (now: Millis, peer: NodeId): boolean => {
     const bucket = digestsOf.get(peer) ?? createTokenBucket(DIGEST_RATE.perSecond, DIGEST_RATE.burst)
     digestsOf.set(peer, bucket)

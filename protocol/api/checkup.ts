@@ -45,7 +45,10 @@ export const checkupSchema = z.object({
   /** The daemon's own clock, which never goes back, and the host's wall clock. */
   at: time,
   wall: time,
-  /** The current time on the trusted clock, which this host uses to expire plans. Older daemons omit this field. */
+  /**
+   * The time that this host uses to expire plans. Unlike `wall`, it is never earlier than a time known to have passed.
+   * Older daemons omit this field.
+   */
   trusted: time.optional(),
   /** In bytes: the image store's usage and quota, the disk's free space, and `--min-free`. */
   disk: z.object({ path: z.string(), used: counter, quota: counter, free: counter, minFree: counter }),

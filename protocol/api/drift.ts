@@ -13,7 +13,7 @@ export const markSchema = z.object({
   reason: text,
   by: text,
   at: time,
-  /** When this taint causes the slot to be reinstalled. */
+  /** When the slot is due to be reinstalled for this reason. */
   due: time,
 })
 export type MarkView = z.infer<typeof markSchema>
@@ -67,7 +67,9 @@ export type DrainView = z.infer<typeof drainSchema>
 
 export const consentSchema = z.object({
   until: time,
-  /** The plan that has used this consent. No other plan may use it afterwards. Null if the consent is still unused. */
+  /**
+   * The plan that has used this approval to replace the host, or null if none has. No other plan may use it afterwards.
+   */
   plan: digest.nullable(),
   reason: text,
   /** The operators who gave the consent. */

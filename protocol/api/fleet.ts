@@ -41,7 +41,7 @@ export const infoSchema = z.object({
   api: list(z.string()),
   /** SHA-256 of the API's TLS certificate. Absent without TLS. */
   apiFingerprint: z.string().optional(),
-  /** The taints on this node's layers: `manual`, `drift`, `hotfix`, `age` or `promise`. */
+  /** The reasons why this node's layers need reinstalling: `manual`, `drift`, `hotfix`, `age` or `promise`. */
   taint: list(z.string()),
   dataDir: z.string(),
   /** `0.1` if the data directory was created by fleetd 0.1. */
@@ -105,7 +105,7 @@ export const membersChangeSchema = z.object({
   members: list(memberSchema),
   /** Members that were removed from the list. */
   gone: list(nodeId),
-  /** True if the next update continues this change. */
+  /** True if the change to the member list was split into several updates and this is not the last. */
   more: z.boolean(),
 })
 export type MembersChange = z.infer<typeof membersChangeSchema>

@@ -64,7 +64,7 @@ export type Blocked = z.infer<typeof blockedSchema>
 export const remedySchema = z.object({ advice: z.string(), command: z.string() })
 export type Remedy = z.infer<typeof remedySchema>
 
-/** Why a member does not run a layer's target. */
+/** Why a member does not run the image that its group wants for a layer. */
 export const standingSchema = z.object({
   /**
    * `unselected`: the operator excluded the member. `rollout` and `converging`: the member will update automatically.
@@ -93,7 +93,7 @@ export const rolloutStatusSchema = z.object({
   pending: counter,
   /** How many roster hosts were skipped because they left or stayed down. They update if they return. Absent if 0. */
   passedOver: counter.optional(),
-  /** How many roster hosts an operator wrote off. Absent if 0. */
+  /** How many of the plan's hosts an operator gave up as lost. Absent if 0. */
   writtenOff: counter.optional(),
   permits: list(
     permitSchema.extend({
@@ -116,15 +116,17 @@ export const rolloutStatusSchema = z.object({
   /** Why the rollout is in this phase. */
   reason: z.string(),
   /**
-   * Set if this generation redeploys the image that was already running, in which case a rollback needs a new plan.
-   * Null if an undo order would work. Absent if this node does not have the plan.
+   * Set if this rollout redeploys the image that was already running, in which case a rollback needs a new plan. Null
+   * if the rollout can simply be undone. Absent if this node does not have the plan.
    */
   repeat: repeatSchema.nullable().optional(),
   /** Set while unavailable hosts prevent the rollout from updating any other host. */
   blocked: blockedSchema.optional(),
   /** The next step for a rollout that is paused, or was aborted after it had updated hosts. */
   remedy: remedySchema.optional(),
-  /** The other orders that a paused rollout accepts. Daemons of 0.1 and 0.2 send neither this nor `remedy`. */
+  /**
+   * Commands other than `remedy` that an operator can run on a paused rollout. fleetd 0.1 and 0.2 send neither field.
+   */
   alternatives: list(remedySchema).optional(),
   /** Set while hosts cannot fetch the image from anybody. */
   missingImage: missingImageSchema.optional(),
@@ -194,7 +196,7 @@ export const draftSchema = z.object({
   image: z.object({ digest, version, reversible: z.boolean() }),
   /** The image is a release with a pre-deploy command. */
   hasPreDeploy: z.literal(true).optional(),
-  /** The generation that the plan must have. */
+  /** The sequence number that the new plan must have in its group. */
   generation: counter,
   /** The image that a rollback restores. 64 zeros stand for the system that the hosts were installed with. */
   previous: digest.nullable(),
@@ -223,12 +225,13 @@ export const draftSchema = z.object({
   /** Irreversible images of aborted rollouts, which some hosts may still run. */
   abortedIrreversible: list(digest).optional(),
   /**
-   * Set if the plan would roll back past an irreversible image whose rollout was aborted. Holds that image's version.
+   * The version of an image marked irreversible, if its rollout was aborted and this plan would return hosts to an
+   * earlier image.
    */
   goesBackPast: z.string().optional(),
   /**
-   * Barrier images that have been dropped from the layer's history (`expired`) or soon will be, each with the hosts
-   * that could skip it as a result.
+   * Barriers (images that an upgrade must not skip) that have been dropped from the layer's history (`expired`) or soon
+   * will be. Each comes with the hosts that could skip it as a result.
    */
   expiringBarriers: list(z.object({ version: z.string(), expired: z.boolean(), hosts: list(label) })).optional(),
   /** Roster nodes that must wait because their other layers do not yet meet the image's requirements. */
@@ -238,11 +241,11 @@ export const draftSchema = z.object({
       node: nodeId,
       name: label,
       zone: label,
-      /** The node's taints. Tainted nodes are replaced first. */
+      /** The reasons why the node is marked for reinstallation. Such nodes are updated first. */
       taint: list(z.string()),
       /** True if the layer is failing its health checks on this node. Such nodes are updated first. */
       failing: z.boolean().optional(),
-      /** A drained node is skipped, and is replaced when it returns to service. */
+      /** A drained node is skipped, and is updated when it returns to service. */
       drained: z.boolean(),
       /** The image that the node runs now. */
       digest: digest.nullable(),
@@ -252,11 +255,14 @@ export const draftSchema = z.object({
     }),
   ),
   /**
-   * The `select` field to put in the plan. Absent if hosts would be unable to evaluate the patterns, in which case the
-   * plan applies only to its roster.
+   * The tag patterns to put in the plan's `select` field. Absent if a pattern uses syntax that hosts do not support,
+   * such as a look-around. The plan then applies only to the hosts listed in its roster.
    */
   select: selectorSchema.optional(),
-  /** The members that the plan leaves out, and why. `writtenOff` marks a member that was written off but is running. */
+  /**
+   * The members that the plan leaves out, and why. `writtenOff` marks a member that was declared lost but is in fact
+   * running.
+   */
   excluded: list(z.object({ node: nodeId, name: label, reason: z.string(), writtenOff: z.boolean().optional() })),
   /** How many members of the group have the layer but do not match `select`. */
   unselected: z.int().min(0).default(0),
@@ -271,7 +277,10 @@ const pattern = z.string().refine(text => text.indexOf('=') > 0, 'expected TAG=R
 export const draftQuerySchema = z.strictObject({
   layer: label,
   image: imageRef,
-  /** With `local`, the roster includes members that are away. */
+  /**
+   * With `local`, each host updates without asking the voters, so the plan also lists intermittent hosts that are
+   * offline.
+   */
   coordination: coordination.default('group'),
   /** The requested placement. Defaults to the app's current placement. */
   placement: placementQuery.optional(),
@@ -307,7 +316,7 @@ export const ledgerSchema = z.object({
   /** The target image of each layer. */
   targets: z.record(z.string(), digest),
   denied: list(digest),
-  /** Nodes that were written off. */
+  /** Nodes that were written off: declared lost, so that they get no more permits. */
   fenced: list(nodeId),
   /** The number of older image denials and node write-offs that the lists above omit. They remain in effect. */
   unlisted: z.object({ denied: counter, fenced: counter }).optional(),
@@ -324,8 +333,8 @@ export const recoveryDraftSchema = z.object({
   recovery: recoverySchema,
   silent: list(z.object({ node: nodeId, reason: z.string() })),
   /**
-   * True if no copy of the ledger survived. The target images are then inferred from what the members run, and image
-   * denials and write-offs are lost.
+   * True if no copy of the ledger survived. The desired images are then inferred from what the members run. The lists
+   * of denied images and of written-off (permanently excluded) hosts are lost.
    */
   rebuilt: z.boolean().optional(),
 })

@@ -10,7 +10,7 @@ const groupVotersSchema = z.object({
   voters: list(z.object({ node: nodeId, name: z.string(), problem: z.string().nullable() })),
   /** The command that recovers the ledger. Null if a majority of the voters answers, or if `cutOff` is set. */
   recover: z.string().nullable(),
-  /** True if this host is running a plan from its local ledger, and so needs no voters. */
+  /** True if this host is running a plan with `coordination: local`, which needs no voters. */
   local: z.boolean(),
   /** Set if this host has reached no other member. It then cannot tell a lost quorum from its own isolation. */
   cutOff: z.boolean().optional(),
@@ -22,19 +22,22 @@ const groupVotersSchema = z.object({
    * Set if there is no quorum, but none of the unresponsive voters is marked failed yet. They may just be overloaded.
    */
   mayBeSlow: z.boolean().optional(),
-  /** No current operator has signed the ledger's last recovery, so hosts that join cannot follow the ledger. */
+  /**
+   * Set if none of the keys that signed the ledger's last recovery is still an operator's. Hosts that join cannot
+   * verify that recovery, and so cannot use the ledger.
+   */
   orphanedRecovery: z.boolean().optional(),
 })
 export type GroupVoters = z.infer<typeof groupVotersSchema>
 
 const keptVoteSchema = z.object({ group: label, reason: z.string() })
-/** A leaving node's role as a ledger voter, which it could not transfer to another member. */
+/** A group in which a leaving node is still a ledger voter, and why no other member could take over that role. */
 export type KeptVote = z.infer<typeof keptVoteSchema>
 
 /** The response to a leave request. Empty if the node transferred all its voter roles. */
 export const leftSchema = z.object({
   keptVotes: list(keptVoteSchema).optional(),
-  /** Set with `keptVotes` if every other member has left. */
+  /** Set if the node could not transfer its voter roles (`keptVotes`) and every other member has left. */
   lastMember: z.boolean().optional(),
   /** Set if the daemon is still transferring its voter roles. It logs the outcome. */
   handingOff: z.boolean().optional(),

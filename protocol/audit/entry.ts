@@ -12,7 +12,7 @@ export const AUDIT_KINDS = [
   'order-accepted',
   'order-refused',
   'rollout-phase',
-  // this node's own replacement
+  // updates of this node's own layers
   'permit-taken',
   'permit-returned',
   'staged',
@@ -100,7 +100,7 @@ export interface ReadLine {
   readonly entry: AuditEntry | undefined
   /** The hash at the start of the line, if it has one. */
   readonly stated: Digest | undefined
-  /** The hash of the rest of the line. */
+  /** The hash computed from the line's JSON. It equals `stated` if the line is intact. */
   readonly actual: Digest
   /** The number of entries that start in this line. It exceeds one if a damaged newline has joined two lines. */
   readonly begun: number

@@ -9,7 +9,9 @@ import { counter, digest, nodeId } from '../statements/fields.ts'
  */
 export const auditHeadSchema = z.object({
   node: nodeId,
-  /** The node's epoch at signing time. A head from a later epoch must not have a lower `seq`. */
+  /**
+   * The node's epoch at signing time, a number that rises with each daemon start. `seq` must not fall in a later epoch.
+   */
   epoch: counter,
   seq: counter.min(1),
   hash: digest,

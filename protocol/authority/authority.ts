@@ -55,8 +55,8 @@ export function withPolicy(authority: Authority, bytes: Uint8Array): Authority {
 export function withRevocation(authority: Authority, bytes: Uint8Array): Authority {
   const revocation = open(REVOCATION, authority.fleet, bytes)
   const known = authority.revoked.get(revocation.body.node)
-  // Keep the known revocation if a current operator signed it. Members may still forward revocations by former
-  // operators, so ignore those without an error.
+  // If a current operator has already revoked this node, keep that revocation. Ignore the new one without an error even
+  // if a former operator signed it, because members may still forward such revocations.
   if (known !== undefined && isSignedByOperator(authority, known) && wasEverOperator(authority, revocation))
     return authority
   assertOperator(authority, revocation)
@@ -153,8 +153,8 @@ export function genesisVotersOf({ chain }: Authority, group: string): readonly N
 }
 
 /**
- * Whether a current operator or publisher signed the replica order. Like images, replica orders become invalid when
- * their signing key is removed from the policy.
+ * Whether a current operator or publisher signed this request to keep copies of an image. Like an image, the request
+ * becomes invalid when its signing key is removed from the policy.
  */
 export const mayOrderCopies = ({ policy }: Authority, { signers }: Statement<CopiesOrder>): boolean =>
   signers.some(key => policy.operators.includes(key) || policy.publishers.includes(key))

@@ -48,7 +48,7 @@ function imageProblem(
   { manifest, layer }: RunCandidate,
   signed: Statement<Endorsement> | undefined,
 ): string | undefined {
-  // A pushed image has no endorsement, and is never a release.
+  // Images pushed to the registry are unsigned, so allow an unsigned image unless it claims to be a release.
   if (signed === undefined) return manifest.release === undefined ? undefined : 'nobody has signed this release'
   if (isPublisher(authority, signed) || !wasEverDeployer(authority, signed.signers)) return undefined
   if (!isDeployerOf(authority, signed.signers, manifest))
@@ -69,7 +69,8 @@ function planProblem(
     return `the deployer key that signed the plan may not deploy ${name} to that layer and group`
   if (release !== undefined && release.layer !== layer) return `the image is a release for layer ${release.layer} only`
   if (signed === undefined) return 'nobody has signed this image'
-  // Let a deployer roll back to a publisher's release: the publisher chose the program, so no secret is exposed.
+  // Skip the check of the deployer's access to secrets if a publisher signed the release, so that a deployer can roll
+  // back to it. The deployer did not choose that program, so cannot use it to read the secrets.
   if (isPublisher(authority, signed)) return undefined
   return isGranted(authority, [...planners, ...signed.signers], { ...useOf(manifest), layer, group })
     ? undefined

@@ -109,7 +109,10 @@ export function openSuspicion(authority: Authority, bytes: Uint8Array): Statemen
 export const openEvent = (authority: Authority, bytes: Uint8Array): Statement<FleetEvent> =>
   openOwn(EVENT, authority, bytes)
 
-/** Verifies a dismissal, signed by an operator or an unrevoked node. Membership decides whether it applies. */
+/**
+ * Verifies a force-leave statement (a dismissal), which an operator or an unrevoked node must have signed. The
+ * membership state machine decides whether it takes effect.
+ */
 export function openDismissal(authority: Authority, bytes: Uint8Array, now: Millis): Statement<Dismissal> {
   const dismissal = open(DISMISSAL, authority.fleet, bytes)
   const byOperator = dismissal.signers.some(key => authority.policy.operators.includes(key))
@@ -126,7 +129,10 @@ export const openQuery = (authority: Authority, bytes: Uint8Array, now: Millis):
 export const openAnswer = (authority: Authority, bytes: Uint8Array, now: Millis): Statement<Answer> =>
   openTimely(ANSWER, authority, bytes, now)
 
-/** Verifies an audit head. Heads of revoked nodes are accepted too, so that their history stays verifiable. */
+/**
+ * Verifies a signed checkpoint of a node's audit log. Those of revoked nodes are accepted too, so that their logs stay
+ * verifiable.
+ */
 export function openAuditHead(authority: Authority, bytes: Uint8Array, now: Millis): Statement<AuditHead> {
   const head = open(AUDIT_HEAD, authority.fleet, bytes)
   assertSelfSigned(head, head.body.node)

@@ -53,8 +53,8 @@ export function openStoredPlan(authority: Authority, bytes: Uint8Array): Stateme
 }
 
 /**
- * Verifies a plan from a peer against the current policy. If a known ledger refers to the plan, an earlier policy is
- * enough. Throws the same errors as `openPlan`.
+ * Verifies that the current policy authorizes the signers of a plan from a peer. If a known ledger refers to the plan,
+ * signers from an earlier policy are accepted too. Throws the same errors as `openPlan`.
  */
 export function openSentPlan(
   authority: Authority,

@@ -26,8 +26,9 @@ export interface EarlierSearch {
   /** The existing images with the same name and version. */
   readonly namesakes: readonly Digest[]
   /**
-   * Whether fleetd 0.1 has ever run on this host. Only then does the search try 0.1's packing, which drops file modes.
-   * On other hosts, a source that differs only in file modes counts as a new image.
+   * Whether fleetd 0.1 has ever run on this host. Only then is the source also packed as 0.1 did it, without file
+   * modes, to look for a matching image. On other hosts, a source that differs only in file modes counts as a new
+   * image.
    */
   readonly wasUpgradedFromFirst: boolean
   /** Reads the source again and measures the image that `packing` would produce, without storing it. */

@@ -42,7 +42,10 @@ export const layerFields = {
   /** How the slot is checked against its image. */
   drift: z
     .strictObject({
-      /** The pause between comparisons. Each reads the slot and the image once, at 8 MiB/s. */
+      /**
+       * The pause between comparisons of the installed files with their image. Each comparison reads both once, at 8
+       * MiB/s.
+       */
       every: longDuration(1_000).default(3_600_000),
       /** Paths within the slot that the program may write to, including everything below them. */
       ignore: z.array(relativePath).max(64).default([]),

@@ -11,7 +11,7 @@ import { joinTags, splitTags } from './tags.ts'
 export const inviteSchema = z.object({
   key: publicKey,
   expires: time,
-  /** The node's class must equal this value, if it is set. The same goes for its group and zone. */
+  /** If `class`, `group` or `zone` is set, a joining node must have that value. */
   class: nodeClass.optional(),
   group: label.optional(),
   zone: label.optional(),

@@ -8,8 +8,8 @@ const handoverSchema = z.object({
   previous: digest.nullable(),
   heir: nodeId,
   /**
-   * Groups excluded from the handover, because the signer may already have started their ledgers. Their voters are
-   * changed through the ledger, as usual.
+   * Groups for which `heir` does not become the initial voter, because the signer may already have started their
+   * ledgers. Their voters are changed through the ledger, as usual.
    */
   except: z.array(label).max(4096),
 })

@@ -16,7 +16,7 @@ export const launchSchema = z.object({
   layer: label,
   image: digest,
   previous: digest.nullable(),
-  /** The id under which the roster lists this node. The new host inherits that roster entry. */
+  /** The id under which the plan's roster lists the node being replaced. The new host inherits that roster entry. */
   seat: nodeId,
 })
 export type Launch = z.infer<typeof launchSchema>
@@ -27,8 +27,8 @@ export const LAUNCH: StatementKind<Launch> = {
 }
 
 /**
- * A node's claim to be the replacement that a launch request asked for. The claim is signed with the launch key, and is
- * valid only for `node`.
+ * A new host's proof that it was launched to replace another host. It is signed with the private key for the launch
+ * request's `key`, and is valid only for `node`.
  */
 export const launchClaimSchema = z.object({ node: nodeId, launch: bytes(LIMITS.launch) })
 export type LaunchClaim = z.infer<typeof launchClaimSchema>

@@ -16,7 +16,10 @@ export const markOrderSchema = z.object({
   /** Null means all layers of the node, and is used with `taint`, `drain`, `undrain` and `consent`. */
   layer: label.nullable(),
   act: z.enum(['taint', 'hotfix', 'extend', 'clear', 'drain', 'undrain', 'consent']),
-  /** When a `hotfix`, `extend` or `consent` expires. */
+  /**
+   * For `hotfix` and `extend`, when the manually changed slot is reinstalled. For `consent`, when the permission to
+   * update the host expires.
+   */
   until: time,
   reason,
 })

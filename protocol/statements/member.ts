@@ -63,8 +63,8 @@ export const recordSchema = z.object({
   certificate: bytes(LIMITS.certificate),
   services: byName(serviceSchema, LIMITS.services).optional(),
   /**
-   * The node that this one replaces, and the host name in that node's launch request. `claim` is the LAUNCH_CLAIM that
-   * proves both.
+   * Set if this host was launched to replace `node`. `host` is the name that `node` gave the new host in its launch
+   * request. `claim` is a signed LAUNCH_CLAIM statement that proves both fields.
    */
   replaces: z.object({ node: nodeId, host: label, claim: bytes(LIMITS.claim) }).optional(),
   /** Set if the node has recently detected a second daemon running with the same node key. */
@@ -140,15 +140,18 @@ export type ServiceVitals = z.infer<typeof serviceVitalsSchema>
 export const promiseState = enumOr(z.enum(['unknown', 'kept', 'broken', 'repairing', 'suspended']), 'unknown')
 export type PromiseState = z.infer<typeof promiseState>
 
-/** The status of one host promise. */
+/** The status of one host promise: a health objective that the host checks and tries to repair. */
 export const promiseVitalsSchema = z.object({
   name: serviceName,
   state: promiseState,
-  /** The share of observed time in the last 24 hours that the promise held, in thousandths. Absent without data. */
+  /**
+   * For how much of the observed time in the last 24 hours the promise's check passed, in thousandths. Absent without
+   * data.
+   */
   kept: z.number().int().min(0).max(1000).optional(),
-  /** Why the promise is not kept, if it is not. */
+  /** Why the health objective is not met, if it is not. */
   reason: z.string().max(100),
-  /** When the promise was last broken, and when a repair last began. */
+  /** When the monitored condition last failed, and when a repair last began. */
   brokenAt: time.optional(),
   repairedAt: time.optional(),
 })
@@ -196,9 +199,9 @@ export const VITALS: StatementKind<Vitals> = {
 }
 
 /**
- * An observer's claim that the subject may be down. It applies to the subject's record with this (epoch, seq), and a
- * newer record refutes it. If the signer is not one of the subject's assigned observers, a much longer timeout applies.
- * Suspicions and dismissals are the only claims about another node's liveness.
+ * One node's report that another (`subject`) may be down. It applies to the subject's member record with this (epoch,
+ * seq), and a newer record refutes it. If the signer is not assigned to monitor the subject, a much longer timeout
+ * applies. Suspicions and force-leaves are the only statements about another node's liveness.
  */
 export const suspicionSchema = z.object({
   subject: nodeId,

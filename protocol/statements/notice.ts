@@ -10,7 +10,7 @@ import { bytes, counter, label } from './fields.ts'
  */
 export const noticeSchema = z.object({
   group: label,
-  /** A group's notices are sorted by `epoch`, then by `version`. */
+  /** Of two values of a group's ledger, the newer one has the higher `epoch`, or else the higher `version`. */
   epoch: counter,
   version: counter,
   /** The encoded ledger value. */
@@ -23,24 +23,28 @@ export const NOTICE: StatementKind<Notice> = {
   maxBytes: LIMITS.ledgerValue + 1024,
 }
 
-/** The maximum size of the delta in an announcement. It keeps the whole announcement below 2,000 bytes. */
+/**
+ * The maximum size of a gossiped delta between two ledger values. It keeps the whole signed message below 2,000 bytes.
+ */
 export const MAX_ANNOUNCED_DELTA_BYTES = 1_400
 
 /**
- * Gossips a ledger notice as a delta against an earlier notice. It is signed by the node that signed the new notice.
+ * A gossip message that carries a signed ledger value (a notice) as a delta against an earlier one. The same node signs
+ * both the message and the new notice.
  */
 export const announcementSchema = z.object({
   group: label,
   epoch: counter,
   version: counter,
   /**
-   * The ids (`baseIdOf`) of the new notice and of the notice that the delta applies to. If `base` is null, the delta
-   * applies to an empty message.
+   * The ids (`baseIdOf`) of two signed ledger values: applying `delta` to `base` gives `notice`. If `base` is null, the
+   * delta applies to an empty message.
    */
   notice: bytes(BASE_ID_BYTES),
   base: bytes(BASE_ID_BYTES).nullable(),
   /**
-   * Null if the delta is too large. The receiver then fetches the notice from the peer that relayed the announcement.
+   * The new signed ledger value, encoded as changes to `base`. Null if too large, in which case the receiver fetches
+   * the whole value from the peer that relayed this message.
    */
   delta: bytes(MAX_ANNOUNCED_DELTA_BYTES).nullable(),
 })

@@ -3,7 +3,7 @@ import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { bytes, digest, nodeId, reference, repository, time } from './fields.ts'
 
-/** The target of a pushed reference. */
+/** What a tag or digest points to after a push to the registry. */
 const pushedSchema = z.object({
   /** The SHA-256 of the OCI manifest or index. Registries call this the image digest. */
   manifest: digest,

@@ -41,7 +41,7 @@ export const querySchema = z.object({
   node: nodeId,
   epoch: counter,
   seq: counter,
-  /** Lamport time of queries. */
+  /** The query's Lamport timestamp. */
   ltime: counter,
   name: queryName,
   payload: bytes(LIMITS.queryPayload),

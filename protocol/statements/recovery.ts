@@ -28,7 +28,7 @@ export const recoverySchema = z
      */
     epoch: z.number().int().min(ERA).max(Number.MAX_SAFE_INTEGER),
     voters: z.array(nodeId).min(1).max(7),
-    /** The lost voters, which are written off. */
+    /** The lost voters. The recovery writes them off, so they get no more permits. */
     lost: z.array(nodeId).min(1).max(7),
     /**
      * Every group member that might be out of service. The recovered ledger starts with a permit for each of them. A
@@ -44,7 +44,7 @@ export const recoverySchema = z
     targets: recordOf(label, digest, 256),
     denied: z.array(digest).max(64),
     fenced: z.array(nodeId).max(256),
-    /** Fingerprints of older denied images and written-off nodes. fleetd 0.1 ignores them. */
+    /** Fingerprints of older entries that no longer fit in `denied` and `fenced`. fleetd 0.1 ignores them. */
     overflow: z.object({ denied: z.base64(), fenced: z.base64() }).optional(),
     /** The encoded state of all apps. Present only for a ledger in the per-app format. */
     apps: z.base64().optional(),

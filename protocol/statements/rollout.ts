@@ -29,8 +29,8 @@ export const windowSchema = z.object({
 export type MaintenanceWindow = z.infer<typeof windowSchema>
 
 /**
- * The zones of a plan's nodes, as signed by the operator. The zone cap uses these instead of the zone that a node
- * claims when it requests a permit.
+ * The zones of a plan's nodes, as signed by the operator. The per-zone limit (`cap`) uses these, not the zone that a
+ * node reports when it requests a permit.
  */
 const zonesSchema = z.object({
   /** The maximum number of nodes in one zone that may be down at once. */
@@ -98,8 +98,8 @@ export const planSchema = z
     /** The image's `name:version` label, from `planVersionOf`. Only the digest identifies the image. */
     version: z.string().max(2 * LIMITS.name),
     /**
-     * The image to roll back to, which is the target of the last finished generation. If there is no such target, this
-     * is `INSTALLED_SYSTEM` or null.
+     * The image to roll back to: the one that the last finished rollout left as the layer's desired image. If there is
+     * none, this is `INSTALLED_SYSTEM` or null.
      */
     previous: digest.nullable(),
     /**
@@ -137,7 +137,10 @@ export const planSchema = z
     windows: z.array(windowSchema).max(LIMITS.windows).default([]),
     /** How long the new image must stay healthy before the permit is released, in milliseconds. */
     minHealthy: counter,
-    /** How long after the flip the node has to pass verification before it flips back, in milliseconds. */
+    /**
+     * How long a node has to prove healthy after switching to the new image, in milliseconds. After that it switches
+     * back.
+     */
     deadline: z.number().int().min(1),
     /** The rollout pauses if no permit is granted or released for `deadline` plus this many milliseconds. */
     progressDeadline: z.number().int().min(1).default(NO_GATES.progressDeadline),
@@ -163,8 +166,8 @@ export const planSchema = z
      */
     preDeploy: z.literal(true).optional(),
     /**
-     * The app's placement once the plan is done. Null clears the placement, and omitting the field keeps it. This is a
-     * critical field: see `markCritical`.
+     * The app's placement once the plan is done. Null clears the placement, and omitting the field keeps it. A daemon
+     * that does not know this field must reject the plan: see `markCritical`.
      */
     placement: placementSchema.nullable().optional(),
     /** With `placement.replicas`: the hosts that have the replicas once the plan is done. */
@@ -215,7 +218,9 @@ export const PLAN: StatementKind<Plan> = { domain: 'fleetd/plan/1', schema: plan
 export const orderSchema = z
   .object({
     group: label,
-    /** The rollout generation that the order applies to, or 0 if the group has had no rollout yet. */
+    /**
+     * The generation (sequence number) of the rollout that this command applies to, or 0 if the group has had none yet.
+     */
     generation: z.number().int().min(0),
     verb: z.enum(['pause', 'resume', 'promote', 'abort', 'undo', 'write-off', 'readmit']),
     /** The node to write off or readmit. */

@@ -60,12 +60,15 @@ export interface BundleParts {
   readonly head: BundleHead
   readonly statements: readonly { readonly kind: BundledKind; readonly bytes: Uint8Array }[]
   readonly manifest: Uint8Array
-  /** Empty if the image is not endorsed. */
+  /** The signed statement that allows the image to run in the fleet. Empty if the image is unsigned. */
   readonly endorsement: Uint8Array
   readonly index: readonly ChunkRef[]
   /** Chunks that are left out. */
   readonly without: { has(chunk: Digest): boolean }
-  /** The chunk index of `head.since`, or empty. Setting it selects format 2, which encodes `index` as a delta. */
+  /**
+   * The chunk index of the base image that the importer already has (`head.since`), or empty if there is none. Setting
+   * this selects bundle format 2, which encodes `index` as a delta.
+   */
   readonly base?: readonly ChunkRef[] | undefined
 }
 

@@ -14,7 +14,7 @@ export interface Chunks {
   bytes(): number
   /** Disk space still occupied by removed chunks. */
   waste(): number
-  /** Compacts packs to free nearly all of `waste`. */
+  /** Compacts the pack files, which frees nearly all the disk space that removed chunks still occupy. */
   reclaim(): Promise<void>
   readonly put: Packs['put']
   /**

@@ -31,7 +31,7 @@ export interface CollectOptions {
   readonly room?: number
   /** Whether the `room` bytes will be written outside the store, where they do not count against the quota. */
   readonly beside?: boolean
-  /** Removes every image that is not a root, even if there is enough space. */
+  /** Removes every image that is not protected by `StoreState.roots`, even if there is enough space. */
   readonly all?: boolean
 }
 
@@ -44,9 +44,9 @@ export interface Collection {
 }
 
 /**
- * Decides what to garbage-collect. Unreferenced chunks are always removed. When the quota or the free-space floor is
- * exceeded, images are evicted, least recently used first, until there is room. Roots, their chunks and held chunks are
- * never removed.
+ * Decides what to garbage-collect. Unreferenced chunks are always removed. If the store is over its quota or free space
+ * is below the minimum, images are evicted, least recently used first, until there is room. Never removes the images in
+ * `roots`, their chunks, or the chunks of a build or upload in progress.
  */
 export function decideCollection(state: StoreState, { room = 0, all = false }: CollectOptions = {}): Collection {
   const { images, chunks, roots, held } = state

@@ -101,7 +101,7 @@ function assertWithinLimits(bytes: Buffer): void {
   const { length } = bytes
   for (let at = 0; at < length; at++) {
     const byte = bytes[at]!
-    if (byte < QUOTE) continue // whitespace, which may fill the whole document
+    if (byte < QUOTE) continue // fast path: a document may be nearly all whitespace
     if (byte === QUOTE) {
       at = endOfString(bytes, at)
       if (at < 0) throw new FleetError('bad-input', 'the manifest is not JSON')

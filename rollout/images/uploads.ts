@@ -30,7 +30,7 @@ export class ImageUpload {
   readonly #index: ChunkRef[] = []
   readonly #missing = new Set<Digest>()
   readonly chunks: number
-  /** The total size of the chunks that the store lacked when their index entries arrived. */
+  /** The total size of the chunks that were not in the store when the client listed them in the image's index. */
   missingBytes = 0
 
   constructor(store: UploadStore, chunks: number) {

@@ -15,7 +15,10 @@ import { type Claim, claimFor, type JobHost, nextClaim, nextTurn } from './next-
 const RETRY_MS = 2_000
 /** The longest time between wake-ups of the scheduler, so that it notices changes of the wall clock. */
 const MAX_SLEEP_MS = 30_000
-/** The maximum number of unanswered claims to remember. If a forgotten claim commits, its run is reported lost. */
+/**
+ * How many unanswered requests to start a run (claims) to remember. If the ledger commits one that this host has
+ * forgotten, the run is reported as lost.
+ */
 const MAX_UNANSWERED = 64
 
 /** A job run on this host. The record is persisted before the run starts, and kept until the ledger has the result. */
@@ -70,7 +73,7 @@ export const createJobScheduler = (init: JobSchedulerInit): JobScheduler => new 
 class Scheduler implements JobScheduler {
   private situation: { readonly app: AppState; readonly host: JobHost } | undefined
   private readonly runs = new Map<number, { readonly run: LocalRun; readonly result?: RunResult }>()
-  /** The claims that this process has proposed, but whose runs it has not started. */
+  /** This process's requests to the ledger for the right to run a job, for runs that it has not started yet. */
   private unanswered: ActionOf<'claim'>[] = []
   /** The jobs with a proposal in flight. */
   private readonly proposing = new Set<string>()
@@ -132,7 +135,8 @@ class Scheduler implements JobScheduler {
     const known = jobOf(app, job)
     const open = known && openRunOf(known)
     if (open?.node === this.init.node) {
-      // The cached ledger state may be stale, so propose the claim again: only a quorum's answer may start the run.
+      // The cached ledger assigns this run to this node, but may be stale. Ask for the run again, because only a
+      // quorum's answer may start it.
       const own = this.unanswered.find(({ id }) => id === open.id)
       return own ?? this.finishOf(now, { job, due: open.due, id: open.id }, { outcome: 'lost', code: null })
     }

@@ -20,8 +20,8 @@ export function missedTimes(app: AppState, name: string, schedule: Schedule, now
   const runs = job?.schedule === scheduleText(schedule) ? job.runs.filter(({ due }) => due >= job.scheduledFrom) : []
   const last = runs.at(-1)
   const starts = last === undefined ? [deployedAt(app, app.target?.image ?? null)] : runs.map(({ due }) => due)
-  // Do not count the latest scheduled time as missed while its run can still start. A run that came due during the
-  // previous run never starts.
+  // Do not count the latest scheduled time as missed while its run can still start. It cannot start if it is over
+  // MAX_LATE_MS late, or came due while the previous run was in progress.
   const pending = [...timesBetween(schedule, Math.max(now - MAX_LATE_MS, last?.end?.at ?? 0), now)].at(-1)
   const until = pending === undefined || last?.end === null ? now : pending - 1
   return starts

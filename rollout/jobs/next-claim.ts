@@ -45,14 +45,20 @@ export interface Claim {
 
 export const scheduleText = ({ schedule, timezone }: Schedule): string => `${schedule} ${timezone}`
 
-/** Whether `image` is the app's target or is being rolled out. Older images may define jobs that must no longer run. */
+/**
+ * Whether `image` is the app's deployed image or is being rolled out. Older images may define jobs that must no longer
+ * run.
+ */
 function runsCurrentRelease(app: AppState, image: Digest): boolean {
   const phase = activePhase(app)
   const isReplacing = image === app.terms?.image && phase !== 'reversing' && phase !== 'rolled-back'
   return app.target !== null && (image === app.target.image || isReplacing)
 }
 
-/** Builds a claim for a job run. Returns undefined if the host cannot start the run now. */
+/**
+ * Builds this host's request to the ledger for the sole right to perform one run of a job. Returns undefined if the
+ * host cannot start the run now.
+ */
 export function claimFor(app: AppState, host: JobHost, job: string, due: number): Claim | undefined {
   if (job === PRE_DEPLOY) {
     if (host.preDeploy?.generation !== due || app.generation !== due) return undefined
@@ -68,7 +74,7 @@ export function claimFor(app: AppState, host: JobHost, job: string, due: number)
 export const deployedAt = ({ history }: AppState, image: Digest | null): number =>
   history.findLast(past => past.image === image)?.since ?? 0
 
-/** The newest scheduled time that the host could still claim. */
+/** Returns the job's latest scheduled time for which this host could still ask the ledger to start a run. */
 function dueTime(app: AppState, host: JobHost, name: string, now: Millis): number | undefined {
   if (!Object.hasOwn(host.jobs, name)) return undefined
   const job = jobOf(app, name)
@@ -87,7 +93,10 @@ export function nextClaim(app: AppState, host: JobHost, name: string, now: Milli
   return due === undefined || isUsed(job, due) ? undefined : claimFor(app, host, name, due)
 }
 
-/** Returns when this host may claim the job's next run: the scheduled time plus the host's delay. */
+/**
+ * Returns when this host may ask the ledger for the job's next run: the scheduled time, plus a delay that lets
+ * higher-ranked hosts ask first.
+ */
 export function nextTurn(host: JobHost, name: string, now: Millis): number | undefined {
   const delay = host.delayOf(name)
   const next = name === PRE_DEPLOY ? undefined : nextTime(host.jobs[name]!, now - delay)

@@ -35,7 +35,10 @@ export interface VoterState {
   readonly promised: Ballot
   readonly accepted: Ballot
   readonly value: LedgerValue
-  /** The newest plan that `value` names, which may not have reached this node's document store yet. */
+  /**
+   * A copy of the newest plan that `value` refers to. It is kept here because gossip may not have delivered the plan to
+   * this node yet.
+   */
   readonly plan: Statement<Plan> | null
 }
 
@@ -50,7 +53,10 @@ export interface VoterContext {
    * skipped validation or have a wrong clock.
    */
   readonly planRejection: (plan: Statement<Plan>) => string | undefined
-  /** Returns the ledger's initial value after the group's latest recovery, if this node has a signed one on disk. */
+  /**
+   * Returns the value from which the group's ledger restarted in its latest recovery, if this node has the signed
+   * recovery on disk.
+   */
   readonly recovered: (group: string) => LedgerValue | undefined
   readonly now: () => Millis
 }
@@ -166,7 +172,8 @@ export const agreesWith = (own: LedgerValue, proposed: LedgerValue): boolean =>
 
 /**
  * Runs the checks that depend on this node's policy and clock. Their results can differ between voters, so they cannot
- * be in the reducer. Only changes are checked, never a rewrite of a value that other voters may already have accepted.
+ * be in the reducer. Only new actions are checked. A value that Paxos proposes again is not, since other voters may
+ * already have accepted it.
  */
 function localRejection(
   action: LedgerAction,

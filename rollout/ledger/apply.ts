@@ -43,7 +43,10 @@ export interface GroupRules {
   mayConvert(value: LedgerValue, layer: Plan['layer']): boolean
 }
 
-/** Sets an action's `cap` and `convert` from the proposing voter's rules, overriding the requester's values. */
+/**
+ * Sets the fields that the proposing voter decides, overriding the requester's values: `cap`, the limit on hosts with
+ * permits, and `convert`, which upgrades the ledger to the per-app format.
+ */
 export function withRules(
   value: LedgerValue,
   action: LedgerAction,
@@ -76,14 +79,14 @@ function reconfigure(
   value: LedgerValue,
   { voters, of }: Extract<LedgerAction, { type: 'reconfigure' }>,
 ): LedgerValue | Refusal {
-  // Refuse voters chosen in an earlier epoch: one of them may since have handed over its vote and left.
+  // Refuse a list of voters that was chosen in an earlier epoch: one of them may have left the fleet since.
   if (of !== undefined && of !== value.epoch)
     return refuse('stale', `the new voters were chosen in epoch ${of}, but the ledger is in epoch ${value.epoch}`)
   if (voters.length % 2 === 0 || voters.length > 7)
     return refuse('phase', `a ledger has 1, 3, 5 or 7 voters, not ${voters.length}`)
   if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice in the list of new voters')
-  // Refuse a voter that was written off after the request was made: with too many dead voters, the next epoch could
-  // never reach a quorum.
+  // Refuse a new voter that was declared permanently lost after this change was requested. With too many dead voters,
+  // the next epoch could never reach a quorum.
   if (voters.some(voter => isFenced(value, voter)))
     return refuse('fenced', 'one of the proposed voters was written off')
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))

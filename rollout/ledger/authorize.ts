@@ -20,7 +20,10 @@ export interface Asker {
   openOrder(bytes: Uint8Array): Statement<Order> | string
   /** Whether a node is neither alive nor suspect, in which case another node may take its roster position. */
   isAbsent(node: NodeId): boolean
-  /** If `node` replaced another host in the roster, returns the entry that writing off `node` would leave vacant. */
+  /**
+   * If `node` was launched to replace a host that the plan lists, returns the listed host whose place would be empty
+   * once `node` is written off.
+   */
   vacatedBy(node: NodeId): NodeId | undefined
 }
 
@@ -85,7 +88,10 @@ function unordered(group: string, action: Extract<LedgerAction, { type: Order['v
   return isAsSigned ? undefined : 'the requested ledger action differs from the order that was signed'
 }
 
-/** How far a non-voter's request may raise the promised round. The limit keeps it from exhausting round numbers. */
+/**
+ * How far a non-voter's request may raise the promised Paxos round. Without a limit, one huge round number could leave
+ * no higher ones for other proposers.
+ */
 const MAX_ROUND_JUMP = 1_000_000
 
 export interface Sender {
@@ -101,9 +107,10 @@ export interface Sender {
  *
  * - `vote`: handle it normally.
  * - `proxy`: propose the action on the sender's behalf, and answer `accepted` only if that commits the same value.
- * - `verify`: check the epoch with a separate read, because the install request is not from a known voter.
+ * - `verify`: the sender wants to start a new epoch but is not a known voter, so check the epoch with a separate read.
  *
- * A non-voter's accept is proxied and never stored, because the sender could have skipped the prepare phase.
+ * A non-voter's Paxos accept request is proxied and never stored, because the sender could have skipped the prepare
+ * phase.
  */
 export function admit(
   state: VoterState | null,
@@ -117,8 +124,8 @@ export function admit(
     const changesNothing = state !== null && state.first.epoch >= first.epoch
     return changesNothing || isVoter || sender.isKnownVoter || isGenesis(first) ? 'vote' : 'verify'
   }
-  // Reply `not-installed` here instead of letting the acceptor do so. Otherwise, if the epoch were installed before the
-  // acceptor ran, the request would bypass the checks below.
+  // This voter has no state for the request's epoch yet. Say so here instead of leaving it to the acceptor: if that
+  // state arrived before the acceptor ran, the request would bypass the checks below.
   if (state === null || state.first.epoch < request.epoch) return { type: 'not-installed' }
   // Anyone may send a request for an earlier epoch, because it cannot change the acceptor's state.
   if (isVoter || state.first.epoch > request.epoch) return 'vote'

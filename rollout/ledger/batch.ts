@@ -67,7 +67,10 @@ export function changeFor(requests: readonly Waiting[]): Change | null {
 }
 
 const LINGER_MS = { perPermit: 60, most: 1_200 }
-/** A batch is written without further waiting once its size reaches this fraction of the number of permits held. */
+/**
+ * A batch stops waiting for more requests once it has this many per held permit: for example, 10 requests while 30
+ * permits are held.
+ */
 const FULL_SHARE = 1 / 3
 
 /** Counts the held permits per app. Whole-host permits, such as drains, are not counted. */
@@ -78,8 +81,8 @@ export function permitsByApp(permits: readonly Permit[]): Map<string, number> {
 }
 
 /**
- * Counts the permits in `counted` per app, and returns the lowest count among the apps whose permits this write
- * requests or releases. If there is no such app, returns the highest count of any app.
+ * Looks at the apps for which this write requests or releases a permit, and returns the fewest permits that any of them
+ * has in `counted`. If there is no such app, returns the most permits that any app has.
  */
 function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue, counted = permits): number {
   const counts = permitsByApp(counted)
@@ -112,7 +115,8 @@ const FULL_WRITE_EVERY = 8
 
 /**
  * Whether a write, or a read if `change` is null, may be sent to only a majority of the voters. Each write carries the
- * whole value, so a voter can safely miss writes. Orders and the last writes of a rollout are sent to all voters.
+ * whole value, so a voter can safely miss writes. Operators' commands and the last writes of a rollout are sent to all
+ * voters.
  */
 export function isThrifty(change: Change | null, from: LedgerValue, to: LedgerValue, round: number): boolean {
   const actions = change === null ? [] : actionsOf(change)

@@ -12,9 +12,9 @@ export interface BudgetRequest {
 }
 
 /**
- * Refuses a permit that would exceed a budget (K) or the zone cap. A host counts against both limits if it holds a
- * permit of any generation or the requester sees it as not serving, even if it is not on the roster. Written-off nodes
- * do not count.
+ * Refuses a permit if too many hosts would be down, in total (`budget`) or in one zone (`perZone`). A host counts as
+ * down if it holds a permit from any rollout or the requester sees it as not serving, even if it is not in the plan.
+ * Hosts that the ledger has given up on (`fenced`) do not count.
  */
 export function overBudget(
   value: Pick<Register, 'permits' | 'fenced' | 'overflow'>,
@@ -65,13 +65,13 @@ export const budgetAfter = (plan: Plan): Budget => ({
   perZone: plan.zones?.cap ?? null,
 })
 
-/** Whether a permit, or a member that does not serve, counts against an app's budget. */
+/** Whether a permit or an unavailable member counts against an app's limit on hosts that may be down at once. */
 export function disrupts(state: App, { node, app, apps, kind }: Pick<Permit, 'node'> & Partial<Permit>): boolean {
   const { layer, assignment, incoming } = state
   if (app === layer || !coversHost({ app, apps })) return app === layer
-  // If the rollout is moving a replica to this host, a drain or system update there counts against the budget, since
-  // either can outlast the rollout. A failure of the host does not count: failover cannot replace the host yet, so
-  // counting the failure would block the rollout.
+  // If the rollout is moving a replica to this host, a drain or system update there counts against the app's budget,
+  // since either can outlast the rollout. A failure of the host does not count. Failover cannot move that replica to
+  // another host yet, so counting the failure would block the rollout.
   const isIncoming =
     (kind === 'drain' || app !== undefined) && isForward(activePhase(state)) && incoming?.includes(node) !== false
   return apps === undefined || (apps.includes(layer) && (assignment?.includes(node) !== false || isIncoming))

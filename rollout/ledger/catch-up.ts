@@ -4,20 +4,23 @@ import { type Ballot, compareBallots, type VoterReply } from './messages.ts'
 import { isNewer, type Position } from './position.ts'
 import { majorityOf } from './voter-selection.ts'
 
-// A voter cannot tell whether its disk was restored from a snapshot. So after every start, before it votes in an epoch,
-// it adopts the promises and accepted values of the other voters.
+// If a voter's disk was restored from a snapshot, the voter may have forgotten votes without knowing it. So after every
+// start, before it votes in an epoch, it adopts the other voters' Paxos promises and accepted values.
 
 export interface CatchUpInput {
   readonly self: NodeId
-  /** The voter's stored state. If the state file was lost, this is a committed value of the epoch at ballot zero. */
+  /**
+   * The voter's stored state. If the state file was lost, this holds a value committed in the epoch, with the ballots
+   * set to zero.
+   */
   readonly state: VoterState
   /** Whether this voter is known to have lost ledger state. */
   readonly hasForgotten: boolean
   /** The other voters' replies to a `peek` read. A voter that has lost its own state does not reply. */
   readonly answers: ReadonlyMap<NodeId, VoterReply>
-  /** The newest value that is known to be committed, from a voter's signed notice. */
+  /** The epoch and version of the newest ledger value that a voter has signed and published as committed. */
   readonly witnessed: Position | undefined
-  /** Whether the voter has waited long enough that no more replies or notices are expected. */
+  /** Whether the voter has waited long enough to expect no more replies or gossiped ledger values. */
   readonly hasWaited: boolean
 }
 
@@ -29,9 +32,9 @@ export type CatchUp =
   | { readonly type: 'abstain'; readonly reason: string }
 
 /**
- * Decides whether a restarted voter may vote. Voting is safe once the voters that replied overlap every majority that
- * could have included this voter. With fewer replies, this voter trusts its own disk unless there is evidence of lost
- * state. Otherwise one dead peer could keep this voter from ever voting again.
+ * Decides whether a restarted voter may vote. Voting is safe once every possible majority contains another voter that
+ * has replied. With fewer replies, this voter trusts its own disk unless there is evidence of lost state, so that one
+ * dead peer cannot keep it from ever voting again.
  */
 export function catchUp({ self, state, hasForgotten, answers, witnessed, hasWaited }: CatchUpInput): CatchUp {
   const { voters, epoch } = state.first
@@ -48,8 +51,8 @@ export function catchUp({ self, state, hasForgotten, answers, witnessed, hasWait
     if (hasForgotten || isBehind) return { type: 'abstain', reason: lossText(hasForgotten, voters.length === 1) }
     if (!hasWaited) return { type: 'wait' }
   }
-  // Adopt the newest value and the highest promise. This is the same as receiving a delayed accept and prepare, so it
-  // is safe even if no state was lost.
+  // Adopt the other voters' newest value and highest promised ballot. This is the same as receiving delayed Paxos
+  // accept and prepare messages, so it is safe even if no state was lost.
   const accepts =
     compareBallots(newest.ballot, state.accepted) > 0 && compareBallots(newest.ballot, state.promised) >= 0
   const promised = states.map(reply => reply.promised ?? reply.ballot).reduce(higher, state.promised)

@@ -10,22 +10,26 @@ export interface Claim {
 }
 
 export interface ClaimContext {
-  /** The voters of the newest epoch that the asker knows. */
+  /** The newest voter set that this node knows. */
   readonly voters: readonly NodeId[]
   readonly epoch: number
   /** This node is not in `voters`, and has seen no ledger value since it started. */
   readonly isNew: boolean
   isAlive(node: NodeId): boolean
-  /** Every member that was asked, including the voters that the claims name, has answered or timed out. */
+  /**
+   * True once every member that was asked who the voters are has answered or timed out. This includes the voters named
+   * in the answers.
+   */
   readonly isComplete: boolean
 }
 
 /**
- * Returns the newest reported value whose voters can be trusted, if any. A single member must not be able to declare
- * itself the voter, even to a partitioned host. A claim that names new voters is therefore trusted only if:
+ * Picks the newest trustworthy ledger value, if any, from members' reports of who the voters are. A single member must
+ * not be able to declare itself the voter, even to a partitioned host. A report that names new voters is therefore
+ * trusted only if:
  * - it comes from a known voter, or
- * - two members make it, and either this host is new or the known voters have no live majority, or
- * - no other claim contradicts it, this host is new, and the known voters are gone.
+ * - two members make it, and either this host is new (see `isNew`) or the known voters have no live majority, or
+ * - no other report contradicts it, this host is new, and the known voters are gone.
  */
 export function credibleClaim(claims: readonly Claim[], context: ClaimContext): LedgerValue | undefined {
   const { voters, epoch, isNew, isAlive, isComplete } = context

@@ -9,7 +9,7 @@ import type { RolloutState } from './value.ts'
 // Keeps departed roster members from blocking a rollout, normally by skipping them. But if no host has tried the image
 // yet, another host takes the departed member's place, because skipping a canary would let an untested image through.
 
-/** The roster entries that the rollout waits for and for which no permit is held. */
+/** The hosts in the plan that the rollout is still waiting for, except those that hold a permit. */
 function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
   if (value.local || isOver(value.phase)) return []
   const held = new Set(value.permits.flatMap(permit => [permit.node, seatOf(permit)]))
@@ -19,20 +19,24 @@ function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
 const isUntested = (value: RolloutState, plan: Plan): boolean =>
   activePhase(value) !== 'reversing' && plan.image !== plan.previous && countBits(value.ok) === 0
 
-/** Returns the roster entries that may be skipped now. The list is empty until a host has tried the image. */
+/**
+ * Returns the pending hosts that the rollout may skip if they are gone. When rolling out a new image, none may be
+ * skipped until one host has updated successfully.
+ */
 export const skippable = (value: RolloutState, plan: Plan): readonly NodeId[] =>
   isUntested(value, plan) ? [] : pending(value, plan)
 
 /** This node's view of the other members' availability. */
 export interface Presence {
   isGone(node: NodeId): boolean
-  /** Whether the node is in service and its fleetd supports taking over another host's roster entry. */
+  /** Whether the node is in service and its fleetd supports taking an absent host's turn in a rollout. */
   canStandIn(node: NodeId): boolean
 }
 
 /**
- * Returns the roster entry that `self` should take over if every host of the current stage is gone. The stand-in is the
- * next host of the roster, or else any host that the plan selects. The reducer admits one stand-in at a time.
+ * If every host of the rollout's current stage is gone, returns the one whose place `self` should take. The substitute
+ * is the next host that the plan lists, or else any host that the plan selects. The ledger allows one substitute at a
+ * time.
  */
 export function vacantSeat(
   value: RolloutState,
@@ -41,14 +45,14 @@ export function vacantSeat(
   { isGone, canStandIn }: Presence,
 ): NodeId | undefined {
   const held = value.permits.find(({ node }) => node === self.node)
-  // Keep standing in only while the original host is gone. Once that host is back, voters refuse stand-in requests for
-  // its roster entry, so this node could never recover a permit whose grant reply was lost.
+  // This node may hold a permit in place of an absent host (`seat`). Stop acting for that host once it is back. Voters
+  // then refuse requests made in its place, so if the reply that granted the permit was lost, no retry could succeed.
   if (held !== undefined) return held.seat !== undefined && isGone(held.seat) ? held.seat : undefined
   if (!isUntested(value, plan)) return undefined
   const waiting = pending(value, plan)
   if (waiting.length === 0 || !waiting.every(node => node !== self.node && isGone(node))) return undefined
   if (value.permits.some(({ kind }) => kind === 'replace')) return undefined
-  // A host that was written off may still be running, but gets no permit.
+  // Also skip hosts that were given up as lost (`isFenced`). They may still be running, but can get no permit.
   const next = plan.roster.find(
     (node, index) => !hasBit(value.failed, index) && !isFenced(value, node) && !isGone(node) && canStandIn(node),
   )

@@ -8,8 +8,9 @@ import type { LedgerValue } from './value.ts'
 /** The maximum number of entries stored in full in each list. Older entries are stored as fingerprints. */
 export const MAX_LISTED = { denied: 64, fenced: 256 } as const
 /**
- * The fingerprint length for each list. After ten years of one entry a day, the false-positive rate is one in a million
- * for images and one in 300 million for nodes. A wrongly denied image can still be deployed with `--force`.
+ * The length of the hash prefix stored for an older denied image or written-off node. After ten years of one entry a
+ * day, the false-positive rate is one in a million for images and one in 300 million for nodes. A wrongly denied image
+ * can still be deployed with `--force`.
  */
 const FINGERPRINT_BYTES = { denied: 4, fenced: 5 } as const
 
@@ -21,7 +22,7 @@ const NO_OVERFLOW = { denied: new Uint8Array(), fenced: new Uint8Array() }
 const fingerprintOf = (list: List, id: string): Buffer =>
   createHash('sha256').update(id).digest().subarray(0, FINGERPRINT_BYTES[list])
 
-/** The offset of an entry's fingerprint, or -1. */
+/** Returns the byte offset of `id`'s truncated hash in `overflow[list]`, or -1 if it is absent. */
 function findInOverflow({ overflow }: Pick<Exclusions, 'overflow'>, list: List, id: string): number {
   if (overflow === undefined) return -1
   const all = Buffer.from(overflow[list].buffer, overflow[list].byteOffset, overflow[list].byteLength)
@@ -53,7 +54,7 @@ function spill(value: Exclusions, list: List, all: readonly string[]): Pick<Excl
   return { overflow: { ...overflow, [list]: new Uint8Array(grown) } }
 }
 
-/** The fields that change when an image is denied. */
+/** Adds an image to the deny list, so that rolling it out again needs `force`. Returns the changed ledger fields. */
 export function deny(value: Exclusions, image: Digest): Pick<Exclusions, 'denied' | 'overflow'> {
   const all = [...value.denied.filter(digest => digest !== image), image]
   return { denied: all.slice(-MAX_LISTED.denied), ...spill(value, 'denied', all) }
@@ -81,13 +82,18 @@ export function withExclusionsOf(value: LedgerValue, other: Exclusions): LedgerV
   return { ...denied, ...fence(denied, other.fenced) }
 }
 
-/** How many entries are kept only as fingerprints. */
+/**
+ * Counts the denied images and written-off nodes that no longer fit in their lists, and are kept only as short hashes.
+ */
 export const countOverflow = ({ overflow = NO_OVERFLOW }: Exclusions): Record<List, number> => ({
   denied: Math.floor(overflow.denied.byteLength / FINGERPRINT_BYTES.denied),
   fenced: Math.floor(overflow.fenced.byteLength / FINGERPRINT_BYTES.fenced),
 })
 
-/** Encodes the overflow as base64 for a recovery, because a recovery's draft is sent as JSON. */
+/**
+ * Base64-encodes `overflow`, the short hashes of older denied images and written-off nodes, because the draft of a
+ * ledger recovery is sent as JSON.
+ */
 export function packOverflow({ overflow }: Pick<Exclusions, 'overflow'>): Pick<Recovery, 'overflow'> {
   const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
   return overflow === undefined ? {} : { overflow: { denied: text(overflow.denied), fenced: text(overflow.fenced) } }

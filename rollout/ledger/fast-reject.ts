@@ -4,7 +4,7 @@ import type { ProposerOutcome } from './messages.ts'
 import { isRefusal } from './refusal.ts'
 import type { LedgerAction, LedgerValue, PlanLookup } from './value.ts'
 
-/** How long a committed value stays fresh enough to refuse a permit without a quorum. */
+/** For how long a cached ledger value may be used to refuse permit requests without asking a quorum. */
 const FRESH_MS = 2_000
 
 /**

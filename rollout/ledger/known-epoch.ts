@@ -18,7 +18,7 @@ export class KnownEpoch {
     return this.#first
   }
 
-  /** The first value of the newest epoch that is known from a voter, a quorum or a signed document. */
+  /** The initial ledger value of the newest epoch that a voter, a quorum or a signed document has confirmed. */
   get verified(): LedgerValue {
     return this.#verified
   }

@@ -1,9 +1,9 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { LedgerValue } from './value.ts'
 
-// Lets a member leave without costing a ledger its quorum. A proposal to change the voters can be delayed indefinitely,
-// but can commit only in the epoch in which the new voters were chosen. So a member that agreed to become a voter may
-// leave only after that epoch has closed.
+// Lets a member leave without costing a ledger its quorum. If the member agreed to become a voter, a delayed proposal
+// could make it one after it has left. Such a proposal can commit only in the epoch (voter configuration) in which the
+// member was chosen, so the member waits for that epoch to end.
 
 /**
  * Decides a leaving member's next step. `value` is from a quorum read that began after the member stopped accepting
@@ -18,9 +18,9 @@ export function nextLeaveStep(value: LedgerValue, self: NodeId, offeredIn: numbe
 }
 
 /**
- * The minimum age of an epoch before a leaving member may have it closed. Any member can request this, since voters
- * cannot verify that the member was invited to become a voter. The minimum age keeps repeated requests from starving
- * other writes.
+ * A leaving member can ask the voters to start a new epoch, to cancel any pending change that would make it a voter.
+ * They cannot verify that it needs to, so any member can ask. The current epoch must be at least this old, so that
+ * repeated requests cannot starve other writes.
  */
 const MIN_EPOCH_AGE_MS = 5_000
 
@@ -33,6 +33,9 @@ export interface SeenEpoch {
 export const seeEpoch = (seen: SeenEpoch | undefined, epoch: number, now: Millis): SeenEpoch =>
   seen?.epoch === epoch ? seen : { epoch, since: now }
 
-/** Whether a voter may close `epoch` at the request of a leaving member. */
+/**
+ * Whether `epoch` is current and old enough for a voter to end it at a leaving member's request. Ending it voids any
+ * delayed proposal to make that member a voter.
+ */
 export const mayCloseEpoch = (seen: SeenEpoch, epoch: number, now: Millis): boolean =>
   seen.epoch === epoch && now - seen.since >= MIN_EPOCH_AGE_MS

@@ -211,8 +211,8 @@ const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): Led
   action.type === 'start' ? { ...action, plan: open(action.plan) } : (action as LedgerAction)
 
 /**
- * Picks the field of an `accept` request that carries the action. Actions unknown to fleetd 0.2 go in `closing`, since
- * 0.2 would reject them in `extended`.
+ * Picks the field of an `accept` request that carries the action. Actions unknown to fleetd 0.2 go in a separate field,
+ * `closing`, because 0.2 rejects an unknown action in the `extended` field.
  */
 function fieldOf(action: LedgerAction): 'change' | 'extended' | 'closing' {
   if (action.type === 'close-epoch' || action.type === 'readmit') return 'closing'

@@ -11,9 +11,12 @@ const stagesIn = (value: LedgerValue): string =>
   ])
 
 const SPACING_MS = { perPermit: 300, most: 8_000 }
-/** Once this fraction of an app's permits has been released, the value is gossiped at once to wake waiting hosts. */
+/** Once this fraction of an app's permits has been released, the ledger is gossiped at once to wake waiting hosts. */
 const FREED_SHARE = 1 / 4
-/** The gossip delay drops to a third once this many grants and releases are waiting. One notice carries them all. */
+/**
+ * Once this many permit grants and releases are waiting to be gossiped, the delay drops to a third. A single message
+ * with the newest ledger value covers them all.
+ */
 const MANY_CHANGES = 48
 
 /** Returns the longest delay before a write is gossiped, given the number of permits held. */
@@ -31,7 +34,10 @@ const budgetsIn = (value: LedgerValue): Map<string, number> =>
       .map(({ layer, budget }) => [layer, Math.min(budget.hosts, budget.perZone ?? budget.hosts)]),
   )
 
-/** Returns the interval between a ledger's notices, based on the app with the most permits or the largest budget. */
+/**
+ * Returns the interval between gossip messages about a ledger's new values. It depends on the largest permit count or
+ * disruption budget of any app.
+ */
 export const spacingOf = (value: LedgerValue): number =>
   noticeSpacingMs(Math.max(0, ...permitsByApp(value.permits).values(), ...budgetsIn(value).values()))
 
@@ -40,7 +46,8 @@ export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   if (!takesBatches(value) || stagesIn(last) !== stagesIn(value)) return 0
   const tokens = new Set(value.permits.map(({ token }) => token))
   const [held, freed] = [permitsByApp(value.permits), last.permits.filter(({ token }) => !tokens.has(token))]
-  // Count the permits that were both granted and released since the last notice. Their app is not known.
+  // Count the permits that were both granted and released since `last` was gossiped. They appear in neither value, so
+  // their apps are not known.
   const unseen = last.permits.length + value.nextToken - last.nextToken - tokens.size - freed.length
   const budgets = budgetsIn(value)
   const isMuch = ([app, count]: [string, number]): boolean =>

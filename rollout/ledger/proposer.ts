@@ -36,7 +36,10 @@ export interface ProposerInit {
   readonly round: number
   /** The change to propose, or null for a read. */
   readonly action: Change | null
-  /** The ballot that this node's last write prepared. Never pass the same ballot to two proposers. */
+  /**
+   * A ballot that a majority promised during this node's last write, so that this write can skip the prepare phase.
+   * Never pass the same ballot to two proposers.
+   */
   readonly prepared?: Prepared | undefined
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   readonly rules?: GroupRules | undefined
@@ -76,7 +79,10 @@ interface Epoch {
   /** The highest round seen. */
   round: number
   reads: number
-  /** A ballot that is already promised. Cleared as soon as a value is sent with it. */
+  /**
+   * A ballot that a majority has already promised, so the prepare phase can be skipped. Cleared as soon as a value is
+   * sent with it.
+   */
   prepared?: Prepared | undefined
 }
 
@@ -85,8 +91,8 @@ interface State {
   readonly timer: ProposerTimer
   epoch: Epoch
   /**
-   * The first value of the next epoch, set if installing that epoch timed out. The timeout may mean that the ledger has
-   * already moved on to a later epoch with other voters.
+   * The first ledger value of the next epoch (set of voters), if sending it to those voters timed out. The timeout may
+   * mean that they have already been replaced in a later epoch.
    */
   unopened?: LedgerValue
   /** The current phase. Undefined during a backoff, and after the proposer has finished. */
@@ -95,7 +101,10 @@ interface State {
   unasked: readonly NodeId[]
   /** Whether the current phase is a read that a majority has answered. */
   hasReadMajority: boolean
-  /** The current write is a preliminary action from `withoutDenial`. The requested action follows it. */
+  /**
+   * True while writing an `abort` or `undo` that `withoutDenial` inserted to keep the image off the deny list. The
+   * requested action is written next.
+   */
   isPreparing: boolean
   serial: number
   lastError: string
@@ -103,7 +112,10 @@ interface State {
 
 export interface Proposer {
   step(now: Millis, input: ProposerInput): ProposerEffect[]
-  /** Returns the newest epoch that the proposer has reached, for a caller that gives up before `done`. */
+  /**
+   * Returns the initial ledger value of the newest epoch that the proposer has learned of. For a caller that gives up
+   * before the proposal finishes.
+   */
   reached(): { readonly first: LedgerValue; readonly isUnverified: boolean }
 }
 
@@ -174,7 +186,8 @@ function begin(state: State, now: Millis): ProposerEffect[] {
   if (decision === undefined) return startRound(state, now)
   const thrifty = isThrifty(decision.applied ?? init.action, value, decision.value, ballot.round)
   const first = thrifty ? cheapestMajority(init.self, prepared) : undefined
-  // Confirm a refusal with a quorum read, since other proposers may have written after the cached value.
+  // The cached value says that there is nothing to write. Confirm that with a quorum read, since other proposers may
+  // have changed the ledger.
   if (decision.applied === null) return startRound(state, now, first)
   state.timer.startRound(now)
   return write(state, now, prepared, decision, first)
@@ -191,7 +204,8 @@ function cheapestMajority(self: NodeId, { majority, value }: Prepared): readonly
 function onTimeout(state: State, now: Millis, { request, voters }: Phase): ProposerEffect[] {
   if (state.unasked.length > 0) return askVoters(state, now, request, state.unasked, [])
   if (request.type === 'install') state.unopened = request.first
-  // The voters that answered disagree, and the rest timed out. Another read would not help, so fall back to a write.
+  // A majority answered the read but with different values, and the other voters timed out. Another read would not
+  // help, so settle the value with a write.
   if (state.hasReadMajority) state.epoch.reads = READ_TRIES
   state.lastError = `no quorum: too few of the ${request.type === 'install' ? 'new' : voters.length} voters answered`
   return backOff(state, now)
@@ -207,7 +221,8 @@ function onReply(state: State, now: Millis, from: NodeId, reply: VoterReply): Pr
   }
   if (reply.type === 'not-installed') {
     state.lastError = 'a voter has not joined the current epoch yet'
-    // This voter was missed when the epoch was opened, so install the epoch now. The voter verifies the request.
+    // This voter missed the start of the epoch, so send it the epoch's initial value now. The voter verifies the
+    // request.
     if (!isUnverified && phase?.request.type !== 'install') return ask({ type: 'install', group: first.group, first })
   }
   if (reply.type === 'illegal') state.lastError = reply.reason
@@ -225,7 +240,7 @@ function onResult(state: State, now: Millis, result: Exclude<PhaseResult, { type
       state.timer.recordLatency(now)
       state.hasReadMajority = true
       if (result.type === 'agreed') return onRead(state, now, result.value)
-      // A write is in progress. Once every voter has answered, retry without waiting for the timeout.
+      // The voters disagree, so a write is in progress. Once all have answered, retry without waiting for the timeout.
       if (!result.allAnswered) return []
       return state.init.action === null ? backOff(state, now) : restart(state, now)
     case 'promised':
@@ -250,7 +265,8 @@ function onRead(state: State, now: Millis, value: LedgerValue): ProposerEffect[]
   const { action } = state.init
   if (action === null || value.successors !== null) return onCommitted(state, now, unchanged(value))
   const decision = decide(value, action, state.init)
-  // Refuse without a write, so that requests that cannot succeed do not preempt other proposers.
+  // If the value just read already rules out the action, refuse it now. Starting a write round would needlessly preempt
+  // other proposers.
   return decision?.applied === null ? finish(state, decision) : restart(state, now)
 }
 
@@ -279,7 +295,8 @@ function write(
   const { init, epoch } = state
   epoch.prepared = undefined
   epoch.round = Math.max(epoch.round, ballot.round + 1)
-  // For a closed epoch, a read or a refusal, rewrite the value unchanged, so that the returned value is committed.
+  // There is no action to apply for a read, a refused action, or an epoch closed by a voter change. The value is still
+  // written back unchanged, to ensure that the caller gets a committed value.
   const change = decision.applied && { from: value, action: decision.applied }
   return startPhase(state, now, acceptPhase(epoch.first, { ballot, change, decision }, init.plan), first)
 }
@@ -287,7 +304,7 @@ function write(
 function onCommitted(state: State, now: Millis, decision: Decision): ProposerEffect[] {
   const { value } = decision
   if (value.successors === null) return finish(state, decision)
-  // The epoch is closed. Open the next one before reporting an outcome.
+  // A voter change has closed this epoch. Install the next epoch on its voters before reporting an outcome.
   const next = successor(value)
   if (!mayWrite(state.init, value) && !mayWrite(state.init, next)) return moveTo(state, now, next)
   return startPhase(state, now, installPhase(next))
@@ -366,7 +383,8 @@ function finish(state: State, decision: Decision | undefined): ProposerEffect[] 
   const { epoch } = state
   state.phase = undefined
   state.timer.stop()
-  // A committed value proves that the epoch is real, and can be used to install the epoch on voters that missed it.
+  // A value committed in this epoch proves that the epoch exists. It can also be sent, as their starting state, to
+  // voters that missed the start of the epoch.
   const proof = outcome.type !== 'no-quorum' && outcome.value.epoch === epoch.first.epoch ? outcome.value : undefined
   if (epoch.isUnverified && proof?.successors === null) {
     epoch.first = proof

@@ -7,8 +7,8 @@ import { isOver } from './stages.ts'
 import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, type PlanLookup } from './value.ts'
 
 // The read API for ledger values, used everywhere outside the reducer. A value written by fleetd 0.1 or 0.2 is
-// converted to the per-app format, using the plans that it refers to. Without those plans, the result still has correct
-// images, phases and histories, but not the correct set of hosts for each target.
+// converted to the per-app format, using the plans that it refers to. Without those plans, images, phases and histories
+// are still correct, but not which hosts should run each image.
 
 const NO_PLANS: PlanLookup = () => undefined
 const converted = new WeakMap<LedgerValue, AppLedger>()
@@ -50,8 +50,8 @@ export const rolloutsIn = (value: LedgerValue, plans: PlanLookup = NO_PLANS): Ap
     .map(({ layer }) => appState(value, layer, plans))
 
 /**
- * Returns the group's newest rollout. Without one, `layer` is '' and the phase is `idle`, or `aborted` after a
- * recovery.
+ * Returns the group's newest rollout. If there is none, returns a placeholder whose `layer` is '' and whose phase is
+ * `idle`, or `aborted` after a ledger recovery.
  */
 export function newestRollout(value: LedgerValue, plans: PlanLookup = NO_PLANS): AppState {
   const ledger = read(value, plans)
@@ -70,8 +70,8 @@ export const rolloutBefore = (value: LedgerValue, layer: string, perApp: boolean
   appsOf(value, plans).find(app => !isOver(settled(app).phase) && (app.layer === layer || !perApp))
 
 /**
- * Returns the app's state for display. A local rollout can wait months for offline devices, so it is shown as done once
- * any later plan has started.
+ * Returns the app's state for display. A rollout with `coordination: local` can wait months for offline devices, so it
+ * is shown as done once any later plan has started.
  */
 export const asShown = <T extends App>(value: LedgerValue, app: T): T => (app.plan === value.plan ? app : settled(app))
 

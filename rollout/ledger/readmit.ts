@@ -5,8 +5,8 @@ import type { ActionOf, LedgerValue, Refusal } from './value.ts'
 // Readmits a written-off node. Any member could replay a signed write-off or readmission, so old orders are refused.
 
 /**
- * The maximum number of readmissions that the ledger records. Once the list is full, a readmit order is refused if it
- * is older than every entry.
+ * How many `fleetctl node readmit` commands the ledger remembers, to detect replays. Once the list is full, a command
+ * is refused if it was signed before every entry.
  */
 export const MAX_READMITTED = 32
 
@@ -26,14 +26,18 @@ export function refuseIfSuperseded(
     : undefined
 }
 
-/** Undoes a node's write-off. Running rollouts do not wait for the node: it catches up later, like a skipped node. */
+/**
+ * Lets a written-off node receive updates again. Rollouts in progress do not wait for it: it catches up later, like a
+ * node that they skipped.
+ */
 export function readmit(value: LedgerValue, action: ActionOf<'readmit'>): LedgerValue | Refusal {
   const { node, signedAt } = action
   if (signedAt === undefined) return refuse('phase', 'a readmission needs a signed order')
   const superseded = refuseIfSuperseded(value, action)
   if (superseded !== undefined)
     return isFenced(value, node) ? superseded : refuse('unchanged', 'this node is not written off')
-  // Record the order even if the node is not written off, so that a replay cannot undo a later write-off.
+  // Record the signed readmit command even if the node is not written off. Otherwise the command could be replayed to
+  // undo a later write-off.
   const readmitted = [...(value.readmitted ?? []).filter(entry => entry.node !== node), { node, signedAt }]
     .sort((a, b) => a.signedAt - b.signedAt)
     .slice(-MAX_READMITTED)

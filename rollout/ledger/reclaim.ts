@@ -11,7 +11,10 @@ interface ListedMember {
   readonly status: string
 }
 
-/** Updates the set of absent hosts that use up a group's budgets: failed members and unreachable permit holders. */
+/**
+ * Tracks since when each failed member and each unreachable permit holder has been absent. Both count against a group's
+ * limits on hosts that may be down.
+ */
 export function trackAbsences(
   before: Absences,
   { group, voters, permits }: Pick<Register, 'group' | 'voters' | 'permits'>,
@@ -28,7 +31,10 @@ export function trackAbsences(
   return new Map(gone.map(node => [node, before.get(node) ?? now]))
 }
 
-/** Returns the hosts that have been gone long enough to be reclaimed, each with the tokens of its permits. */
+/**
+ * Returns the hosts that have been gone long enough to stop counting against the disruption budget, each with the
+ * tokens of its permits.
+ */
 export function dueForReclaim(
   absences: Absences,
   { permits }: Pick<Register, 'permits'>,

@@ -24,16 +24,23 @@ import type { LedgerValue, Permit } from './value.ts'
 import { type AppLedger, isPerApp } from './value.ts'
 import { appsSchema } from './value-schema.ts'
 
-/** How far a recovery advances the counters, to skip tokens and generations that only the lost voters knew about. */
+/**
+ * How far a ledger recovery advances the permit token and plan generation counters. The gap avoids reusing numbers that
+ * only the lost voters knew about.
+ */
 const SAFETY_GAP = { tokens: 1_000_000, generations: 100 }
 /** The size limit for the encoded apps in a recovery. Their histories are trimmed to fit. */
 const APPS_BYTES = 96 * 1024
 /**
- * The number of eras (ranges of epoch numbers) from which a recovery picks one at random. Competing recoveries thus get
- * different eras, so a host cannot switch between their ledgers without the signed recovery document.
+ * A recovery jumps ahead by a random number of eras (blocks of ERA epochs), with this many choices. Competing
+ * recoveries thus land in different eras. A host enters an era only with its signed recovery, so it cannot slip from
+ * one recovered ledger to the other.
  */
 const ERA_CHOICES = 10_000
-/** The range of the random `chance`, which picks a recovery's era and epoch. The epoch breaks ties within an era. */
+/**
+ * The upper bound of the random number `chance`. That number picks a recovered ledger's era (a range of epochs) and its
+ * epoch within the era, which breaks a tie if two recoveries pick the same era.
+ */
 export const RECOVERY_CHANCES = ERA_CHOICES * 100_000
 
 /**
@@ -106,7 +113,8 @@ export function draftRecovery(
   base: LedgerValue,
   found: Pick<Recovery, 'voters' | 'lost' | 'members'> & { planned: number; now: Millis; chance: number },
 ): Recovery {
-  // Advance by at least two eras, to avoid colliding with a recovery by fleetd 0.1, which always advances by one.
+  // Advance by at least two eras (blocks of ERA epochs), to avoid colliding with a recovery by fleetd 0.1, which always
+  // advances by one.
   const eras = 2 + (found.chance % ERA_CHOICES)
   const lost = found.lost.length === 0 ? [NO_NODE] : [...found.lost]
   const generation = Math.max(base.generation, found.planned) + SAFETY_GAP.generations

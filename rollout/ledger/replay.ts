@@ -7,7 +7,10 @@ import type { LedgerAction, Progress, Refusal } from './value.ts'
 /** The maximum number of orders recorded per generation. At the limit, an order older than all of them is refused. */
 export const MAX_ORDERS = 64
 
-/** Returns the signing time that identifies an order. Skips write-offs, which have no generation (see readmit.ts). */
+/**
+ * Returns the signing time that identifies the operator's command behind an action. Undefined for a write-off, which
+ * belongs to no rollout and has its own replay protection in readmit.ts.
+ */
 const signedAtOf = (action: LedgerAction): Millis | undefined =>
   action.type !== 'write-off' && 'signedAt' in action ? action.signedAt : undefined
 
@@ -20,7 +23,10 @@ export function refuseIfUsed({ orders = [] }: Progress, action: LedgerAction): R
     : undefined
 }
 
-/** Adds an action's order to the list of used orders, to prevent replays. Starting a new generation clears the list. */
+/**
+ * Records the signing time of the operator command in `action`, so that the command cannot be replayed. Starting a new
+ * rollout clears the recorded times.
+ */
 export function withOrderUsed<T extends Progress>(result: T, action: LedgerAction): T {
   if (action.type === 'start') return result.orders === undefined ? result : { ...result, orders: [] }
   const signedAt = signedAtOf(action)

@@ -30,7 +30,7 @@ export interface ProposerHost {
   readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
   /** Called once for each phase. */
   readonly onRound?: (type: VoterRequest['type']) => void
-  /** Whether this node may write to the epoch of these voters. */
+  /** Whether this node may propose directly to these voters, instead of forwarding its action to one of them. */
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
   readonly random: Random
   readonly now: () => Millis

@@ -15,7 +15,7 @@ export function stagesOf(plan: Plan): readonly number[] {
   return plan.waves.length > 0 ? plan.waves : [plan.roster.length]
 }
 
-/** The current stage covers the roster indexes below this number. */
+/** How many hosts, counted from the start of the plan's list, the current canary or wave and all earlier ones cover. */
 export const stageEnd = (value: RolloutState, plan: Plan): number => stagesOf(plan)[value.wave] ?? plan.roster.length
 
 /** The phase that a rollout is in, or was in when it was paused. */
@@ -26,7 +26,7 @@ export const activePhase = ({ phase, resumeTo }: Pick<Progress, 'phase' | 'resum
 export const isForward = (phase: RolloutPhase): phase is 'canary' | 'rolling' | 'soaking' =>
   phase === 'canary' || phase === 'rolling' || phase === 'soaking'
 
-/** The roster index of the first node that a stage adds. */
+/** The index in the plan's roster of the first node that stage number `wave` updates. */
 export const stageStart = (plan: Plan, wave: number): number => (wave === 0 ? 0 : (stagesOf(plan)[wave - 1] ?? 0))
 
 export const isLastStage = (value: RolloutState, plan: Plan): boolean => value.wave >= stagesOf(plan).length - 1
@@ -90,7 +90,8 @@ export function isBehind(value: RolloutState, plan: Plan, index: number): boolea
 /** Returns the current stage's soak time in milliseconds, or undefined if the stage is not complete yet. */
 export function soakAfterStage(value: RolloutState, plan: Plan): number | undefined {
   const end = stageEnd(value, plan)
-  // Drained nodes are not skipped in the canary stage or before any node is updated: the image is still untested.
+  // A stage may finish without its drained nodes, but only once the image has been tested: the canary stage must be
+  // over, and at least one node updated.
   const passed = value.phase !== 'canary' && countBits(value.ok) > 0 ? drained(value, plan) : new Set<number>()
   for (let index = 0; index < end; index++) if (!hasFinished(value, index) && !passed.has(index)) return undefined
   const last = isLastStage(value, plan)
@@ -99,8 +100,8 @@ export function soakAfterStage(value: RolloutState, plan: Plan): number | undefi
 }
 
 /**
- * Whether a rollout has finished with a roster entry. A failed canary does not count as finished: it triggers a
- * rollback, unless an operator promotes the rollout.
+ * Whether a rollout has finished with the host at `index` in its plan. A failed canary does not count as finished: it
+ * triggers a rollback, unless an operator promotes the rollout.
  */
 function hasFinished(value: RolloutState, index: number): boolean {
   if (hasBit(value.ok, index) || hasBit(value.writtenOff, index)) return true

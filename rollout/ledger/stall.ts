@@ -5,9 +5,10 @@ import { activePhase, stageEnd } from './stages.ts'
 import type { AppState, RolloutState } from './value.ts'
 
 /**
- * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. A rollout is never stalled if
- * it is local, soaking or running its pre-deploy command. Unless it is rolling back, a maintenance window must also be
- * open at both the start and the end of that period, so a single window shorter than the period cannot cause a stall.
+ * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. It does not count as stalled:
+ * - if it is local (needs no voters), is soaking or is running its pre-deploy command;
+ * - if maintenance windows were closed at the start or end of that period, unless it is rolling back. A single window
+ *   shorter than the period therefore cannot cause a stall.
  */
 export function stalled(value: RolloutState, plan: Plan, now: Millis): string | undefined {
   if (value.phase !== 'canary' && value.phase !== 'rolling' && value.phase !== 'reversing') return undefined

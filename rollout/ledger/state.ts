@@ -1,10 +1,12 @@
 import type { Digest, Millis, NodeId, Placement, RolloutPhase, RunResult, Selector } from '../../protocol/index.ts'
 
 /**
- * What a permit is for. `replace` and `revert` are steps of a rollout. `renew` is for a change outside a rollout's
- * roster: the node converges to the target or reinstalls a tainted slot. `reboot` and `drain` cover the whole host.
- * `recover` only reserves budget: after a ledger recovery, each node that might be out of service holds such a permit
- * until the node is in service.
+ * What a permit is for.
+ * - `replace`, `revert`: a step of a rollout or of its rollback.
+ * - `renew`: outside a rollout, the node catches up with the group's image or reinstalls its current one.
+ * - `reboot`, `drain`: the whole host goes out of service.
+ * - `recover`: only reserves budget. After a ledger recovery, each node that might be down holds one until it is in
+ *   service.
  */
 export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | 'recover'
 
@@ -36,9 +38,9 @@ export interface Permit {
   readonly since: Millis
   /** For a `reboot` permit: which client on the host holds it. Only that client may release the permit. */
   readonly holder?: string | undefined
-  /** The roster entry of the host that this node stands in for, if any. */
+  /** If this node takes the place of a host that is listed in the rollout's plan, the id of that host. */
   readonly seat?: NodeId | undefined
-  /** The app that the holder is updating. */
+  /** The app that the node is updating under this permit. */
   readonly app?: string | undefined
   /**
    * The apps that a drain, reboot or system update takes down. If both `app` and `apps` are absent, all apps go down.
@@ -69,11 +71,14 @@ export interface Register {
   /** Written-off nodes, which get no permit unless they are readmitted. */
   readonly fenced: readonly NodeId[]
   /**
-   * Fingerprints of the entries that no longer fit in `denied` and `fenced`. Use `isDenied` and `isFenced`, which check
-   * these too. fleetd 0.1 drops this field when it writes.
+   * Short fingerprints of the oldest entries of `denied` and `fenced`, moved here when those lists are full. Use
+   * `isDenied` and `isFenced`, which check this field too. fleetd 0.1 drops the field when it writes the ledger.
    */
   readonly overflow?: { readonly denied: Uint8Array; readonly fenced: Uint8Array } | undefined
-  /** The signing times of recent readmissions, oldest first. Used to reject replays of older orders for those nodes. */
+  /**
+   * When each recent `node readmit` order was signed, oldest first. Used to reject replays of older write-off and
+   * readmit orders for those nodes.
+   */
   readonly readmitted?: readonly { readonly node: NodeId; readonly signedAt: Millis }[] | undefined
   /** Features that a daemon must support to change this value. A newer fleetd adds those that are unsafe to ignore. */
   readonly requires?: readonly string[] | undefined
@@ -95,12 +100,12 @@ export interface Progress {
   readonly resumeTo: 'canary' | 'rolling' | 'soaking' | 'reversing' | null
   /** The index of the current stage (see `stagesOf`). */
   readonly wave: number
-  /** When the soak ends, by the proposer's clock. Clock skew only makes the next stage start early or late. */
+  /** When the soak ends, by the proposer's clock. A voter that saw the soak begin uses its own timer instead. */
   readonly soakUntil: Millis
   /** Bitmaps of the updated and the failed hosts, indexed by position in the plan's roster. */
   readonly ok: Uint8Array
   readonly failed: Uint8Array
-  /** Roster entries that the rollout does not wait for: written off, or skipped because the node is gone. */
+  /** A bitmap of the plan's hosts that the rollout does not wait for, because they were written off or are gone. */
   readonly writtenOff: Uint8Array
   /** The signing times of the orders applied in this generation, used to reject replays. */
   readonly orders?: readonly Millis[] | undefined
@@ -122,10 +127,12 @@ export interface Reason {
 
 /** One run of a job. Its timestamps come from the proposer's clock. */
 export interface JobRun {
-  /** The scheduled time, or the generation for a pre-deploy command. */
+  /**
+   * The run's scheduled time. A pre-deploy command has no schedule, and uses its rollout's generation number instead.
+   */
   readonly due: number
   readonly node: NodeId
-  /** A random id by which the host recognizes its own claim. */
+  /** A random id that the host sent when it asked to start this run, so that it can recognise the run as its own. */
   readonly id: number
   /** How long the command may run, in milliseconds. */
   readonly timeout: number
@@ -138,9 +145,9 @@ export interface Job {
   /** The job's schedule, and the due time of the first run claimed under it. Used to find missed runs. */
   readonly schedule: string
   readonly scheduledFrom: number
-  /** Ranges that cover the `due` of every run claimed so far, so that none is claimed twice. */
+  /** Ranges that cover the scheduled time (`due`) of every run that a host has taken, so that no run is taken twice. */
   readonly used: readonly (readonly [from: number, to: number])[]
-  /** The last runs, in the order of their claims. */
+  /** The most recent runs, in the order in which the ledger granted them. */
   readonly runs: readonly JobRun[]
 }
 
@@ -168,14 +175,14 @@ export interface Terms {
   readonly generation: number
   readonly plan: Digest
   readonly image: Digest
-  /** The plan's tag selector. Null if the plan applies only to its roster. */
+  /** The plan's tag selector. Null if the plan applies only to the hosts that it lists. */
   readonly select: Selector | null
   readonly force: boolean
   readonly reversible: boolean
   readonly isRestart: boolean
   /**
-   * When a local plan expires; null for other plans. The expiry still applies after the rollout has ended, because a
-   * local rollout can count as done before any host has updated.
+   * When a plan with `coordination: local` expires; null for other plans. Hosts run such a plan by themselves, so its
+   * rollout can count as done before any has updated. The expiry therefore still applies after the rollout has ended.
    */
   readonly expires: Millis | null
 }
@@ -184,7 +191,10 @@ export interface Terms {
 export interface Hold {
   readonly cause: 'aborted' | 'recovered' | 'plan-unknown'
   readonly generation: number
-  /** The selectors of the plans that ended after the hold began. The hold no longer applies to hosts that match one. */
+  /**
+   * The host selectors of the plans that have ended since this `Hold` was set. Hosts that match one may change image
+   * again.
+   */
   readonly lifted: readonly Selector[]
   /**
    * Irreversible images of aborted rollouts. A host keeps running such an image until a later plan updates the host.
@@ -211,8 +221,8 @@ export interface Budget {
 }
 
 /**
- * An app, or a layer declared in fleetd.yaml, with its newest rollout. The phase is `idle` once that rollout is
- * archived.
+ * The ledger's state for one app, or one layer declared in fleetd.yaml, including its newest rollout. The phase is
+ * `idle` once that rollout has moved into `history`.
  */
 export interface App extends Progress {
   readonly layer: string
@@ -238,7 +248,10 @@ export interface App extends Progress {
   readonly before: Target | null
   /** Whether the rollout failed with no previous image to roll back to, so that hosts stop the app. */
   readonly stopped: boolean
-  /** Fingerprints of the hosts that died and were reclaimed during or after their update in this rollout. */
+  /**
+   * Short hashes of the ids of hosts that died during or after their update in this rollout, and that the voters then
+   * gave up on (see the policy's `reclaimAfter`).
+   */
   readonly lost?: readonly number[] | undefined
   /** Whether the rollout stalled at some point and then resumed without an operator. */
   readonly hasStalled?: boolean | undefined
@@ -257,15 +270,18 @@ export interface App extends Progress {
 export interface AppLedger extends Register {
   readonly format: 3
   readonly apps: readonly App[]
-  /** Fingerprints of the names of undeployed apps that `apps` no longer lists. */
+  /**
+   * Hashes of the names of undeployed apps that `apps` no longer lists. They tell a host that was offline which apps to
+   * stop.
+   */
   readonly removed: readonly number[]
   /** The reason that the operator gave for the last recovery. */
   readonly recovery: string
 }
 
 /**
- * One app's view of the ledger. `permits` has the app's own permits, others that count against its budget, and all
- * drains. Another layer's system update appears as a `reboot` permit.
+ * One app's view of the ledger. `permits` holds the app's own permits, all drain permits, and any others that count
+ * against its max-unavailable budget. Another layer's operating system update appears as a `reboot` permit.
  */
 export interface AppState extends App, RolloutState, Pick<Register, 'group' | 'version'> {
   readonly isRemoved: boolean
@@ -273,6 +289,9 @@ export interface AppState extends App, RolloutState, Pick<Register, 'group' | 'v
    * Whether the app has its own budget. In a ledger of fleetd 0.1 or 0.2, all layers share the newest plan's budget.
    */
   readonly hasOwnBudget: boolean
-  /** Another layer's rollout that keeps this layer from converging. Set only in a ledger of fleetd 0.1 or 0.2. */
+  /**
+   * Another layer's rollout that keeps this layer from moving to its target image. Set only in a ledger of fleetd 0.1
+   * or 0.2.
+   */
   readonly blockedBy?: Pick<Progress, 'generation' | 'phase'> | undefined
 }

@@ -10,12 +10,15 @@ import {
 import { genesis } from './apply.ts'
 import type { LedgerValue } from './value.ts'
 
-// The fleet's founder is the only initial voter of every ledger that has not started yet, and so needs no other votes
-// to choose its successor. One handover statement names that successor for all such ledgers.
+// The fleet's first node is the only initial voter of every ledger that has not started yet, and so can pass that role
+// on without a vote. One signed "handover" names the successor for all such ledgers.
 
 export type Handovers = readonly Statement<Handover>[]
 
-/** Limits on the length and size of the handover chain, so that the whole chain fits in one request. */
+/**
+ * Limits on the number and total size of the statements that pass on the initial-voter role, so that they all fit in
+ * one request.
+ */
 export const MAX_HANDOVERS = 2_000
 const MAX_TOTAL_BYTES = 900 * 1024
 
@@ -24,19 +27,22 @@ function onlyGenesisVoter(authority: Authority, group: string): NodeId | undefin
   return voters?.length === 1 ? voters[0] : undefined
 }
 
-/** Returns the initial voter of new ledgers. Undefined if the policy names no default voter, or several. */
+/**
+ * Returns the node that is the sole voter when a group's ledger is created: the last node that was handed this role, or
+ * else the policy's default voter. Without a handover, returns undefined unless the policy names exactly one.
+ */
 export const firstVoter = (authority: Authority, chain: Handovers): NodeId | undefined =>
   chain.at(-1)?.body.heir ?? onlyGenesisVoter(authority, '*')
 
 /**
- * The handover id that each member reports for one position in the chain. Null if the member has no handover at that
- * position or did not answer.
+ * For each member, the id that it reports for the Nth handover of the initial voter role. Null if the member knows no
+ * such handover or did not answer.
  */
 type Witnesses = ReadonlyMap<NodeId, Digest | null>
 
 /**
- * Whether other members confirm a handover. It needs at least two reports, and more reports than any competing
- * handover. If only one member was asked, that member's report is enough.
+ * Whether other members confirm a handover of the initial voter role. At least two must report it, and more than report
+ * any competing handover. If only one member was asked, that member's report is enough.
  */
 function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses): boolean {
   const answers = [...witnesses].filter(([node]) => !revoked.has(node)).map(([, answer]) => answer)
@@ -46,8 +52,9 @@ function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses):
 }
 
 /**
- * Whether `next` validly extends the handover chain. A handover signed with a revoked key counts only if other members
- * confirm it, because someone who stole the key could backdate the signature.
+ * Whether `next` validly extends the chain of handovers, which pass on the role of initial voter for new groups. A
+ * handover signed with a revoked key counts only if other members confirm it, because a thief could backdate the
+ * signature.
  */
 export function mayExtend(
   authority: Authority,
@@ -65,7 +72,10 @@ export function mayExtend(
   )
 }
 
-/** Returns a group's initial value as if each handover had been a `reconfigure`. Undefined if no handover applies. */
+/**
+ * Returns a ledger's initial value after the founder has passed on its role as first voter. Each handover advances the
+ * epoch and version as a voter change would. Undefined if no handover applies to the group.
+ */
 export function inheritedValue(authority: Authority, chain: Handovers, group: string): LedgerValue | undefined {
   const begunAt = chain.findIndex(({ body }) => body.except.includes(group))
   const moves = begunAt < 0 ? chain.length : begunAt

@@ -4,7 +4,10 @@ import { refuse } from './refusal.ts'
 import { isBehind, soakOf, stageEnd, stagesOf } from './stages.ts'
 import type { Permit, Refusal, RolloutState } from './value.ts'
 
-/** The kind of permit that this roster member may have in the current phase, or the refusal. */
+/**
+ * Returns the kind of permit that the host at `index` in the plan's roster may get in the current phase, or why it may
+ * get none.
+ */
 export function permitKindFor(
   value: RolloutState,
   plan: Plan,

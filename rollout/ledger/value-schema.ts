@@ -175,7 +175,10 @@ const app = z
     'the ledger is inconsistent: a rollout and its stored settings refer to different plans',
   )
 
-/** The list of apps may exceed LIMITS.apps, because a converted ledger also lists past layers that have no target. */
+/**
+ * The list of apps may exceed LIMITS.apps. A ledger converted from the legacy format also lists layers that appear in
+ * its history but have no image to run.
+ */
 export const appsSchema = z.object({
   apps: z.array(app).max(LIMITS.apps + MAX_HISTORY),
   removed: z.array(count).max(MAX_REMOVED),

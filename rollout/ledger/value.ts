@@ -4,7 +4,10 @@ import type { AppLedger } from './state.ts'
 
 export * from './state.ts'
 
-/** A replacement host takes over the roster entry of the host it replaced, until a plan names the new host. */
+/**
+ * A host that replaced another sets `seat` to the old host's id. It uses that host's entry in the plan's roster until a
+ * plan names the new host.
+ */
 interface Seated {
   readonly seat?: NodeId | undefined
 }
@@ -51,7 +54,10 @@ interface NodeCommand extends Signed {
 interface ForLayer {
   /** The app that the permit takes down. fleetd 0.1 and 0.2 omit this field. */
   readonly app?: string | undefined
-  /** The layer fails its checks, so the node need not wait for its stage, and `unavailable` is ignored for this app. */
+  /**
+   * The layer already fails its checks. The node may therefore update out of turn, and the members in `unavailable` do
+   * not count against this app's disruption budget.
+   */
   readonly failing?: true | undefined
 }
 
@@ -60,7 +66,10 @@ interface ForLayer {
  * fields that are set.
  */
 type Purpose =
-  /** The node takes its turn in a rollout. fleetd 0.1 sets `renew` to reinstall a tainted slot between rollouts. */
+  /**
+   * The node takes its turn in a rollout. Between rollouts, fleetd 0.1 sets `renew` to reinstall a layer that is
+   * flagged for reinstallation (tainted).
+   */
   | (ForLayer & Seated & { readonly renew?: true | undefined })
   /** The node converges to the named layer's target, or reinstalls the layer. The node need not be in the plan. */
   | (ForLayer & { readonly converge: string })
@@ -84,7 +93,7 @@ type PermitRequest = OneOf<Purpose> & {
   readonly zone: string
   /** The group members that the requesting node sees as unavailable. They count against the budget. */
   readonly unavailable: readonly UnavailableMember[]
-  /** For a drain, a reboot or a new system: the apps that go down with the host. */
+  /** For a drain, a reboot or an operating system update: the apps that go down with the host. */
   readonly apps?: readonly string[] | undefined
   /** The policy's limit on how many hosts of the group may hold permits. Set by the proposing voter. */
   readonly cap?: number | undefined
@@ -107,7 +116,7 @@ export type LedgerAction =
   | {
       readonly type: 'start'
       readonly plan: Statement<Plan>
-      /** Set by the proposing voter to convert a ledger of 0.1 or 0.2 in the same write. */
+      /** Set by the proposing voter to convert a ledger from the format of fleetd 0.1 and 0.2 in the same write. */
       readonly convert?: readonly PlanSummary[] | undefined
       readonly now: Millis
     }
@@ -191,16 +200,16 @@ export type ActionOf<Type extends LedgerAction['type']> = Extract<LedgerAction, 
 /** Why an action does not apply. */
 export const REFUSALS = [
   'conflict', // another generation is active, or the plan was drafted against an older state
-  'stale', // of an older generation, or the token is not held
+  'stale', // the action is for an older rollout, or for a permit that is not held
   'budget', // The maximum number of hosts is already down
   'zone', // the zone cap is reached
   'turn', // not this node's turn: canaries first, then wave by wave
   'expired', // the plan has expired
   'phase', // not allowed in this phase
-  'denied', // the image failed here before
-  'fenced', // the node was written off
+  'denied', // the image failed in this group before
+  'fenced', // the node was written off, so it gets no more permits
   'not-in-roster',
-  'closed', // the epoch is closed
+  'closed', // these voters have handed the ledger over to the next epoch's voters
   'unchanged', // already in that state: nothing to write
 ] as const
 

@@ -136,7 +136,8 @@ function bestVoters(electorate: Electorate): readonly NodeId[] {
   const available = countUpTo(MIN_OWN_VOTERS, candidates, each => (each.steady || here.has(each.node)) && isOwn(each))
   const hasOwnVoters = available >= MIN_OWN_VOTERS
   const foreign = hasOwnVoters ? listedVoters(electorate).filter(each => each.group !== group) : []
-  // If one of the group's three voters is away, add only one outside voter, so that the other two remain a majority.
+  // If one of the group's three voters is away, add only one voter from another group, so that the group's own two
+  // remain a majority.
   const borrowsOne =
     voters.length === MIN_OWN_VOTERS && available === majorityOf(MIN_OWN_VOTERS) && own >= MIN_OWN_VOTERS
   const remaining = voters.filter(voter => !isGone(voter) && !foreign.some(({ node }) => node === voter))

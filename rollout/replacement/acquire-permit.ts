@@ -14,10 +14,12 @@ import type { HostCondition, ReplaceIntent } from './types.ts'
 // target changes.
 
 /**
- * Delays that stagger permit requests. Nodes that can expect a free permit ask in roster order, at intervals of `apart`
- * ms. Nodes further back in the queue wait `each` ms per position. Nodes far back wait at least `OUT_OF_TURN_MS`, and
- * together send one request per `OUT_OF_TURN_SPACING_MS`. A node's wait restarts when the queue advances, so requests
- * arrive no faster than the voters handle them.
+ * Delays that stagger permit requests. Nodes queue in the order in which the plan lists them.
+ * - Nodes that can expect a free permit ask at intervals of `apart` ms.
+ * - Nodes further back wait `each` ms per position.
+ * - Nodes far back wait at least `OUT_OF_TURN_MS`, and together send one request per `OUT_OF_TURN_SPACING_MS`.
+ *
+ * A node's wait restarts when the queue advances, so requests arrive no faster than the voters handle them.
  */
 const STAGGER_MS = { jitter: 30, apart: 20, each: 300 }
 /** How many nodes at the front of the queue request a permit immediately, if the voters cannot batch requests. */
@@ -54,9 +56,13 @@ export const moveOf = (
     failing: health.state === 'failing',
   })
 
-/** Starts or updates the work that the ledger asks of this node. Call only while no intent is held. */
+/**
+ * Starts or updates the work that the ledger asks of this node. Do not call while an operation is in progress under a
+ * permit.
+ */
 export function reconcile(m: ReplacementState, now: Millis): void {
-  // Do not interrupt a first install that is already starting its image: changing the image now needs a permit.
+  // A first install runs without a permit. Do not interrupt it once it is starting its image, because from then on a
+  // change of image needs one.
   if (m.ledger === null || (m.stage.at === 'installing' && m.stage.flips === true)) return
   if (m.stage.at === 'removing' && m.stage.stops) return
   if (m.isOnTrial) {
@@ -109,7 +115,8 @@ export function reconcile(m: ReplacementState, now: Millis): void {
         (m.stage.at === 'staging' || m.stage.at === 'readying' || m.stage.at === 'asking') &&
         isSameChange(m.stage.wanted, wanted)
       ) {
-        // When the queue advances, restart the wait only if this node is just behind the front of the queue.
+        // Nodes delay their permit requests according to their place in the queue. When this node moves up, recompute
+        // its delay only if it is near the front but was not yet among the nodes that may ask immediately.
         const restarts =
           wanted.before < m.stage.wanted.before && wanted.behind < FAR && placesLate(m, m.stage.wanted) > 0
         const again = restarts ? null : m.stage.again
@@ -181,7 +188,10 @@ export function stage(m: ReplacementState, wanted: ReplacementTarget): void {
   )
 }
 
-/** Fills an empty slot without a permit, once the other layers meet the image's requirements. */
+/**
+ * Starts the first image of an empty layer, which needs no permit. Waits until the host's other layers meet the image's
+ * requirements.
+ */
 export function install(m: ReplacementState, now: Millis, image: Digest): void {
   const missing = unmetRequirement(m)
   if (missing === undefined) {
@@ -215,7 +225,8 @@ const placesLate = (m: ReplacementState, { before, behind }: ReplacementTarget):
 function staggerOf(m: ReplacementState, wanted: ReplacementTarget): number {
   const late = placesLate(m, wanted)
   if (late === 0) return Math.min(OUT_OF_TURN_MS, STAGGER_MS.apart * wanted.before)
-  // Wait out one gossip interval: earlier nodes may have taken the free permits since the last ledger notice.
+  // Wait one interval between the voters' gossiped ledger updates. Nodes ahead in the queue may have taken the free
+  // permits since the last update.
   const unannounced = isBatched(m) ? noticeSpacingMs(m.value!.permits.length + wanted.before) : 0
   return Math.max(Math.min(OUT_OF_TURN_MS, STAGGER_MS.each * late), unannounced + STAGGER_MS.each)
 }
@@ -238,7 +249,8 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     setStatus(m, 'waiting', wanted.waitingFor)
     return
   }
-  // Do not retry while the rollout is paused. A retry would end a pause caused by this host's own failures.
+  // Do not retry while the rollout is paused. This host's failures may have stalled it, and a new attempt would
+  // automatically resume a stalled rollout.
   const isPaused = m.ledger?.phase === 'paused'
   if (
     m.setback?.plan === wanted.plan &&
@@ -253,7 +265,8 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     return
   }
   const wait = wanted.behind >= FAR ? outOfTurn(m) : staggerOf(m, wanted) + m.random.int(STAGGER_MS.jitter + 1)
-  // Add a random delay for converging nodes: they have no queue order, and the whole roster may ask at once.
+  // Add a random delay if this node is catching up outside a rollout. Such nodes have no queue order, so they might all
+  // request a permit at once.
   const spread = wanted.converges ? m.random.int(STAGGER_MS.apart * (m.plan?.body.roster.length ?? 0) + 1) : 0
   const at = millis(now + wait + spread)
   if (m.stage.again === null || (wanted.behind < FAR && at < m.stage.again)) m.stage = { ...m.stage, again: at }
@@ -269,8 +282,8 @@ export function onPermitRefused(
 ): void {
   if (m.stage.at !== 'asking') return
   const moved = m.ledger !== null && m.stage.asked !== null && m.ledger.version > m.stage.asked
-  // Spread out the retries of nodes far back in the queue. A permit may keep looking free to all of them, because
-  // failed members use up budget without showing in the ledger.
+  // Spread out the retries of nodes whose turn is far off. They may all keep asking for a permit that only looks free:
+  // failed members count against the disruption budget, but do not show in the ledger.
   const isFar = m.stage.wanted.behind >= FAR
   const again =
     refusal === 'no-quorum' ? backoff(m, now) : millis(now + (isFar ? outOfTurn(m) : 1_000 + m.random.int(2_000)))
@@ -279,7 +292,7 @@ export function onPermitRefused(
   if (moved) reconcile(m, now)
 }
 
-/** Requests the permit after the wait, if the request still makes sense. */
+/** Sends the scheduled permit request, if the node still needs the same update and can still expect a permit. */
 export function requestPermit(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'asking' || m.ledger === null) return
   m.stage = { ...m.stage, again: null }
@@ -329,7 +342,10 @@ export function intentFor(
   }
 }
 
-/** Stores the intent, before anything goes out of service. */
+/**
+ * Records the update and its permit on disk before anything goes out of service, so that a restarted daemon can
+ * continue the update.
+ */
 export function bind(m: ReplacementState, intent: ReplaceIntent): void {
   m.failures = 0
   m.flipFailures = 0

@@ -11,7 +11,9 @@ import type { Exit, ReplaceIntent } from './types.ts'
 /** If the program runs for this long before it exits, the count of consecutive exits is reset. */
 const SETTLED_MS = 10_000
 const EXITS = { badCommand: 3, other: 5 }
-/** The grace period before a crash loop fails the update: `minMs` or `share` of the deadline, whichever is longer. */
+/**
+ * The grace period before a crash loop fails the update: the longer of `minMs` and `share` times the update's deadline.
+ */
 const PATIENCE = { minMs: 10_000, share: 1 / 12 }
 
 export function onExit(m: ReplacementState, now: Millis, exit: Exit): void {

@@ -12,17 +12,25 @@ import type { ReleaseIntent, ReplaceIntent } from './types.ts'
 // the image. After repeated strikes the host's update fails. The image is still not denied, since a flaky link has the
 // same symptoms. An operating system update fails after one strike, because each attempt costs two reboots.
 
-/** Reconnecting this soon after a rollback is a strike against the image. It can take a minute to reach peers again. */
+/**
+ * If the host reconnects this soon after a rollback, the new image is suspected of having broken the network. The limit
+ * is generous because reaching peers again can take a minute.
+ */
 export const PROMPT_RETURN_MS = 90_000
 /** After this many consecutive strikes (attempts that seemed to break the network), the image gets one last attempt. */
 const MAX_STRIKES = 2
 
-/** Whether the layer is unhealthy during verification or a rollout, when the image could be blamed for it. */
+/**
+ * Whether the layer is unhealthy at a time when its new image could be blamed: while the update is being verified, or
+ * while that image's rollout is still in progress.
+ */
 export const isInDoubt = ({ health, stage, ledger, plan, current }: ReplacementState): boolean =>
   health.state !== 'passing' &&
   (stage.at === 'verifying' || (ledger !== null && isForward(activePhase(ledger)) && current === plan?.body.image))
 
-/** Why the new image has missed its deadline, and whether its host was cut off. */
+/**
+ * Explains why the new image was not confirmed healthy in time, and whether the host had lost contact with its peers.
+ */
 export function missedDeadline(
   m: ReplacementState,
   { intent, flippedAt, healthySince, confirm }: Extract<Stage, { at: 'verifying' }>,
@@ -38,7 +46,8 @@ export function missedDeadline(
   const cause = isUnconfirmed
     ? `the host's checks pass, but its peers did not confirm its health ${within}`
     : `the host was cut off from its peers, and not healthy ${within} (${detail})`
-  // For a system layer, do not mention a retry, because whether to retry is decided only after the rollback.
+  // For an operating system update, do not mention a retry. The host decides whether to retry only after it has rolled
+  // back.
   if (m.system !== null) return { reason: cause, wasCutOff: true }
   const next = isLastAttempt(intent)
     ? `giving up after attempt ${MAX_STRIKES + 1}: the host reconnected after each rollback; the image is not denied for future rollouts`
@@ -49,15 +58,17 @@ export function missedDeadline(
 export const isLastAttempt = ({ strikes = 0 }: ReplaceIntent): boolean => strikes >= MAX_STRIKES
 
 /**
- * Whether a layer's first image can be rolled back to the built-in fallback, instead of being verified again. Verifying
- * again would outlast the launcher's timeout, and a rollback by the launcher counts as a failure.
+ * Whether fleetd is upgrading itself for the first time, and so can return to the packaged fleetd instead of waiting
+ * longer to verify the image. Waiting would outlast the launcher's timeout, and a rollback by the launcher counts as a
+ * failure.
  */
 export const canFallBack = ({ hasFallback }: ReplacementState, { from }: ReplaceIntent): boolean =>
   hasFallback && from === null
 
 /**
- * Returns the strike count once a permit's release has committed, which proves that the host has reconnected. No
- * strikes are counted with a local ledger, which commits even while offline and has its own retry backoff.
+ * Counts the strikes against an image: attempts in which the host was cut off but reconnected soon after rolling back.
+ * Call it once the permit's release has committed, which proves the reconnection. A local ledger counts no strikes: it
+ * commits even while offline, and has its own retry backoff.
  */
 export const strikesAfter = ({ inconclusive, token }: ReleaseIntent, now: Millis): ReplacementState['strikes'] =>
   inconclusive !== undefined && !isLocalToken(token) && now - inconclusive.at < PROMPT_RETURN_MS

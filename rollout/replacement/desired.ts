@@ -30,15 +30,19 @@ export interface DesiredInput {
 }
 
 /**
- * Why a host stays on its image. `on-target` and `unselected` are intended states, `rollout` and `undecided` are
- * temporary, and `held` needs an operator.
+ * Why a host stays on its image:
+ * - `on-target`: it runs the right image.
+ * - `unselected`: the plan does not select it.
+ * - `rollout`: it waits for a rollout to end.
+ * - `undecided`: its tags are still being matched.
+ * - `held`: it is blocked, usually until an operator acts.
  */
 export type StayCause = 'on-target' | 'unselected' | 'rollout' | 'undecided' | 'held'
 
 export type Desired =
   /**
-   * Switch to `image`. `plan` authorizes the switch and sets its pace, windows and barriers. The kind is `revert` if
-   * the current image's rollout was rolled back.
+   * Switch to `image`. `plan` authorises the switch, and sets its pace, its maintenance windows and any versions that
+   * may not be skipped. The kind is `revert` if the current image's rollout was rolled back.
    */
   | {
       readonly type: 'move'
@@ -57,8 +61,8 @@ const selects = (host: HostLabels, select: Selector | null): boolean => select !
 
 /**
  * Decides whether a layer should switch images, stop, or stay as it is. Every member derives the answer from the ledger
- * value, even a member that joined late or missed rollouts. A roster only sets the order within a rollout: see
- * target.ts.
+ * value, even a member that joined late or missed rollouts. A plan's host list (its roster) only sets the order of
+ * updates within a rollout: see target.ts.
  */
 export function desiredImage(given: DesiredInput): Desired {
   const input = { ...given, value: settled(given.value) }
@@ -91,9 +95,9 @@ function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan
 }
 
 /**
- * Whether a running rollout needs the app on a host outside the app's current placement. True if the plan changes the
- * placement, since the new hosts must start first. Otherwise the host's replica has moved away, and the app is needed
- * there only until the host has finished its update.
+ * Whether a running rollout needs the app on a host that is listed in the plan but not assigned to the app. If the plan
+ * changes the assigned hosts, it does, since the new hosts must start the app first. Otherwise the host's replica has
+ * moved away, and the app is needed there only until the host has finished its update.
  */
 function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
   const index = rosterIndex(plan, node)
@@ -103,8 +107,9 @@ function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
 }
 
 /**
- * Decides the image during a rollout. A healthy host waits for the outcome. A failing host switches at once, since it
- * has nothing to lose and would otherwise use up the rollout's budget.
+ * Decides the image for a host that the running rollout is not updating, such as one that joined late. A healthy host
+ * waits for the outcome. A failing host switches at once, since it has nothing to lose and would otherwise count
+ * against the rollout's limit on unavailable hosts.
  */
 function duringRollout({ now, value, host, current, failing }: DesiredInput, plan: Statement<Plan>): Desired {
   const { image, previous, select = null, notAfter } = plan.body
@@ -123,7 +128,7 @@ function duringRollout({ now, value, host, current, failing }: DesiredInput, pla
 
 /**
  * Moves the host back to its original operating system if the host runs the layer's first image and that image was
- * rolled back. The layer has no target in that case, so the rolled-back plan authorizes the move.
+ * rolled back. No successful plan then says what the layer should run, so the rolled-back plan authorizes the move.
  */
 function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | undefined {
   const past = value.history.findLast(({ image }) => image === current)
@@ -134,8 +139,10 @@ function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | u
 }
 
 /**
- * Decides what a host that does not run the target image should do. The newest of these wins: the plan that selects the
- * host, the rollback of the host's current image, and the target's hold.
+ * Decides what a host should do if it does not run the group's target image. The newest of these wins:
+ * - a plan that selects the host;
+ * - a rollback of the host's current image;
+ * - `hold`, which keeps hosts on their current image until an operator decides.
  */
 function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Target): Desired {
   const { plans, host, current } = input
@@ -143,7 +150,8 @@ function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Tar
   const scope = scopes.findLast(({ select }) => selects(host, select ?? (current === INSTALLED_SYSTEM ? [] : null)))
   const back = undone.find(each => each.image === current && each.generation > (scope?.generation ?? 0))
   const newest = back ?? scope
-  // The hold wins a tie, because an aborted undo has the same generation as the plan that it was undoing.
+  // `hold` keeps hosts on their current image, as after an abort. It also overrides a plan of the same generation,
+  // because an aborted undo has the generation of the plan that it was undoing.
   if (hold !== null && hold.generation >= (newest?.generation ?? 0)) {
     const later = scopes.findLast(({ generation }) => generation > hold.generation)
     if (!hold.lifted.some(select => selects(host, select)))
@@ -193,13 +201,16 @@ function forwardTo(
   return { type: 'move', kind: 'replace', image, plan }
 }
 
-/** Whether every plan for the target has a selector, and none selects this host. */
+/**
+ * Whether this host was excluded by the selector of every completed plan for the app's desired image. False if there is
+ * no such plan, or if one has no selector.
+ */
 export const isLeftOut = ({ scopes }: Target, host: HostLabels): boolean =>
   scopes.length > 0 && scopes.every(({ select }) => select !== null && !selects(host, select))
 
 /**
- * Returns the image that marks a host's position on a plan's upgrade path, normally the host's current image. An image
- * whose rollout never completed is in no plan's lineage, so its predecessor is returned instead.
+ * Returns the image to look up in the plan's `lineage` (its list of earlier images), normally the host's current image.
+ * An image whose rollout never completed is in no such list, so its predecessor is returned instead.
  */
 export function positionOf({ value, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
   if (lineage.some(({ image }) => image === current)) return current

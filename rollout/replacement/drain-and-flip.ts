@@ -28,11 +28,12 @@ export function reread(m: ReplacementState, now: Millis, intent: ReplaceIntent):
 export function onReread(m: ReplacementState, now: Millis, asked: Millis, value: LedgerValue | null): void {
   if (m.stage.at !== 'rereading') return
   const { intent, since } = m.stage
-  // Ignore a read sent before the drain finished: the process may since have been suspended and lost its permit.
+  // Ignore a ledger read that was sent before the drain finished. This daemon may have been suspended since then and
+  // lost its permit.
   if (asked < since) return
   if (value === null) {
     m.stage = { ...m.stage, again: backoff(m, now) }
-    // A surging host has not been drained and is still serving.
+    // A host that is replaced by launching a new host (`surges`) has not been drained yet, and is still serving.
     if (m.surges)
       setStatus(m, 'verifying', 'no ledger quorum; waiting to confirm the permit before launching the new host')
     else
@@ -40,13 +41,13 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
     return
   }
   const state = recordRead(m, value)
-  // The permit is gone: the node was written off, or a ledger recovery replaced the permit with a `recover` permit,
-  // which the node releases once back in service.
+  // The permit is gone. Either the node was declared permanently lost, or a ledger recovery swapped the permit for a
+  // placeholder of kind `recover`, which the node releases once back in service.
   if (heldPermit(m, value, intent) === undefined)
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
   const over = reasonToCancel(m, now, intent, state)
   if (over !== undefined) return returnToService(m, intent, over)
-  // Cancel the update if a newer plan arrived after the read was sent.
+  // Cancel the update if this node learned of a newer plan while the ledger read was in flight.
   if (intent.kind === 'replace' && intent.converges !== true && m.ledger!.generation > state.generation)
     return returnToService(m, intent, 'a newer plan has superseded the plan for this update')
   if (now - asked > PERMIT_READ_VALID_MS) return reread(m, now, intent)
@@ -84,7 +85,7 @@ function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent,
   return windowsAt(plan.windows, date).open ? undefined : 'the maintenance window closed before this node was updated'
 }
 
-/** Returns a reason to cancel converging if the current ledger state no longer calls for the same change. */
+/** Returns a reason to cancel an update made outside a rollout, if the ledger no longer calls for that update. */
 function reasonNotToConverge(
   m: ReplacementState,
   now: Millis,

@@ -5,7 +5,7 @@ import { backoff, POLL_MS, type ReplacementState, type Stage, setStatus } from '
 import type { FlipFailure, ReplaceIntent } from './types.ts'
 import { revert } from './verify-health.ts'
 
-/** The layer reverts after this many failed flips. */
+/** The layer rolls back after this many failed attempts to switch to the new image. */
 const FLIP_ATTEMPTS = 5
 
 interface Failure {
@@ -38,7 +38,8 @@ export function onUndrainFailed(m: ReplacementState, now: Millis, reason: string
 }
 
 /**
- * Releases the permit when a system layer cannot roll back, since a later plan will need a permit to repair the host.
+ * Releases the permit when an operating system update cannot be rolled back. Keeping the permit would block a later
+ * rollout that repairs the host.
  */
 function stayAsItIs(m: ReplacementState, intent: ReplaceIntent, why: string): void {
   const { inconclusiveAt, ...rest } = intent
@@ -54,7 +55,8 @@ function onForwardFailed(
   { why, reason }: Failure,
 ): void {
   const { intent, resumedAt } = stage
-  // The flip never started, so the old image is still running with its previous health.
+  // For any cause other than `failed`, the image switch never started, so the old image still runs with its previous
+  // health.
   if (why !== 'failed') m.health = stage.before
   if (why === 'late') return reread(m, now, intent)
   if (why === 'failed') m.flipFailures += 1

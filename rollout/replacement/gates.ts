@@ -10,7 +10,7 @@ import type { Consent } from './types.ts'
 
 // The conditions that a node waits for before it requests a permit, based on the last known ledger value.
 
-/** A node counts as far back in the queue once this many permits must be freed before its turn. */
+/** A node is far back in the queue for permits if at least this many permits must be released before its turn. */
 export const FAR = 8
 
 export interface Gate {
@@ -34,8 +34,7 @@ export function consentGate(
   { id }: Statement<Plan>,
   mayMigrate = false,
 ): Gate | undefined {
-  // Installing into an empty slot needs no consent, unless the install may run a pre-deploy migration, which affects
-  // other hosts.
+  // A first install needs no operator's consent, unless it may run a pre-deploy migration, which affects other hosts.
   if (consent === null || (current === null && !mayMigrate) || hasConsent(consent, id, now)) return undefined
   return gate(`the host's group is protected: waiting for an operator's consent (${consent.ask})`)
 }
@@ -58,7 +57,8 @@ export const preDeployGate = (value: AppState, plan: Plan): Gate | undefined =>
   isForward(activePhase(value)) && awaitsPreDeploy(value, plan) ? PRE_DEPLOY_GATE : undefined
 
 /**
- * Makes a node wait until the soak ends and the rollout reaches its stage. A failing node need not wait for its stage.
+ * Makes a node wait while the rollout soaks between stages, and until the node's own stage (canary or wave) begins. A
+ * node that fails its health checks waits only for the soak.
  */
 export function stageGate(value: AppState, plan: Plan, index: number, failing: boolean): Gate | undefined {
   if (value.phase === 'soaking')
@@ -97,7 +97,7 @@ export function noPermitFree(
 
 /**
  * Returns a node's position in the permit queue, not counting nodes whose zone is at its permit limit. Counting stops
- * at the number of free permits plus `FAR`.
+ * once `FAR` permits would have to be released before the node's turn.
  */
 export function queuePosition(
   value: AppState,

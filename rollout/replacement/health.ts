@@ -11,7 +11,7 @@ import { checkVerification, recover, staysHealthy } from './verify-health.ts'
 export function onHealth(m: ReplacementState, now: Millis, state: Health, reason: string): void {
   const wasFailing = m.health.state === 'failing'
   m.health = { state, reason }
-  // Reconsider the next step, because failing nodes skip the permit queue.
+  // Decide again what to do next, because a node that fails its health checks need not wait its turn for a permit.
   if (m.stage.at === 'awaiting-health' || (wasFailing !== (state === 'failing') && holdsNothing(m.stage.at)))
     reconcile(m, now)
   if (m.stage.at === 'verifying') {
@@ -35,7 +35,8 @@ export function reportIfUnhealthy(m: ReplacementState, now: Millis): void {
   const index = m.plan.body.roster.indexOf(m.seat)
   if (!isForward(activePhase(m.ledger))) return
   if (index < 0 || !hasBit(m.ledger.ok, index) || hasBit(m.ledger.failed, index)) return
-  // Do not blame the image if the node is down for a drain, a reboot or the convergence of another layer.
+  // Do not blame the image if the node is down for another reason: a drain, a reboot, or another layer catching up with
+  // a missed update.
   if (m.ledger.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')) return
   // Do not blame the image for a network outage either. After an outage, give the program as long as the plan's
   // `deadline` to recover.

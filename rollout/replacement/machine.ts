@@ -64,13 +64,13 @@ export interface ReplacementInit {
   readonly removable?: boolean
   /** Whether a built-in fallback runs when the layer is emptied, as the packaged fleetd does for the agent layer. */
   readonly hasFallback?: boolean
-  /** Set if a flip may reboot the host. */
+  /** Set if switching this layer to another image may reboot the host. */
   readonly system?: SystemInit | undefined
   /** The image in the current slot at startup. */
   readonly current: Digest | null
-  /** The persisted intent at start. */
+  /** The write-ahead record of an unfinished replacement, if one was on disk at startup. */
   readonly intent: Intent | null
-  /** The current slot's taint at start. */
+  /** Why the current slot must be reinstalled, if it was already marked as tainted at startup. */
   readonly mark?: Mark | null
   /**
    * Converts a step's `now` to wall-clock time, for expiry and maintenance windows. Omit if `now` is wall-clock time.
@@ -156,7 +156,8 @@ export function createReplacement(init: ReplacementInit): Replacement {
     announced: null,
     effects: [],
   }
-  // A layer that has already flipped must be verified, and reverted if need be, even if no ledger update arrives.
+  // If the layer switched images before the restart, wake at once. Its health must be verified, and the image rolled
+  // back if need be, even if no ledger update arrives.
   if (m.stage.at === 'resuming' && hasBegun(m, m.stage.intent)) m.stage = { ...m.stage, again: millis(0) }
   return {
     step(now, input) {
@@ -202,8 +203,8 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   m.plans = plans
   m.host = host ?? UNSELECTED
   m.seat = seat ?? m.node
-  // When the rollout pauses, cut the current backoff short so that a resume retries at once. If the backoff has already
-  // expired, forget the failure, since it did not cause the pause.
+  // When the rollout pauses, end this host's backoff from its last failed attempt, so that it retries as soon as the
+  // rollout resumes. If the backoff has already expired, forget that failure, since it did not cause the pause.
   const wasPaused = m.ledger?.phase === 'paused'
   if (setLedger(m, value).phase === 'paused' && !wasPaused && m.setback !== null)
     m.setback = now < m.setback.until ? { ...m.setback, until: now } : null
@@ -218,15 +219,15 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
 }
 
 function onGranted(m: ReplacementState, now: Millis, { permit, apps = [], before }: Input<'granted'>): void {
-  // A `recover` permit allows nothing and is only released.
+  // A `recover` permit only reserves disruption budget after a ledger recovery. It allows no update, so release it.
   if (permit.kind === 'recover') return releaseRecoveryPermit(m, permit)
   if (m.stage.at !== 'asking') return
   // A late reply to a duplicate request can name a permit that has since been released.
   if (permit.token === m.givenBack)
     return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
   if (m.isLeaving) return release(m, permit, 'skipped', 'the host is leaving the fleet')
-  // Release a permit that was granted to an earlier request of another kind. The kinds are not interchangeable: the
-  // ledger records the result of a rollout step, but not of a `renew` permit.
+  // Release a permit that was granted to an earlier request of another kind. A `renew` permit is for changes outside a
+  // rollout. It is not interchangeable with a rollout's permit, because the ledger does not record its result.
   if ((permit.kind === 'renew') !== m.stage.wanted.converges)
     return release(m, permit, 'skipped', `the permit was granted for a different operation (${permit.kind})`)
   if (permit.kind !== 'renew' && permit.generation !== m.stage.wanted.generation)

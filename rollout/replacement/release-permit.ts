@@ -6,7 +6,8 @@ import { becomeIdle, noteSetback, type ReplacementState, save, setStatus } from 
 import { attemptsAfter } from './system.ts'
 import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 
-// Releases a permit in three steps: persist a release intent, propose the release to the ledger, and clear the intent.
+// Releases a permit in three steps: record the pending release on disk, propose it to the ledger, and delete the
+// record.
 
 function intentToRelease(held: ReplaceIntent | Permit, outcome: Outcome, reason: string): ReleaseIntent {
   const intent: ReleaseIntent = { act: 'release', token: held.token, outcome, reason }
@@ -31,13 +32,15 @@ export function release(m: ReplacementState, held: ReplaceIntent | Permit, resul
 }
 
 /**
- * Releases the permit of a host that is leaving the fleet, to free budget. If the host returns, it converges from
- * whichever image it had reached. A surge is not interrupted, since the new host may already be starting.
+ * Releases the permit of a host that is leaving the fleet, to free disruption budget. If the host returns, it updates
+ * from whichever image it had reached. An update that launches a replacement host (a surge) is not interrupted, since
+ * the new host may already be starting.
  */
 export function leave(m: ReplacementState): void {
   m.isLeaving = true
   if (!('intent' in m.stage) || m.stage.intent.act !== 'replace' || m.surges) return
-  // Wait for any intent write in flight. Otherwise its completion would be taken to mean that the release is persisted.
+  // Wait if an earlier intent is still being saved to disk. The permit release must be saved too, and the end of the
+  // earlier write would be mistaken for the end of that one.
   if (m.saving?.again === null) return
   const { intent } = m.stage
   release(
@@ -48,7 +51,9 @@ export function leave(m: ReplacementState): void {
   )
 }
 
-/** For a surging layer: whether the new host has taken over, in which case this host never returns to service. */
+/**
+ * Whether the new host launched to replace this one has taken over, in which case this host never returns to service.
+ */
 const hasTakenOver = (outcome: Outcome): boolean => outcome === 'ok' || outcome === 'passed'
 
 export function proposeRelease(m: ReplacementState, intent: ReleaseIntent): void {
@@ -60,7 +65,8 @@ export function proposeRelease(m: ReplacementState, intent: ReleaseIntent): void
 
 /** Called once the ledger no longer holds the permit. */
 export function released(m: ReplacementState, now: Millis, intent: ReleaseIntent): void {
-  // A replaced host keeps its intent until it is terminated, so that it still retires after a restart.
+  // If a new host has replaced this one, keep the update's on-disk record (the intent). A restarted daemon then still
+  // goes on to terminate this host.
   if (m.surges && hasTakenOver(intent.outcome)) return retire(m, intent)
   m.strikes = strikesAfter(intent, now)
   if (intent.failedToFollow !== undefined)

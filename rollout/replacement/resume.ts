@@ -8,13 +8,13 @@ import { reportOn } from './system.ts'
 import type { Intent, ReplaceIntent } from './types.ts'
 import { recover, revert, succeed, verify } from './verify-health.ts'
 
-// Resumes a replacement from the persisted intent after a restart.
+// Resumes a layer's update after a daemon restart, from the record of it that was saved to disk (the intent).
 
 /** Handles the quorum read that tells whether this node still holds the permit. `value` is null without a quorum. */
 export function onResumeRead(m: ReplacementState, now: Millis, intent: Intent, value: LedgerValue | null): void {
   if (value === null) {
-    // If the flip has already happened, verify or revert without waiting for a quorum: the new image may be the reason
-    // why the voters are unreachable.
+    // If the host has already switched images, verify or revert without waiting for a quorum: the new image may be the
+    // reason why the voters are unreachable.
     if (intent.act === 'replace' && hasBegun(m, intent)) return carryOn(m, now, intent)
     m.stage = { at: 'resuming', intent, again: backoff(m, now) }
     return
@@ -25,13 +25,15 @@ export function onResumeRead(m: ReplacementState, now: Millis, intent: Intent, v
 }
 
 function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerValue): void {
-  // A trial must end in a commit or a reboot, even if this host has lost its permit.
+  // Carry on even if this host has lost its permit: a trial boot must end by keeping the new system or rebooting into
+  // the old one.
   if (intent.act === 'replace' && m.system?.hasTrial === true && hasBegun(m, intent)) return carryOn(m, now, intent)
   if (heldPermit(m, value, intent) === undefined) {
-    // The permit is gone: the node was written off, or a ledger recovery replaced the permit with a `recover` permit,
-    // which the node releases once back in service.
+    // The ledger no longer has the permit. Either this node was written off (barred from holding permits), or a ledger
+    // recovery swapped the permit for a `recover` permit, which the node releases once back in service.
     if (intent.act === 'release') return released(m, now, intent)
-    // If this host was written off during a surge, let the new host take over once it is healthy, within the deadline.
+    // If an operator wrote this host off while a new host was being launched to replace it, still let the new host take
+    // over, provided that it is healthy by the deadline.
     if (m.surges && intent.failure === null && isFenced(value, m.node)) return verify(m, now, intent)
     const reason = "the ledger no longer holds this node's permit"
     if (m.current === intent.from) return returnToService(m, intent, reason)
@@ -60,12 +62,18 @@ function carryOn(m: ReplacementState, now: Millis, intent: ReplaceIntent): void 
   verify(m, now, intent)
 }
 
-/** Whether the layer has already flipped or begun to revert. Never true for a surging layer, which keeps serving. */
+/**
+ * Whether the layer has already switched images or begun to revert. Never true if the update launches a new host (a
+ * surge), since this host then keeps serving.
+ */
 export const hasBegun = (m: ReplacementState, intent: Intent): boolean =>
   intent.act === 'replace' &&
   !m.surges &&
   (intent.failure !== null || reportOn(m, intent) !== undefined || isDone(m, intent))
 
-/** Whether the flip has happened. A reinstall keeps the digest, so it counts as done only once the taint is cleared. */
+/**
+ * Whether the layer has switched to the new image. A reinstall does not change the digest, so it counts as done only
+ * once the slot is no longer marked for reinstallation.
+ */
 const isDone = ({ current, mark }: ReplacementState, { from, to }: ReplaceIntent): boolean =>
   current === to && !(from === to && mark !== null)

@@ -32,8 +32,9 @@ export const POLL_MS = { busy: 10_000, firstConfirm: 50, confirm: 1_000 }
 /** Exponential backoff for a failed step. */
 const RETRY_MS = { first: 500, last: 15_000 }
 /**
- * Backoff after a failed drain, and after a failed attempt to converge. Both are long because each attempt restarts the
- * service. The drain backoff soon exceeds the progress deadline, so the rollout pauses and reports the problem.
+ * Backoff after a failed drain, and after a failed update outside a rollout (`converge`). Both are long because each
+ * attempt restarts the service. The drain backoff soon exceeds the progress deadline, so the rollout pauses and reports
+ * the problem.
  */
 const SETBACK_MS = { drain: 30_000, converge: 10 * 60_000, factor: 4, last: 6 * 3_600_000 }
 
@@ -41,7 +42,9 @@ const SETBACK_MS = { drain: 30_000, converge: 10 * 60_000, factor: 4, last: 6 * 
 interface Setback {
   readonly plan: Digest
   readonly step: 'drain' | 'converge'
-  /** The image that failed. Absent after a failed drain, whose backoff applies to every image of the plan. */
+  /**
+   * The image that failed. Absent if the drain failed instead: the retry delay then applies to every image of the plan.
+   */
   readonly image?: Digest
   readonly times: number
   readonly until: Millis
@@ -77,7 +80,10 @@ export type Stage =
       readonly at: 'flipping'
       readonly intent: ReplaceIntent
       readonly before: ReplacementState['health']
-      /** When this daemon resumed an interrupted system switch. A resumed switch needs no quorum. */
+      /**
+       * When this daemon resumed an interrupted switch to another operating system image. If set, retries skip the
+       * permit check, because the switch may have broken the network.
+       */
       readonly resumedAt?: Millis
       readonly again: Millis | null
     }
@@ -88,11 +94,14 @@ export type Stage =
       readonly healthySince: Millis | null
       readonly confirm: 'not-yet' | 'asked' | Millis
       readonly crashes?: Crashes
-      /** The progress of the connectivity check that runs at the deadline or in a crash loop. */
+      /**
+       * The progress of the connectivity check. If the new image misses its health deadline or keeps crashing, this
+       * check rules out a network outage before the image is blamed.
+       */
       readonly contact?: 'asked' | 'checked'
       /**
-       * Set if a local update missed its deadline while offline and cannot roll back. The layer then waits for the
-       * network, possibly for months.
+       * Set if an update with `coordination: local` missed its health deadline while the host was offline, and cannot
+       * roll back. The layer then waits for the network, possibly for months.
        */
       readonly awaitsContact?: true
     }
@@ -154,7 +163,7 @@ export interface ReplacementState {
   readonly random: Random
   readonly dateOf: (now: Millis) => Millis
   stage: Stage
-  /** The roster entry that this node stands for. */
+  /** The id under which the rollout's plan lists this node: its own, or that of the host whose place it has taken. */
   seat: NodeId
   current: Digest | null
   /** The last known state of the layer's app, and the plan of its rollout. */
@@ -167,7 +176,7 @@ export interface ReplacementState {
   host: HostLabels
   mark: Mark | null
   consent: Consent | null
-  /** The conditions of the most recently staged image. */
+  /** What the most recently staged image requires of the host's other layers, and whether it can be rolled back. */
   conditions: Conditions
   /** Why this host can never run the most recently staged image, or null if it can. */
   refusal: string | null
@@ -181,14 +190,14 @@ export interface ReplacementState {
   failures: number
   flipFailures: number
   setback: Setback | null
-  /** When the host was last found to be cut off. */
+  /** When the host last found that it could not reach its peers. */
   cutOffAt: Millis | null
   strikes: { readonly plan: Digest; readonly count: number } | null
   isLeaving: boolean
   /**
-   * Whether a permit request is in flight, possibly for an earlier target. A layer sends only one request at a time. If
-   * it sent two, another layer could request a permit between the two replies, and the second reply could then carry
-   * that other layer's permit.
+   * Whether a permit request is in flight, possibly for an image that is no longer wanted. A layer never sends two at
+   * once: another layer could request a permit between the two replies, and the second reply could then carry that
+   * layer's permit.
    */
   isAsking: boolean
   waitingFor: string
@@ -205,8 +214,9 @@ export function setLedger(m: ReplacementState, value: LedgerValue): AppState {
 }
 
 /**
- * Caches the result of a quorum read, and returns the app's state from that result. Keeps the old cached value if that
- * is newer, or if the host has switched between its local ledger and the group's since the permit was granted.
+ * Returns the app's state from a ledger read, and caches the value read. The cache is left unchanged if it is newer or
+ * comes from a different ledger: the host may have switched between its local ledger and the group's since the permit
+ * was granted.
  */
 export function recordRead(m: ReplacementState, read: LedgerValue): AppState {
   const known = m.value ?? read
@@ -215,7 +225,8 @@ export function recordRead(m: ReplacementState, read: LedgerValue): AppState {
 }
 
 export function setStatus(m: ReplacementState, said: LayerState, reason: string): void {
-  // A surging host keeps serving until it is drained, whatever state the new host is in.
+  // In a surge, the old host keeps serving until it is drained. Report `verifying` while its replacement starts or
+  // reverts, so that the old host does not count as down.
   const state = m.surges && (said === 'starting' || said === 'reverting') ? 'verifying' : said
   m.waitingFor = reason
   const key = `${state} ${reason}`
@@ -247,7 +258,7 @@ export function save(m: ReplacementState, intent: Intent): void {
   m.effects.push({ type: 'persist-intent', intent })
 }
 
-/** Whether the stage comes before any permit or intent is held. */
+/** Whether a layer in this stage has neither taken a permit nor recorded an update in progress on disk. */
 export const holdsNothing = (at: Stage['at']): boolean =>
   at === 'idle' ||
   at === 'staging' ||
@@ -259,7 +270,8 @@ export const holdsNothing = (at: Stage['at']): boolean =>
 
 /**
  * Whether the layer neither holds a permit nor is about to request one. If so, a permit that is granted late can be
- * released, instead of using up budget during a fetch, ready hook, closed window or backoff, which can last for hours.
+ * released. Keeping it could block other hosts for hours, while this layer waits for a fetch, ready hook, rollout
+ * window or backoff.
  */
 export function needsNoPermit({ stage, isLeaving, setback }: ReplacementState): boolean {
   if (stage.at === 'installing') return isLeaving || stage.flips !== true
@@ -269,6 +281,6 @@ export function needsNoPermit({ stage, isLeaving, setback }: ReplacementState): 
   return stage.asked === null && (isLeaving || isHeldBack)
 }
 
-/** The intent's permit, if the ledger still holds it. */
+/** Returns the permit for this node's operation in progress (`intent`), if the ledger still lists that permit. */
 export const heldPermit = (m: ReplacementState, value: Pick<AppState, 'permits'>, intent: Intent): Permit | undefined =>
   value.permits.find(permit => permit.node === m.node && permit.token === intent.token)

@@ -29,7 +29,8 @@ export function readBeforeDrain(m: ReplacementState, now: Millis, asked: Millis,
     return
   }
   recordRead(m, value)
-  // A written-off host hands over even without its permit, since it cannot stay in the group.
+  // A host that an operator has written off cannot stay in the group, so it lets the new host take over even if its
+  // permit is gone.
   if (heldPermit(m, value, intent) === undefined && !isFenced(value, m.node))
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
   // Recheck the new host's health: waiting for the quorum, or for replicas to move, may have taken a long time.
@@ -45,7 +46,10 @@ export function drainLast(m: ReplacementState, intent: ReplaceIntent): void {
   setStatus(m, 'draining', `draining under permit ${intent.token}: the new host has taken over`)
 }
 
-/** Handles a drain's result. Retries a failure forever: running both hosts is harmless, and a third would not help. */
+/**
+ * Handles the result of draining this host after its replacement host has started. Retries a failed drain forever:
+ * running both hosts is harmless, and launching another replacement would not help.
+ */
 export function drained(m: ReplacementState, now: Millis, answer: 'ok' | 'busy' | 'failed', reason: string): void {
   if (m.stage.at !== 'handing-over') return
   const { intent } = m.stage

@@ -6,7 +6,10 @@ import type { Attempts, Intent, Outcome, ReplaceIntent, SwitchReport } from './t
 // Rules for system layers, whose flip may reboot the host. Without an image, such a layer runs the host's original
 // system, so even its first install needs a permit. Every attempt takes all apps down, so attempts are counted on disk.
 
-/** The maximum number of times that a host boots one image of a plan while it converges or reverts. */
+/**
+ * The maximum number of times that a host boots one image of a plan, when it rolls back or catches up outside a
+ * rollout.
+ */
 const MAX_ATTEMPTS = 3
 
 interface Seen {
@@ -34,7 +37,7 @@ export const isEmpty = ({ current }: ReplacementState): boolean => current === n
 export const isRebooting = ({ system, stage }: ReplacementState): boolean =>
   system !== null && (stage.at === 'flipping' || stage.at === 'reverting') && stage.again === null
 
-/** Returns the system driver's startup report if it describes this intent's flip. */
+/** Returns the driver's startup report on an operating system switch, if that switch ran under `intent`'s permit. */
 export const reportOn = ({ system }: ReplacementState, intent: Intent): SwitchReport | undefined =>
   intent.act === 'replace' && system?.report?.token === intent.token ? system.report : undefined
 
@@ -71,8 +74,9 @@ export function reasonToGiveUp(m: ReplacementState, wanted: ReplacementTarget): 
 }
 
 /**
- * Returns the time after which a network outage counts as the host being cut off. For a system layer, outages in the
- * first half of the deadline are ignored, because the host is still booting.
+ * Returns the time from which a network outage, rather than the new image, is blamed if the host misses its health
+ * deadline. For a system layer, outages in the first half of that period are ignored, because the host is still
+ * booting.
  */
 export const outagesCountFrom = ({ system }: ReplacementState, flippedAt: Millis, deadline: number): Millis =>
   system === null ? flippedAt : millis(flippedAt + deadline / 2)

@@ -29,7 +29,10 @@ export interface ReplacementTarget {
   /** Whether the image is a required intermediate step (a barrier) on the way to the plan's image. */
   readonly passing: boolean
   readonly kind: 'replace' | 'revert' | 'renew'
-  /** Whether the node changes its image outside the current plan's roster. Such a change uses a `renew` permit. */
+  /**
+   * Whether the node is catching up or reinstalling on its own, rather than taking its turn in the current rollout.
+   * Such a change uses a `renew` permit.
+   */
   readonly converges: boolean
   /** The layer fails its checks, so the node skips the permit queue. */
   readonly failing: boolean
@@ -38,7 +41,7 @@ export interface ReplacementTarget {
   /** The plan's health timings, in milliseconds. */
   readonly minHealthy: number
   readonly deadline: number
-  /** The last known ledger value would allow a permit. */
+  /** Whether this node could get a permit now, judging by the last known ledger value. */
   readonly open: boolean
   /**
    * Whether the node is waiting only for the pre-deploy command. If so, this node may be the one to run the command.
@@ -65,7 +68,10 @@ export type Move =
   | { readonly type: 'replace'; readonly wanted: ReplacementTarget }
 
 export interface TargetInput extends DesiredInput {
-  /** The id under which the roster lists this node: its own, or that of the host that it replaces or stands in for. */
+  /**
+   * The id to look up in the plan's host list. It is this node's own, unless the node was launched to replace a listed
+   * host or is updating in place of an absent one.
+   */
   readonly seat: NodeId
   /** Whether the layer runs app releases and so may be emptied. False for layers declared in fleetd.yaml. */
   readonly removable: boolean
@@ -85,9 +91,9 @@ type InRollout = TargetInput & { readonly plan: Statement<Plan> }
 const nothing = (reason: string): Move => ({ type: 'nothing', reason })
 
 /**
- * Decides what this node should do, given the last known ledger value. The options, in order of priority, are to stop
- * the app, take the node's step in the app's rollout, converge to the target, or reinstall a tainted slot. `fleetctl
- * rollout explain` prints the reasons.
+ * Decides what this node should do, given the last known ledger value. In order of priority, it may stop the app, take
+ * its step in the app's rollout, catch up with the image that the group should run, or reinstall a tainted slot.
+ * `fleetctl rollout explain` prints the reasons.
  */
 export function nextMove(input: TargetInput): Move {
   const { node, value } = input
@@ -129,7 +135,8 @@ function firstImage({ value, node, host, current, removable }: TargetInput, desi
   if (current !== null || !isPlaced(value, node, host)) return undefined
   if (desired.type === 'move') return desired.image
   const { target, assignment } = value
-  // A host that is assigned a replica must install the target, even if the target's plans did not select that host.
+  // A host that is assigned a replica must install the app's target image, even if the plans that rolled out that image
+  // did not select the host.
   return target === null || (removable && assignment === null && isLeftOut(target, host)) ? undefined : target.image
 }
 
@@ -147,8 +154,8 @@ function idleReason({ value, plan }: Situation, desired: Desired): string {
 }
 
 /**
- * Whether the node must not converge because it is on the roster of a plan that is still running or that failed on this
- * node.
+ * Whether the node must not install the plan's image on its own. That is so if the plan lists this node, and is either
+ * still running or has failed on this node.
  */
 function isBoundByRoster({ seat, value, plan }: Situation, move: Extract<Desired, { type: 'move' }>): boolean {
   const index = plan?.body.roster.indexOf(seat) ?? -1
@@ -170,8 +177,8 @@ function rosterStep(situation: InRollout): Move | undefined {
 }
 
 /**
- * Explains a failure that the ledger recorded for this node's roster entry. The host that failed may have been this
- * node or a stand-in.
+ * Explains a failure that the ledger recorded for this node's place in the rollout. The host that failed may have been
+ * this node, or another that took its place while it was gone.
  */
 function failedBefore({ value, plan: { body } }: InRollout, index: number): Move {
   const generation = `generation ${value.generation}`
@@ -228,7 +235,10 @@ const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | un
         `waiting for generation ${blockedBy.generation}${blockedBy.phase === 'paused' ? ', which is paused' : ' to roll back'}`,
       )
 
-/** Reinstalls a tainted slot after the layer's rollout ends. After an abort, the taint must come from an operator. */
+/**
+ * Reinstalls the current image if its slot is tainted, once the layer's rollout has ended. If that rollout was aborted,
+ * only a taint set by an operator causes a reinstall.
+ */
 function reinstall(situation: Situation): Move | undefined {
   const { now, current, value, plans, mark } = situation
   if (mark?.due !== true || current === null) return undefined

@@ -26,14 +26,15 @@ export interface ReplaceIntent {
   /** The time of the rollback. Set along with `failure` if the result is inconclusive because the host was offline. */
   readonly inconclusiveAt?: Millis
   /**
-   * Set along with `failure` if the image might not be at fault. The host's update fails, but the image is not denied.
+   * Set along with `failure` if the image might not be at fault. The host's update fails, but the image is not added to
+   * the ledger's deny list.
    */
   readonly unproven?: true
   /** The number of earlier attempts in which the image seemed to break the host's network (see cut-off.ts). */
   readonly strikes?: number
   /**
-   * Set if the node changes its image outside a plan's roster. The ledger then holds a `renew` permit, whatever this
-   * intent's `kind` is.
+   * Set if the node changes its image on its own, not as a host listed in a plan. The ledger then records the permit as
+   * `renew`, whatever this intent's `kind` is.
    */
   readonly converges?: true
   /** Set if `to` is a required intermediate image (a barrier). The next step needs a new permit. */
@@ -46,7 +47,7 @@ export interface ReplaceIntent {
   readonly before?: HostCondition
 }
 
-/** A layer whose flip may reboot the host (see system.ts). */
+/** The initial state of a layer that may reboot the host when it switches images (see system.ts). */
 export interface SystemInit {
   /** Whether the layer can roll back to the host's original operating system. */
   readonly isRestorable: boolean
@@ -55,9 +56,9 @@ export interface SystemInit {
    * the old system again.
    */
   readonly hasTrial: boolean
-  /** The host has booted a system that is not committed. */
+  /** Whether the host is running a new system on a trial boot, so that a reset would still boot the old system. */
   readonly isOnTrial: boolean
-  /** The outcome of the last flip, as the driver reported it at startup. */
+  /** The outcome of the last switch between system images, as the driver reported it at startup. */
   readonly report: SwitchReport | null
   readonly attempts: Attempts | null
 }
@@ -67,12 +68,12 @@ export interface SystemInit {
  * healthy.
  */
 export interface HostCondition {
-  /** The other layers that passed their checks. */
+  /** The host's other layers that passed their health checks before the system update. */
   readonly healthy: readonly string[]
   readonly hadPeers: boolean
 }
 
-/** A system driver's report, at startup, on the flip that ran under permit `token`. */
+/** The state of the operating system switch that ran under permit `token`, as the driver reports it at startup. */
 export type SwitchReport = { readonly token: number } & (
   | { readonly state: 'switching' | 'on-trial' | 'committed' }
   /** `isUnproven`: the cause may have been a power cut rather than the image. */
@@ -103,23 +104,29 @@ export interface ReleaseIntent {
   readonly token: number
   readonly outcome: Outcome
   readonly reason: string
-  /** The plan and image that the node failed to converge to. Kept here because the ledger does not record them. */
+  /**
+   * The plan and image that the node failed to catch up with outside a rollout. Kept here because the ledger does not
+   * record such failures.
+   */
   readonly failedToFollow?: { readonly plan: Digest; readonly image: Digest }
   /** Set if the attempt says nothing about the image because the host was offline. The outcome is then `skipped`. */
   readonly inconclusive?: { readonly plan: Digest; readonly at: Millis; readonly strikes: number }
   readonly unproven?: true
-  /** Set if the layer must be emptied before the permit is released, so that the built-in fallback runs again. */
+  /** Set if the layer's image must be removed before the permit is released, so that the packaged fleetd runs again. */
   readonly fallsBack?: true
-  /** The updated count of boot attempts. It is persisted before this intent, and kept after the intent is deleted. */
+  /** The updated count of boot attempts. It is saved separately before this record is, and outlives this record. */
   readonly attempts?: Attempts
 }
 
 /** The current slot's taint, which says why the slot must be reinstalled. */
 export interface Mark {
   readonly reason: string
-  /** An operator set the taint, which also counts as consent. */
+  /** Whether an operator set the taint. If so, the reinstall needs no separate consent, even in a protected group. */
   readonly ordered: boolean
-  /** Whether to reinstall the slot now. False during an unexpired hotfix, though a rollout still replaces the slot. */
+  /**
+   * Whether to reinstall the slot now. False until an operator's hotfix (a temporary manual edit) expires, though a
+   * rollout still replaces the slot.
+   */
   readonly due: boolean
   /** The run settings have changed, and the new ones are not applied yet. */
   readonly reconfigures?: true
@@ -133,7 +140,7 @@ export interface Consent {
    * The plan that used this consent, or null while it is unused. Once used, the consent is valid only for that plan.
    */
   readonly plan: Digest | null
-  /** The command that gives consent, for display. */
+  /** The command that an operator must run to allow the update, for display in messages. */
   readonly ask: string
 }
 
@@ -144,8 +151,8 @@ export interface Consent {
 export type Outcome = 'ok' | 'rolledback' | 'skipped' | 'passed'
 
 /**
- * Why a flip did not happen. `late`: `actBy` had passed. `busy`: retry later. `refused`: the image cannot run here, so
- * do not retry.
+ * Why a switch to another image did not happen. `late`: its deadline (`actBy`) had passed. `busy`: retry later.
+ * `refused`: the image cannot run here, so do not retry.
  */
 export type FlipFailure = 'late' | 'busy' | 'failed' | 'refused'
 
@@ -169,7 +176,10 @@ export type ReplacementInput =
       readonly plans: PlanLookup
       /** This host's name and tags. If absent, no selector matches, so only plans that list the node apply. */
       readonly host?: HostLabels | undefined
-      /** The roster entry of the host that this node was launched to replace or stands in for, if any. */
+      /**
+       * The host whose place in the plan this node takes, if any: one that it was launched to replace, or one that is
+       * absent.
+       */
       readonly seat?: NodeId | undefined
     }
   /** The current slot's taint changed. `mark` is null if the taint was cleared. */

@@ -9,9 +9,10 @@ export function nextOnUpgradePath(
   { image, version, lineage }: Pick<Plan, 'image' | 'version' | 'lineage'>,
   current: Digest | null,
 ): { readonly image: Digest; readonly version: string } {
-  // A first install or a reinstall skips the barriers, even if the lineage lacks the current image after an abort.
+  // A first install or a reinstall needs no intermediate versions. Check for a reinstall explicitly, because the image
+  // of an aborted rollout may be missing from `lineage`, the list of earlier images.
   if (current === null || current === INSTALLED_SYSTEM || current === image) return { image, version }
-  // When returning to an earlier image, ignore the barriers that came after it.
+  // When returning to an earlier image, ignore the required intermediate images (barriers) that came after it.
   const end = lineage.findIndex(past => past.image === image)
   const way = end < 0 ? lineage : lineage.slice(0, end)
   const at = lineage.findLastIndex(past => past.image === current)

@@ -55,14 +55,14 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return release(m, intent, 'skipped', 'a newer rollout started before this update was verified')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
-    // If the host is cut off after a system update, suspect the new system. Devices with a local permit are exempt,
-    // since they are often offline anyway.
+    // If the host is cut off after a system update, suspect the new system. Devices that granted themselves the permit,
+    // without voters, are exempt, since they are often offline anyway.
     const mayBeCutOffByIt =
       m.system !== null && !isLocalToken(intent.token) && missedDeadline(m, m.stage, now).wasCutOff
     const mustGoBack = m.system?.hasTrial === true || mayBeCutOffByIt
     if (intent.kind === 'replace' || isWrittenOff || mustGoBack) return onMissedDeadline(m, now, m.stage)
-    // A revert or reinstall has nothing to roll back to. Outside a rollout, release the permit, since a failing host
-    // counts against the budget even without one.
+    // A failed revert or reinstall has nothing to roll back to. If it is not part of a rollout, release the permit.
+    // This is safe because a failing host counts against the unavailability budget even without a permit.
     if (intent.converges === true && !m.surges && m.health.state === 'failing')
       return release(m, intent, 'rolledback', `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
     // Otherwise keep the permit until the node is healthy or a new plan starts. That plan may be the fix, and needs its
@@ -198,8 +198,8 @@ export function revert(m: ReplacementState, intent: ReplaceIntent, failure: stri
 }
 
 /**
- * Flips back to the previous image, or only undrains if the layer still runs that image. For a surging layer,
- * undraining terminates the new host.
+ * Switches back to the previous image, or only undrains if the layer still runs that image. If the update launched a
+ * replacement host (surge), undraining terminates that host.
  */
 export function goBack(m: ReplacementState, intent: ReplaceIntent): void {
   m.effects.push(
@@ -212,7 +212,8 @@ export function recover(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'recovering' || m.stage.checksContact === true) return
   const { intent, since, outcome, reason } = m.stage
   if (m.health.state !== 'passing' && now - since < intent.deadline) return
-  // If the old system fails too, do not blame the image: the fault is probably in the shared disk or app data.
+  // If the previous operating system is unhealthy too, do not blame the new image. The fault is probably in the disk or
+  // app data that both systems use.
   if (m.system !== null && m.health.state === 'failing' && intent.failure !== null)
     return release(m, { ...intent, unproven: true }, outcome, `${reason}; the old system is not healthy either`)
   if (intent.inconclusiveAt !== undefined) return release(m, { ...intent, inconclusiveAt: now }, outcome, reason)

@@ -42,7 +42,7 @@ export function createAvailability(chunks: number): Availability {
     add(all, index, by)
     if (peer.near) add(near, index, by)
   }
-  /** Adds `by` to the `among` count of every chunk that the peer has. */
+  /** For every chunk that the peer has, adds `by` to the number of still-downloading peers that have that chunk. */
   const countAmong = (peer: Bitfield, by: 1 | -1): void => each(peer, index => add(among, index, by))
 
   return {

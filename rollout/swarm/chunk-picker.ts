@@ -10,24 +10,30 @@ const SAMPLE_SIZE = 512
 /** A downloader that gains no chunk for this long is not relied on to fetch chunks for others. */
 const IDLE_MS = 3_000
 /**
- * Once at most this many bytes are missing, downloaders take turns requesting each chunk (see `isTurn`). Turns are not
- * needed earlier, because downloaders then rarely pick the same chunk.
+ * Once at most this many bytes are missing, downloaders take turns requesting each chunk (see `isTurn`). While more is
+ * missing, they rarely pick the same chunk, so they need no turns.
  */
 const ENDING_BYTES = 2 * 1024 * 1024
 
 /** The priority of requesting a chunk now, best first. Within a rank, the rarest chunk wins. */
 const RANK = {
-  /** This node owns the chunk's segment, and no downloader is known to have the chunk or to be fetching it. */
+  /**
+   * This node was elected to fetch this range of chunks first, and no downloader is known to have the chunk or to be
+   * fetching it.
+   */
   ownFirstCopy: 0,
   firstCopy: 1,
   timely: 2,
-  /** Another downloader should fetch the chunk first. Request it only from an idle peer, in case the owner is slow. */
+  /**
+   * Another downloader should fetch the chunk first. In case that downloader is slow, this node may still request the
+   * chunk, but only from an idle peer.
+   */
   untimely: 3,
   never: 4,
 } as const
 
 export interface PickMode {
-  /** If false, also request chunks that are better left to other downloaders. */
+  /** Whether to wait for chunks that another downloader is meant to fetch first. If false, they are requested too. */
   readonly patient: boolean
   /**
    * Whether to wait for this zone's elected gateway to fetch chunks from other zones, instead of fetching them
@@ -57,7 +63,10 @@ export interface ChunkRun {
  * uplinks of other sites behind NAT.
  */
 export interface ChunkPicker {
-  /** Recomputes the active downloaders, among which owners and gateways are elected. */
+  /**
+   * Recomputes the active downloaders. They share out which of them fetches each segment first, and which brings it in
+   * from another zone.
+   */
   regroup(now: Millis): void
   /**
    * Picks the best chunk and adds equally good adjacent chunks, up to `most` bytes. With `mode.inBulk`, picks one or
@@ -196,8 +205,8 @@ export function createChunkPicker(init: {
         if (complete(peer)) return
         inOrder = false
         if (now - peer.newsAt < IDLE_MS) active.push(id)
-        // A peer can be a gateway only if it recently gained a chunk that this node lacked. Otherwise it is evidently
-        // not fetching from other zones.
+        // A gateway is a peer elected to fetch chunks from other zones for this zone. Elect only peers that recently
+        // gained a chunk that this node lacked, since the others are evidently not fetching from outside.
         if (peer.near && now - peer.broughtAt < IDLE_MS) bringing.push(id)
       })
       owners.regroup(active)
@@ -209,7 +218,8 @@ export function createChunkPicker(init: {
       let first = best.index
       let last = best.index
       let bytes = chunks[best.index]!.length
-      // Near the end there are fewer segments than peers, so request single chunks.
+      // Near the end of a download, fewer segments (groups of consecutive chunks) remain than there are peers, so stop
+      // requesting whole segments.
       const inSegments = mode.inBulk && !isEnding
       const fits = (index: number, beside: number): boolean => {
         if (chunks[index] === undefined || !missing.has(index)) return false

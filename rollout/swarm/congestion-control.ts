@@ -7,7 +7,7 @@ const MIN_WINDOW_BYTES = 4 * 1024
 /** Once the window reaches this size without long delays, pacing is switched off. */
 const UNPACED_WINDOW_BYTES = 256 * 1024
 /**
- * Thresholds for a trial period without pacing, which helps busy hosts, where the round trips for credit are slow. The
+ * When to try switching pacing off. This helps on busy hosts, where senders wait long for flow-control credit. The
  * trial starts when `bytes` arrive within about TARGET_DELAY_MS. Pacing resumes unless the rate reaches `proof`
  * bytes/ms within `samples` measurements.
  */
@@ -18,17 +18,20 @@ const TRIAL = { bytes: 128 * 1024, samples: 4, proof: 750 } as const
  */
 const TARGET_DELAY_MS = 250
 /**
- * Raises the target delay by `factor` times the median lateness of recent timers. Otherwise a CPU-starved host would
- * blame its own delays on the link and stay at the smallest window, where each byte costs the most CPU.
+ * Raises the target queueing delay by `factor` times the median of how late recent timers fired. Otherwise a
+ * CPU-starved host would mistake its own delays for congestion, and stay at the smallest congestion window, where each
+ * byte costs the most CPU.
  */
 const LATENESS = { samples: 5, factor: 8, mostMs: 2_000 } as const
 /** The minimum credit granted to a sender (one packet), unless the sender asks for less. */
 const QUANTUM_BYTES = 1_400
-/** How long a sender may leave its credit unused before that credit stops blocking grants to other senders. */
+/**
+ * How long a sender may leave its flow-control credit unused before other senders may be granted credit in its place.
+ */
 const SILENT_MS = 2_000
 /** The link estimate is reset when nothing has arrived for this long. */
 const IDLE_RESET_MS = 5_000
-/** If a busy download receives less than this, pacing is switched on again. */
+/** Pacing is switched on again if the download rate falls below this while more data is expected. */
 const SLOW_BYTES_PER_SECOND = 128 * 1024
 /** The length of one throughput measurement. */
 const MEASURE_MS = 1_000
@@ -54,19 +57,19 @@ export interface CongestionControl<Id> {
   free(now: Millis): boolean
   /** Grants credit to waiting senders. Call `came` when the credited bytes arrive. */
   grant(now: Millis, wants: readonly CreditRequest<Id>[]): Map<Id, number>
-  /** Reports credited bytes that have arrived. */
+  /** Records the arrival of bytes that `grant` allowed sender `id` to send. */
   came(now: Millis, id: Id, bytes: number): void
   /** Forgets a sender that is gone or has no outstanding requests. */
   settled(id: Id): void
   /** Records that bytes were received. `busy` says whether more are expected. */
   heard(now: Millis, bytes: number, busy: boolean): void
-  /** Reports how late a timer of this node was. */
+  /** Records how late a local timer fired, so that delays caused by a busy CPU are not blamed on the link. */
   woke(lateMs: number): void
 }
 
 interface Grant {
   readonly at: Millis
-  /** The total number of bytes in flight just after this grant was made. */
+  /** The total number of bytes in flight just after the sender was given this credit. */
   readonly queue: number
   readonly bytes: number
   left: number
@@ -82,12 +85,15 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
   let window = INITIAL_WINDOW_BYTES
   let baseDelay = Number.POSITIVE_INFINITY
   let free = false
-  /** The number of measurements left in the TRIAL. 0 if the trial failed; undefined if it passed or has not begun. */
+  /**
+   * The number of throughput measurements left in the trial period without pacing (see TRIAL). 0 if the trial failed;
+   * undefined if it passed or has not begun.
+   */
   let trial: number | undefined
   let cameAt: Millis = millis(0)
-  /** The time of the newest grant that has been fully delivered. */
+  /** When the newest flow-control credit whose bytes have all arrived was granted. */
   let latest: Millis = millis(0)
-  /** The time of the newest grant that was delivered within the target delay. */
+  /** Like `latest`, but counts only grants whose bytes arrived within the target delay. */
   let latestInTime: Millis = millis(0)
   let recent = { bytes: 0, at: millis(0) }
   let sample = { since: millis(0), bytes: 0 }
@@ -113,14 +119,14 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
     const usuallyLateMs = lateness.toSorted((a, b) => a - b)[LATENESS.samples >> 1]!
     const allowed = baseDelay + TARGET_DELAY_MS + Math.min(LATENESS.mostMs, LATENESS.factor * usuallyLateMs)
     const room = (queue / took) * allowed
-    // The link is FIFO, so if the data for a later grant arrived first, the delay was at the sender and not on the
-    // link.
+    // The link delivers in order. So if data requested later has already arrived, this data was delayed at its sender
+    // and not on the link.
     const isOvertaken = at < latest
     latest = millis(Math.max(latest, at))
     if (took <= allowed) latestInTime = millis(Math.max(latestInTime, at))
     if (took > allowed && at >= latestInTime) {
       if (!isOvertaken) window = Math.max(MIN_WINDOW_BYTES, window + Math.min(0, room - window) / 2)
-    } else if (queue >= window / 2) window += bytes / 2 // Grow only a window that is in use.
+    } else if (queue >= window / 2) window += bytes / 2 // Grow the window only if at least half was in use.
     if (window >= UNPACED_WINDOW_BYTES) trial = undefined
     else if (trial === undefined && recent.bytes >= TRIAL.bytes) trial = TRIAL.samples
     else return

@@ -100,7 +100,8 @@ export function createInputHandler(
           peer.broughtAt = now
           peer.offers.push(index)
         }
-        // A peer that repeatedly refuses and re-announces a chunk must not grow this list without bound.
+        // Rebuild an oversized list. A peer could otherwise grow it without bound by repeatedly advertising a chunk and
+        // then refusing to send it.
         if (peer.offers.length > chunks.length) relist(peer)
         return
       }
@@ -110,7 +111,8 @@ export function createInputHandler(
         for (const index of input.indexes) picker.given(now, index)
         const declined = [...new Set(input.indexes)].filter(index => peer.asked.get(index)?.firstCopy === true)
         for (const index of declined) requests.withdraw(input.peer, peer, index)
-        // Cancel explicitly, so that both ends free the delta hints sent with the request.
+        // Cancel explicitly, so that both ends free the hashes of similar local data (delta hints) sent with the
+        // request.
         if (declined.length > 0) output.effects.push({ type: 'cancel', peer: input.peer, indexes: declined })
         return
       }

@@ -10,7 +10,7 @@ export interface Owners {
   isOther(index: number): boolean
   /** Whether this node ranks among the first `places` group members that lack the chunk. */
   isAmongFirst(index: number, places: number, lacks: (node: NodeId) => boolean): boolean
-  /** Drops the cached owner of a chunk that has arrived. */
+  /** Forgets which downloader was elected to fetch a chunk. Call it once the chunk has arrived. */
   forget(index: number): void
 }
 

@@ -35,7 +35,7 @@ const QUANTUM_BYTES = 512
 
 /** The used part of a budget, in the form that is persisted. */
 export interface Spending {
-  /** The window's number, counted from the Unix epoch. */
+  /** The budget period in which the bytes were used, as the number of periods since the Unix epoch. */
   readonly window: number
   readonly bytes: number
 }
@@ -130,7 +130,7 @@ export function createRateLimiter(): RateLimiter {
         if (bucket !== undefined) bucket.tokens -= bytes
         if (want.metered) budget -= bytes
       }
-      // Hand out equal shares, then redistribute what is left, until no transfer can get a quantum.
+      // Hand out equal shares, then redistribute what is left, until no transfer can get another QUANTUM_BYTES.
       let open = wants.filter(({ bytes }) => bytes > 0)
       while (open.length > 0) {
         const still: typeof open = []

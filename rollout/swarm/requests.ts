@@ -55,7 +55,7 @@ export function createRequests(
       if (peer.asked.size === 0) peer.heardAt = now
       const bytes = indexes.reduce((sum, index) => sum + chunks[index]!.length, 0)
       peer.askedBytes += bytes
-      // The chunks of a run arrive together, so they share one queue position.
+      // Chunks that are requested together arrive together, so they all record the same number of outstanding bytes.
       const asking = { at: now, queue: peer.askedBytes, firstCopy }
       const alone = [id]
       for (const index of indexes) {
@@ -77,7 +77,8 @@ export function createRequests(
       peer.askedBytes -= chunks[index]!.length
       const took = Math.max(1, now - asked.at)
       peer.quickest = Math.min(peer.quickest, took)
-      // Little's law: the rate is the queued bytes divided by the time they took.
+      // Little's law: the peer's rate is the bytes outstanding just after this request, divided by the time to answer
+      // it.
       peer.rate = asked.queue / took
       const room = peer.rate * (peer.quickest + PIPELINE_MS)
       const window = peer.window + (room - peer.window) / 4

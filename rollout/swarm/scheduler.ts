@@ -6,12 +6,15 @@ import { MAX_WINDOW_BYTES, type Requests } from './requests.ts'
 import type { SwarmInit, SwarmPeer } from './types.ts'
 
 /**
- * A seed's request window is doubled early in a download, to speed up the spread of chunks that no other peer has. The
- * boost ends once the missing data fits in this many windows per peer, because near the end a long queue at the seed
- * would delay the other downloaders.
+ * Early in a download, twice as many bytes may be requested from a seed at once, to spread the chunks that no other
+ * peer has. This boost ends once the missing data fits in this many request windows per peer. Near the end, a long
+ * queue at the seed would delay the other downloaders.
  */
 const SEED_BOOST_WINDOWS = 8
-/** The delay before a seed's window is doubled. Doubling it at once would slow other downloaders' handshakes. */
+/**
+ * The delay before doubling the request window for a seed (a peer with the whole image). Doubling the window at once
+ * would slow other downloaders' handshakes.
+ */
 const SEED_BOOST_DELAY_MS = 2_000
 /**
  * The total size of outstanding requests is limited to twice the recently received bytes, plus this allowance. On a
@@ -20,7 +23,10 @@ const SEED_BOOST_DELAY_MS = 2_000
 const ALLOWANCE_BYTES = 32 * 1024
 /** Replaces ALLOWANCE_BYTES once the link has proved fast. */
 const FAST_ALLOWANCE_BYTES = 1024 * 1024
-/** This many peers get a request regardless of the total limit, to tell a slow sender from a slow link. */
+/**
+ * This many peers get a request even if the limit on outstanding bytes is reached. With only one peer, a slow sender
+ * would look the same as a slow link.
+ */
 const MIN_SOURCES = 3
 /** The half-life of the count of recently received bytes. */
 const HALF_LIFE_MS = 1_000
@@ -30,7 +36,10 @@ const HALF_LIFE_MS = 1_000
  * never make up that delay.
  */
 const BULK_BYTES = 2 * 1024 * 1024
-/** On a fast link, a new download requests whole segments for this long even without having reached BULK_BYTES. */
+/**
+ * On a fast link, a new download requests whole segments (runs of chunks) for this long, even if it has received less
+ * than BULK_BYTES.
+ */
 const BULK_TRIAL_MS = 3_000
 /** Requests to a peer that has been silent this long no longer count against the total limit. */
 const SILENT_MS = 2_000
@@ -40,15 +49,21 @@ const SILENT_MS = 2_000
  */
 const OVERDUE_MS = 30_000
 /**
- * The maximum size of a run of chunks. A large window is refilled only once it has this much room, because handling a
- * request costs about as much CPU time as handling a chunk.
+ * The maximum size of one request for consecutive chunks. A peer with a large request window is asked for more only
+ * once this much of it is free, because handling a request costs about as much CPU time as handling a chunk.
  */
 const BATCH_BYTES = 1024 * 1024
-/** How long an idle node waits for another downloader to fetch a chunk before it asks the seed directly. */
+/**
+ * How long an idle node waits for another downloader to fetch a chunk before it asks a seed (a peer with the whole
+ * image) directly.
+ */
 const DEFER_MS = 300
-/** After DEFER_MS has expired, the node stops deferring to other downloaders for this long. */
+/** After waiting DEFER_MS in vain, the node requests chunks for this long without leaving any to other downloaders. */
 const EAGER_MS = 1_000
-/** Cross-zone chunks are left to the zone's gateway until nothing has arrived for this long. */
+/**
+ * One elected downloader (the gateway) fetches each chunk from outside the zone while the others wait. A node stops
+ * waiting once no chunk has arrived for this long.
+ */
 const GATEWAY_TIMEOUT_MS = 5_000
 /** In the endgame, a chunk is requested from at most this many peers at once. */
 const ENDGAME_COPIES = 2
@@ -82,8 +97,8 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
   let idleSince: Millis | null = null
   let eagerUntil: Millis = millis(0)
   /**
-   * When the last chunk arrived, or when the download began. This node stops waiting for its zone's gateways
-   * GATEWAY_TIMEOUT_MS after this time.
+   * When the last chunk arrived, or when the download began. GATEWAY_TIMEOUT_MS later, this node stops waiting for
+   * peers in its zone to bring in chunks from other zones, and fetches them itself.
    */
   let lastChunkAt: Millis | null = null
   let recent = { bytes: 0, at: millis(0) }
@@ -153,7 +168,8 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
         const slow = by.some(other => {
           const { heardAt, asked } = peers.get(other)!
           const { at, queue } = asked.get(index)!
-          // A peer also counts as slow if it is sending, but far more slowly than this idle peer would.
+          // `other` also counts as slow if it is still sending, but has taken far longer than the idle `peer` would
+          // need.
           const late = Math.min(longest, 4 * Math.max(DEFER_MS, queue / peer.rate))
           return now - heardAt > silence || now - at > late
         })
@@ -169,7 +185,8 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
     received(now, peer, index) {
       lastChunkAt = now
       if (peer === undefined) return
-      // If a chunk took longer than the half-life to arrive, count only a proportional share of its bytes as recent.
+      // If a chunk took longer than HALF_LIFE_MS to arrive, count only part of it as recently received: half, if it
+      // took twice that long.
       const share = Math.min(1, HALF_LIFE_MS / Math.max(1, now - (peer.asked.get(index)?.at ?? now)))
       recent = { bytes: recentBytesAt(now) + chunks[index]!.length * share, at: now }
     },

@@ -16,15 +16,15 @@ export interface Downloader {
 export interface SuperSeedAnswer {
   readonly granted: readonly number[]
   /**
-   * The requested chunks that were declined. With `firstCopy`, the list also has up to MAX_REPORTED unrequested chunks
-   * that were sent to other peers and not yet reported to this downloader.
+   * The requested chunks that were declined because another peer already got them. With `firstCopy`, the list also has
+   * up to MAX_REPORTED unrequested chunks that other peers got. Each of those is reported to a downloader only once.
    */
   readonly given: readonly number[]
 }
 
 /**
- * The maximum number of unrequested chunks listed in one answer. A full list takes about 50 kB, a twelfth of the size
- * of those chunks' entries in the image's index.
+ * An answer can also list chunks that the downloader did not request but that other peers were sent. This caps that
+ * list at about 50 kB, a twelfth of the size of those chunks' entries in the image's index.
  */
 const MAX_REPORTED = 16_384
 

@@ -12,7 +12,10 @@ export interface SwarmInit {
   readonly isRemote?: ((peer: NodeId) => boolean) | undefined
   /** Whether this node's link has proved fast. */
   readonly isFast?: () => boolean
-  /** Whether the same content is already requested, at another position or by another download of this node. */
+  /**
+   * Whether an identical chunk is already requested, for another position in this image or by another download on this
+   * node.
+   */
   readonly isTaken?: (index: number) => boolean
   /** Whether to request the chunks in order for as long as no other downloader is known. */
   readonly inOrder?: boolean | undefined

@@ -6,8 +6,9 @@ import { votersBecome } from '../support/voters.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 
-// Writing off a canary host must not mark the image as failed (invariant I12). This test uses the old ledger format,
-// whose reducer would add the image to the deny list unless the voter ends the rollout before the write-off.
+// Writing off a canary host (declaring it lost) must not mark the image as failed (invariant I12). This test uses the
+// old ledger format, whose reducer would add the image to the deny list. To prevent that, the voter must end the
+// rollout before the write-off.
 
 vi.setConfig({ testTimeout: 240_000 })
 beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)

@@ -4,7 +4,7 @@ import { type Profiler, Session } from 'node:inspector'
 export interface Coverage {
   /** The code that ran since the last call and is not yet recorded, or undefined if there is none. */
   take(): Fresh | undefined
-  /** Records this code as covered. */
+  /** Records the code returned by `take` as covered. */
   count(fresh: Fresh): void
   /** The number of covered blocks. */
   parts(): number

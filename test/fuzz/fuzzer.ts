@@ -27,7 +27,7 @@ export interface Report {
   /** CPU time and wall time, which differ on a busy machine. */
   readonly seconds: { readonly processor: number; readonly clock: number }
   readonly executions: number
-  /** The number of accepted inputs. */
+  /** The number of inputs that the code under test accepted as valid. */
   readonly taken: number
   /** The number of covered blocks. */
   readonly parts: number

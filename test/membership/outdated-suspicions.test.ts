@@ -7,8 +7,8 @@ import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 const [self, peer] = [nodeNumber(0), nodeNumber(1)]
 
 /**
- * Has a peer send this node a suspicion or dismissal of the node's own incarnation `version`, as part of a sync.
- * Returns the records that the node sends in reply.
+ * Has a peer send this node a suspicion or a force-leave (`dismissal`) about the node's own incarnation `version`, as
+ * part of a sync. Returns the member records that the node sends in reply.
  */
 function answers(kind: 'suspicion' | 'dismissal', version: { epoch: number; seq: number }): Uint8Array[] {
   const statement = kind === 'suspicion' ? suspicion(self, version) : dismissal(self, version)

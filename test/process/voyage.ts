@@ -20,7 +20,7 @@ export interface Voyage {
   inPort(): Promise<void>
   status(daemon: Daemon): Promise<RolloutStatusView>
   reaches(daemon: Daemon, phase: RolloutStatusView['phase']): Promise<RolloutStatusView>
-  /** Resolves once this daemon's list of members says that the ship runs this version. */
+  /** Resolves once `daemon`'s member list shows the host `ship` running this version. */
   shows(daemon: Daemon, version: string): Promise<unknown>
 }
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { addTally, type Broken, newTally, type Options, PLANTED, runSchedule } from './ledger/index.ts'
 
-// Runs a subset of the schedules of `npm run sim:ledger -- --schedules 100000`.
+// Runs a subset of the random fault scenarios that `npm run sim:ledger -- --schedules 100000` simulates.
 
 const sum = newTally()
 const violations = (seeds: number, options: Options = {}, first = 1): string[] =>

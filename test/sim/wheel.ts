@@ -38,7 +38,7 @@ export function createWheel(start: number): Wheel {
       if (near === 0) {
         const at = far.peek()
         if (at === undefined || at > until) return false
-        // Nothing is due earlier, so skip ahead to where the next event enters the wheel.
+        // The timing wheel is empty, so jump to just before the earliest event in `far`.
         slots[now % SPAN] = []
         now = at - 1
       }

@@ -185,7 +185,7 @@ export async function sandbox(): Promise<Sandbox> {
       await Promise.all([...running].map(daemon => daemon.exited()))
       killOrphans(dir)
       await unpinAll(dir)
-      // Unseal the slots first, because only root can delete files from a sealed slot.
+      // Make the read-only slot directories writable first, or only root could delete their files.
       await unseal(dir)
       await rm(dir, { recursive: true, force: true })
     },

@@ -14,7 +14,7 @@ export interface Disruption {
 
 const marks = new WeakMap<Daemon, number>()
 
-/** The disruptions that these daemons have logged since the last `forget`. */
+/** Lists the out-of-service periods that these daemons have logged since the last call to `forget`. */
 export function disruptions(daemons: readonly Daemon[]): { list(): Disruption[]; forget(): void } {
   return {
     list: () =>

@@ -260,7 +260,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       return found?.[1].events() === undefined ? 'refused' : 'open'
     },
     disconnect,
-    release: disconnect, // channels do not go over a link here
+    release: disconnect, // this fake's channels need no link, so closing one is safe
     links: () => [...node.linked],
     send(peer, frame) {
       if (!node.linked.has(peer) || frame.byteLength === 0 || frame.byteLength > LIMITS.linkFrame) return false

@@ -87,7 +87,10 @@ export class Credentials {
     return `\0${this.#all.push({ ...credential, name, value }) - 1}\0`
   }
 
-  /** Registers a credential whose variable is unset, so the user must choose its value. Returns its marker. */
+  /**
+   * Registers a credential whose variable is unset, so the user must choose its value. Returns the placeholder that
+   * stands for the credential in text.
+   */
   addUnset(name: string): string {
     return this.add({ name, value: `\${${name}}`, origin: `${name} is not set; choose a value` })
   }

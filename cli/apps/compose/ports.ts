@@ -25,7 +25,7 @@ function portOf(item: Field): Port {
   const [address, published, target = '', protocol] = item.isText
     ? (SHORT.exec(item.text())?.slice(1) ?? [])
     : ['host_ip', 'published', 'target', 'protocol'].map(key => item.get(key)?.text())
-  // Mark these keys as read. They only describe the port, so dropping them needs no note.
+  // Mark these keys as read, so that they are not reported as dropped. They only describe the port.
   if (!item.isText) for (const key of ['name', 'app_protocol', 'mode']) item.get(key)
   return {
     address: address?.replace(/^[^[].*:.*|^:.*/, '[$&]') || undefined,

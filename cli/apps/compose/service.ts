@@ -2,7 +2,7 @@ import type { ImageFacts } from '../dockerfile.ts'
 import type { Field } from './field.ts'
 import type { Software } from './software.ts'
 
-/** A setting's value, which may contain credential markers and the names of other services. */
+/** A setting's value, which may contain placeholders for credentials, and the names of other services. */
 export interface Setting {
   text: string
   readonly field: Field

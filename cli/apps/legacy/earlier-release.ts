@@ -21,8 +21,8 @@ export async function deployedEarlier(
   manifest: Manifest,
   namesakes: readonly Namesake[],
 ): Promise<{ manifest: Manifest; measured: Measured } | undefined> {
-  // Reread the source only if an existing image's content differs from this build's. In that case, fleetctl 0.2 may
-  // have packed the same files differently.
+  // The search below rereads the source, to check whether fleetctl 0.2 packed the same files differently. Skip it
+  // unless an existing image's content differs from this build's.
   if (namesakes.every(({ hasOtherFiles }) => !hasOtherFiles)) return undefined
   if (!(await isTree(file))) return undefined
   const earlier = await findEarlierImage({

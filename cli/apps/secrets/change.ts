@@ -76,7 +76,10 @@ const describe = (deliveries: readonly SecretDelivery[], group: string): string[
       `the secret was withheld from ${names} (not invited to group ${group}); to grant access, set the secret again with ${hosts.map(host => `--allow-host ${host}`).join(' ')}`,
   })
 
-/** Finds the fleet's founding nodes. Their invite names no group, so they must be granted secrets explicitly. */
+/**
+ * Finds the fleet's founding nodes. A host normally gets the secrets of the group named in its invite. A founder's
+ * invite names none, so it must be granted secrets explicitly.
+ */
 function foundersAmong(members: readonly MemberView[], { chain }: Authority): NodeId[] {
   const founders = Object.values(chain[0]!.body.groups).flatMap(({ genesisVoters }) => genesisVoters)
   return members.map(({ id }) => id).filter(id => founders.includes(id))

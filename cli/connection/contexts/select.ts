@@ -19,7 +19,9 @@ export interface Selection {
    * the current context. `local`: the default socket.
    */
   readonly source: 'address' | 'named' | 'current' | 'local'
-  /** The selected context. If `source` is `address`, only the context's key is used. */
+  /**
+   * The selected fleetctl context. If --api or FLEETCTL_API gives the daemon's address, only the context's key is used.
+   */
   readonly context: (NamedContext & { readonly name: string }) | undefined
 }
 

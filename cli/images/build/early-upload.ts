@@ -8,7 +8,7 @@ import { Batches } from './batches.ts'
  * For less data, the extra requests cost more time than they save.
  */
 export const MIN_EARLY_BYTES = 8 * 1024 * 1024
-/** The early upload stops once the time spent waiting for the daemon exceeds the time spent reading by this much. */
+/** An `EarlyUpload` gives up once it has spent this much more time waiting for the daemon than reading the source. */
 const PATIENCE_MS = 1_000
 
 const ignore = (): void => undefined
@@ -65,7 +65,7 @@ export class EarlyUpload {
 
   async #send(batch: Uint8Array): Promise<void> {
     const client = this.#client
-    // The chunk count is not known yet, so announce twice the expected number.
+    // Opening an upload needs a chunk count, which is not known yet, so pass twice the expected number.
     const chunks = Math.ceil((2 * this.#treeBytes) / CHUNK.target)
     this.#opened ??= client.call('POST /v1/uploads/open', { body: { chunks, spareBytes: this.#treeBytes } })
     const opened = this.#opened

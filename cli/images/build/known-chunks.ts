@@ -9,11 +9,11 @@ export interface BuildRecord {
   readonly refs: readonly ChunkRef[]
 }
 
-/** Consecutive unchanged parts, which were consecutive in the previous build too. */
+/** A stretch of unchanged content, such as several tar members, that was contiguous in the previous build too. */
 interface Run {
   readonly start: number
   end: number
-  /** The run's byte offset in the previous build minus its offset in this build. */
+  /** The byte offset of these parts in the previous build minus their offset in this build. */
   readonly shift: number
 }
 

@@ -104,7 +104,8 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     zones: request.maxPerZone === undefined ? null : zonesOf(roster, request.maxPerZone),
     windows: request.window ?? NO_GATES.windows,
     ...healthTimes(request),
-    // In a protected group, allow stalls until the plan expires, because operators' consent can take days.
+    // In a protected group, each host waits for an operator's consent, which can take days. So by default the rollout
+    // may go without progress until the plan expires.
     progressDeadline:
       request.progressDeadline ?? (isProtected(context.policy, draft.group) ? expires : NO_GATES.progressDeadline),
     // Cap the default failure limit at half of the hosts, so that a small group still rolls back.
@@ -198,8 +199,8 @@ function assertSurges({ layer, roster }: RolloutDraft): void {
  */
 function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy, context: PlanContext): number {
   const size = draft.roster.length
-  // The app keeps this plan's budget afterwards, so a restart of a few hosts must not cap the budget at the roster
-  // size.
+  // This plan's max-unavailable count remains the app's limit after the rollout. A restart may list only a few of the
+  // app's hosts, so do not cap the count at the number listed.
   const most = Math.max(size, (context.appSize ?? 0) - 1)
   const allowed = budgetOf(context.policy, draft.group, context.groupSize) ?? most
   if (strategy === 'at-once') {
@@ -235,7 +236,9 @@ function zonesOf(roster: RolloutDraft['roster'], cap: number): Plan['zones'] {
   return { cap, names, of: roster.map(({ zone }) => names.indexOf(zone)) }
 }
 
-/** Throws `refused` if the plan would take hosts back past an irreversible image. */
+/**
+ * Throws `refused` if the plan would downgrade hosts to a version older than an image that is marked as irreversible.
+ */
 export function assertReversible(draft: RolloutDraft): void {
   const { group, image, previous, lineage, roster, abortedIrreversible, goesBackPast } = draft
   const at = lineage.findIndex(past => past.image === image.digest)

@@ -64,7 +64,10 @@ function auditVerifyLines(log: Log): string[] {
   return problems.length > 0 ? [...problems, `${log.name}: ${seen}`] : [`${log.name}: good: ${seen}`]
 }
 
-/** Prints a raw audit log, after a header line with the node's identity and the signed heads to verify against. */
+/**
+ * Prints a raw audit log, after a header line with the node's identity and the signed checkpoints (heads) against which
+ * the log can be verified.
+ */
 export async function auditExport(context: Context, node: string | undefined): Promise<undefined> {
   let next: AuditPage['next'] = { entry: 1, line: 0 }
   for (let first = true; next !== null; first = false) {

@@ -62,8 +62,8 @@ export async function applyPolicy(
   const changed = changes(authority.policy, next)
   if (changed.length === 0) {
     const { version } = authority.policy
-    // Re-sign revocations and recoveries even if the policy is unchanged, because an earlier run may have been
-    // interrupted before that step.
+    // Revocations and ledger recoveries that only former operators signed need a new signature. Add it even if the
+    // policy is unchanged, because an earlier run may have been interrupted before that step.
     if (dryRun !== true) {
       await renewRevocations(context, authority, () => loadKey(context))
       await renewRecoveries(context, () => loadKey(context))

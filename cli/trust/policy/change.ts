@@ -48,7 +48,8 @@ export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
       Object.entries(groups).map(([name, group]) => [name, { ...group, genesisVoters: firstVoters(name, group) }]),
     ),
   })
-  // An empty list tells daemons that the deployers were removed on purpose.
+  // A missing `deployers` field could look as if fleetctl 0.1 had dropped it. In that case, write an empty list to tell
+  // daemons that the deployers were removed on purpose.
   return withUnknownFields(policy, mayHaveDroppedDeployers(policy, next) ? { ...next, deployers } : next)
 
   function firstVoters(name: string, { genesisVoters: wanted }: PolicyFile['groups'][string]): readonly string[] {

@@ -140,7 +140,7 @@ function ofService(service: string, protocol: string | undefined, lookup: Lookup
     if (!available) continue
     const hosts = { v4: addresses.find(host => !host.includes(':')), v6: addresses.find(host => host.includes(':')) }
     if (type === 'SRV') {
-      // Targets use node ids, because names need not be unique.
+      // Use the node id in the SRV target, because node names need not be unique.
       const target = `${node}.node.${ZONE}`
       ranked.push({ type, name, ttl: TTL, data: { priority: 0, weight, port, target } })
       additionals.push(...addressesOf(target, 'A', hosts), ...addressesOf(target, 'AAAA', hosts))

@@ -149,7 +149,8 @@ const ROLLOUTS: DeployerRoutes = {
     async (received, signal) => {
       scope.demand({ group: received.params.group })
       const explanation = await all['GET /v1/rollouts/:group/explain/:node'](received, signal)
-      // Check the node's actual group too, because the lookup covers the whole fleet.
+      // The node is looked up across the whole fleet, so it may not be in the URL's group. Check access to its own
+      // group too.
       const { group } = explanation
       scope.demand({ group })
       const parts = (explanation.parts ?? []).filter(

@@ -27,11 +27,11 @@ export function writeCarry(carry: Uint8Array, bytes: Uint8Array): void {
   copyInto(carry, LENGTH_BYTES, bytes)
 }
 
-/** Returns a view of the carried-over bytes, valid only until the next `writeCarry`. */
+/** Returns the unfinished chunk left over from the previous window. The view is valid until the next `writeCarry`. */
 export const readCarry = (carry: Uint8Array): Uint8Array =>
   carry.subarray(LENGTH_BYTES, LENGTH_BYTES + bufferOf(carry).readUInt32BE())
 
-/** Returns the window's data with the previous window's unfinished chunk prepended. */
+/** Returns this part of the upload, preceded by the unfinished chunk left over from the previous part. */
 export function withCarry({ memory, carry }: ChunkWindow): Uint8Array {
   const carried = readCarry(carry)
   const start = CHUNK.max - carried.byteLength

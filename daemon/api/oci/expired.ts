@@ -53,7 +53,8 @@ function dependantsOf<T extends HeldManifest>(all: readonly T[]): Map<T, T[]> {
   )
   for (const each of all) {
     const subject = byKey.get(each.pushed.subject)
-    // Avoid a dependency cycle: if an index lists its own subject, the subject already depends on the index.
+    // Skip an index that both lists a manifest and names it as its OCI `subject`. That manifest is already a dependant
+    // of the index, so the reverse edge would form a cycle.
     if (subject !== undefined && !each.content?.includes(subject.pushed.manifest)) dependants.get(subject)!.push(each)
   }
   return dependants

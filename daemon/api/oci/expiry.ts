@@ -19,7 +19,7 @@ export interface ExpiryPolicy {
    * undefined if this node does not know those images yet.
    */
   readonly inUse: (signal: AbortSignal) => Promise<((image: Digest) => boolean) | undefined>
-  /** Publishes a deletion. */
+  /** Publishes the deletion of an expired manifest to the fleet. */
   readonly publish: Pushes['publish']
 }
 

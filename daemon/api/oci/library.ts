@@ -242,7 +242,7 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       if (blobAt === undefined) return undefined
       if (blobAt.span.size > MAX_DOCUMENT_BYTES) return undefined
       return documentOf(blobAt).catch(error => {
-        if (toFleetError(error).code === 'bad-input') return undefined // a layer, or a config
+        if (toFleetError(error).code === 'bad-input') return undefined // the blob is not a manifest
         throw error
       })
     },

@@ -49,8 +49,8 @@ export const isReference = (text: string): boolean => isTag(text) || isOciDigest
  * not a valid name.
  */
 export function repository(parts: readonly string[], ns?: string): string {
-  // Replace the colon before the registry's port with an underscore. That gives a valid repository name, which clients
-  // without `ns` support can request too.
+  // Replace the colon in the upstream's HOST:PORT with an underscore. That gives a valid repository name, so a client
+  // that does not send the `ns` query parameter can put the name in the path instead.
   const name = [...(ns === undefined || ns === '' ? [] : [ns.toLowerCase().replace(':', '_')]), ...parts].join('/')
   const found = fields.repository.safeParse(name)
   if (!found.success)

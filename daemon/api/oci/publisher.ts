@@ -164,10 +164,12 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
       subject: subjectName === undefined ? null : subjectKeyOf(subjectName),
       ...(name === own ? {} : { sha512: hexOf(name) }),
     }
-    // The manifest stays available by SHA-512 when it is pushed again by SHA-256.
+    // Keep a SHA-512 digest from an earlier push, so that clients can still pull by it after the manifest is pushed
+    // again by SHA-256.
     const byDigest = known?.sha512 === undefined ? pushed : { ...pushed, sha512: known.sha512 }
     const moved = allTags.filter(tag => !isPublished(repository, tag, pushed))
-    // Republish the digest's record when a tag changes, because expiry keeps the manifests with the newest records.
+    // When a tag changes, also republish the push record for the manifest's digest. Expiry keeps the manifests with the
+    // newest records, so the manifest then counts as recently pushed.
     if (moved.length > 0 || !isPublished(repository, own, byDigest))
       await pushes.publish({ repository, reference: own, pushed: byDigest })
     for (const staged of names) await staging.remove(staged)

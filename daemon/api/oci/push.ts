@@ -68,7 +68,7 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
       const upload = uploads.begin(repository)
       if (expected === undefined) return withUploadHeaders(reply, upload).code(202).send()
       await uploads.finish(upload, expected, incoming(request)).catch(async error => {
-        await uploads.cancel(upload).catch(() => undefined) // The client never got its id, so it cannot resume.
+        await uploads.cancel(upload).catch(() => undefined) // The client has no upload id to resume with.
         throw error
       })
       return created(reply, repository, expected)

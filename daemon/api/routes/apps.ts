@@ -96,8 +96,8 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
   }
 
   /**
-   * Lists the apps of a group, or returns undefined if the group is unknown. If no quorum is reachable, an intermittent
-   * device reports from its local ledgers wherever they are newer than the cached group ledger.
+   * Lists the apps of a group, or returns undefined if the group is unknown. Without a quorum, uses the cached group
+   * ledger. If this host has since run a rollout by itself, its local ledger is used for that app.
    */
   async function appsIn(
     group: string,

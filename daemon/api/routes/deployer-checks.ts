@@ -1,5 +1,5 @@
-// Checks for deployer keys. They reject at submission a statement that hosts would reject later, so that the statement
-// cannot block a group.
+// Checks the statements, such as plans, that are submitted with a deployer key. A statement that hosts would later
+// reject is rejected at once, so that it cannot block a group's rollouts.
 
 import {
   assertMayRun,

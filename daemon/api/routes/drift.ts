@@ -22,9 +22,9 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
   const view = (node: NodeId, kept: DriftReport): DriftReportView => ({ node, name: nameOf(node), ...kept })
 
   /**
-   * Compares each layer of a group with its target, or returns undefined if the group is unknown. If no quorum is
-   * reachable, an intermittent device reports from its local ledgers wherever they are newer than the cached group
-   * ledger.
+   * Compares each layer of a group with its target image, or returns undefined if the group is unknown. Without a
+   * quorum, uses the cached group ledger. If this host has since run a rollout by itself, its local ledger is used for
+   * that layer.
    */
   async function layersOf(name: string, signal: AbortSignal): Promise<LayerDivergence[] | undefined> {
     const read = await rollouts.groups.read(name, signal).catch(() => null)

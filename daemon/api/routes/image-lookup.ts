@@ -59,7 +59,7 @@ export function imageFinder({ images, copyOrders }: Pick<ImageDeps, 'images' | '
       )
     }
   }
-  /** Resolves a reference to an image that is on this host or is named in a replica order. */
+  /** Resolves a reference to an image that is on this host, or for which a replica count has been set. */
   const known = (reference: string): Pick<ImageCopies, 'digest' | 'name' | 'version'> => {
     const isMeant = ({ body: { image, name, version } }: ReturnType<typeof copyOrders.all>[number]): boolean =>
       `${name}:${version}` === reference || image === reference

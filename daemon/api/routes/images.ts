@@ -164,7 +164,7 @@ export function replicaHandlers(deps: Deps) {
             'bad-input',
             `cannot set the number of copies: the signed request is for image ${body.image.slice(0, 12)}, not ${reference}`,
           )
-        // Store and gossip the order before acting on it.
+        // Store and gossip the signed request before this node applies the new number of copies.
         await cluster.spread('copies', statement)
         copyOrders.take(statement, false)
       })

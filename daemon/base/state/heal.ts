@@ -43,15 +43,15 @@ export async function reportShortfall(
   epoch: number,
   damage: DamageLog,
 ): Promise<void> {
-  // Use the inventory only if the previous run saved it: a gap in the epochs means that another fleetd version ran in
-  // between. If the epoch file was lost, assume that there is no gap.
+  // Trust the saved list of data files only if the previous run saved it. The epoch rises with each start, so a gap
+  // means that another fleetd version ran in between. If the epoch file was lost, assume that there is no gap.
   const files = shortfall?.epoch === epoch - 1 || damage.hasLost('state/epoch') ? (shortfall?.files ?? []) : []
   for (const { path, problem } of files) {
     const isHealed = path.startsWith(join(root, 'state')) && (existsSync(path) || problem === 'damaged')
     if (!isHealed) await damage.note(path, problem)
   }
-  // If `state/voted` was lost too, a missing ledger file would suggest that this node had never voted. Create an empty
-  // ledger file in its place, which is then treated as damaged.
+  // `state/voted` lists the groups in which this node has voted. If it was lost too, a missing ledger file would
+  // suggest that the node had never voted. Recreate that ledger file empty, so that it is treated as damaged.
   for (const { path, problem } of damage.hasLost('state/voted') ? files : [])
     if (problem === 'missing' && dirname(path) === join(root, 'state/ledger')) await writeDurably(path, '')
   await removeInventory(root)

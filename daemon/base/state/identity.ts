@@ -19,8 +19,9 @@ const NEWEST_FORMAT = 2
 export const forbidDowngrade = (path: string): Promise<void> => writeDurably(join(path, 'format'), `${NEWEST_FORMAT}\n`)
 
 /**
- * A marker file in data directories created by a fleetd that supports releases. Without it, a host refuses releases by
- * default, because upgrading fleetd must not give operators new power over the host.
+ * A marker file in data directories created by a fleetd that supports app releases. Without it, a host refuses releases
+ * by default: they bring their own commands to run, and upgrading fleetd must not give operators new power over the
+ * host.
  */
 export const ACCEPTS_RELEASES = 'accepts-releases'
 
@@ -70,8 +71,8 @@ export async function openIdentity(
 }
 
 /**
- * Whether the host accepts releases by default. The answer is also stored in `state/`, because the marker file has no
- * checksum.
+ * Whether the host accepts releases by default, which it does if the `accepts-releases` file exists. That file has no
+ * checksum, so a copy is kept in `state/`, and either is restored from the other.
  */
 export async function openAcceptsReleases(path: string, files: Files, damage: DamageLog): Promise<boolean> {
   const file = join(path, ACCEPTS_RELEASES)
@@ -99,7 +100,8 @@ async function epochAfterLoss(path: string, files: Files, damage: DamageLog): Pr
   let latest = Math.max(Date.now(), (await stat(keyFile)).mtimeMs)
   for (const name of await files.names('')) latest = Math.max(latest, (await stat(join(path, 'state', name))).mtimeMs)
   const epoch = Math.ceil(latest) + MAX_STARTS_BETWEEN_LOSSES
-  // Save the result as the key file's mtime, in case the epoch is lost again while the clock is still wrong.
+  // Save the new epoch as the key file's mtime, which is read above. If the epoch file is lost again while the clock is
+  // wrong, the next epoch will still be higher.
   await utimes(keyFile, new Date(), new Date(epoch)).catch(() => undefined)
   return epoch
 }
@@ -135,7 +137,10 @@ export async function readKey(path: string): Promise<KeyPair> {
   return keyPairFromSeed(seed)
 }
 
-/** Reads the stored epoch, or undefined if it is lost. Throws `corrupt` if it belongs to another node key. */
+/**
+ * Reads the node's epoch, a number that rises with each daemon start. Returns undefined if it is lost, and throws
+ * `corrupt` if it belongs to another node key.
+ */
 async function readEpoch(path: string, files: Files, key: KeyPair): Promise<number | undefined> {
   const bytes = await files.readFile('epoch')
   const stored = bytes && epochSchema.safeParse(decode(bytes, MAX_EPOCH_BYTES)).data

@@ -24,7 +24,7 @@ const NO_DATA = /^db\/(LOCK|LOG)/
 const schema = z.tuple([z.number(), z.array(z.tuple([z.string(), z.number()]))])
 
 export interface Shortfall {
-  /** The epoch of the daemon run that saved the inventory. */
+  /** The epoch (start counter) of the daemon that saved the list of data files and their sizes. */
   readonly epoch: number
   readonly files: readonly { readonly path: string; readonly problem: 'missing' | 'damaged' }[]
 }

@@ -34,10 +34,14 @@ export const PLAIN_FILES: SparedFiles = {
 export interface Spares extends SparedFiles {
   /** Creates the spare copy of a verified file, unless one exists. */
   keep(path: string, content: Uint8Array): Promise<void>
-  /** Restores a file that differs from its copy. Returns the right content, or undefined if there is no copy. */
+  /**
+   * Overwrites a file with its spare copy if the two differ. Returns the copy's content, or undefined if there is no
+   * copy.
+   */
   restore(path: string): Promise<Buffer | undefined>
   /**
-   * Restores every damaged file. Set `reportBadCopies` only after a clean stop, as a crash may leave partial copies.
+   * Restores every damaged file from its spare copy. Set `reportBadCopies` only after a clean stop, as a crash may
+   * leave spare copies partly written.
    */
   restoreAll(reportBadCopies: boolean): Promise<void>
   /** Whether the file has a copy with this content. */

@@ -33,7 +33,7 @@ export interface Stores {
   /** The signed revocations. They are only ever added, never removed. */
   readonly revocations: {
     load(): Promise<readonly Uint8Array[]>
-    /** Skips envelopes that are already stored. */
+    /** Stores signed revocations, skipping any that are already stored. */
     add(envelopes: readonly Uint8Array[]): Promise<void>
   }
   /** The last known addresses of peers, so that a node can rejoin after a restart during an outage. */
@@ -67,7 +67,7 @@ export interface Stores {
   /** Each layer's in-progress image replacement, stored so that the replacement can resume after a crash. */
   readonly intent: {
     load(layer: string): Promise<Uint8Array | undefined>
-    /** Null removes the intent. */
+    /** Stores the layer's replacement record, or deletes it if `intent` is null. */
     save(layer: string, intent: Uint8Array | null): Promise<void>
   }
 }

@@ -30,7 +30,7 @@ const TRIM_INTERVAL_MS = 6 * 60 * 60_000
 export interface NewAuditEntry
   extends Partial<Omit<AuditEntryInput, 'kind' | 'text'>>,
     Pick<AuditEntryInput, 'kind' | 'text'> {
-  /** Another party can trigger this entry at will, so it is rate-limited. */
+  /** Set if someone else can cause this entry as often as they like. Such entries are rate-limited. */
   readonly outsider?: true
 }
 

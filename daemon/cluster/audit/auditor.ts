@@ -52,7 +52,10 @@ export interface VerifiedLog {
   readonly first: number
   readonly last: number
   readonly entries: number
-  /** How many signed heads the log was compared with, and how many members supplied any. */
+  /**
+   * `heads` counts the signed checkpoints that the log was compared with, and `witnesses` the members that supplied
+   * any.
+   */
   readonly heads: number
   readonly witnesses: number
   readonly problems: readonly { readonly entry: number; readonly problem: string }[]
@@ -129,7 +132,7 @@ export function createAuditor(init: AuditorInit): Auditor {
     return { witnesses: told.length + (envelopes.length > 0 ? 1 : 0), envelopes: [...envelopes, ...told.flat()] }
   }
 
-  /** The distinct heads that carry a valid signature of `node`. */
+  /** Returns the distinct audit log checkpoints (entry number and hash) that carry a valid signature of `node`. */
   const signed = (node: NodeId, envelopes: readonly Uint8Array[]): SignedHead[] => {
     const found = new Map<string, SignedHead>()
     for (const head of allHeads(witness.heads(node))) found.set(`${head.seq} ${head.hash}`, head)
@@ -138,14 +141,15 @@ export function createAuditor(init: AuditorInit): Auditor {
         const { body, clock } = openAuditHead(trust.demand(), bytes, now())
         if (body.node === node) found.set(`${body.seq} ${body.hash}`, { seq: body.seq, hash: body.hash, at: clock })
       } catch {
-        // An invalid head proves nothing about the node, so ignore it.
+        // An audit log head that fails verification proves nothing about the node's log, so ignore it.
       }
     }
     return [...found.values()]
   }
 
   const examineOne = async (node: NodeId, signal: AbortSignal): Promise<VerifiedLog> => {
-    // Fetch the heads before the log, so that no head is newer than the log that is read.
+    // Fetch the log's signed checkpoints (heads) first. Otherwise one could refer to an entry written after the log was
+    // read.
     const { witnesses, envelopes } = await headsOf(node, signal)
     const check = createAuditCheck(node, signed(node, envelopes))
     try {

@@ -16,7 +16,7 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Database } from '../../base/state/index.ts'
 import { messageParser } from '../incoming.ts'
 
-/** How long received audit log heads are buffered, so that they are stored in one write. */
+/** How long received audit log heads (signed checkpoints) are buffered, so that they are stored in one write. */
 const WRITE_DELAY_MS = 5_000
 /** With this many pending changes, they are written at once. A larger batch would block the event loop. */
 const MAX_PENDING = 256
@@ -41,10 +41,10 @@ export interface HeadStore {
   nodes(): NodeId[]
   readonly size: number
   has(node: NodeId): boolean
-  /** Returns a node's stored heads without checking their signatures, so some may be forged. */
+  /** Returns the stored checkpoints of a node's audit log without checking their signatures, so some may be forged. */
   unverified(node: NodeId): HeadList
   verified(node: NodeId): HeadList
-  /** Replaces a node's heads. `list` must be derived from the result of `unverified` or `verified`. */
+  /** Replaces a node's audit log checkpoints. `list` must be derived from the result of `unverified` or `verified`. */
   set(node: NodeId, list: HeadList): void
   delete(node: NodeId): void
   /** Flushes pending writes. */
@@ -53,7 +53,7 @@ export interface HeadStore {
 
 export interface HeadStoreInit {
   readonly db: Pick<Database, 'putAll' | 'list' | 'del'>
-  /** Throws unless the head is valid. */
+  /** Decodes an audit log's signed head (its latest hash), and throws if that is invalid. */
   readonly verify: (bytes: Uint8Array) => OpenedHead
   readonly log: Logger
 }

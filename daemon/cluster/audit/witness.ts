@@ -18,17 +18,18 @@ import { type HeadStoreInit, type OpenedHead, openHeadStore, storedHeadOf } from
 import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
 
 /**
- * The timing for gossiping this node's log head. `every` is the minimum interval. `after` is the delay after a new
- * entry, so that one head covers a whole rollout step. `each` is the maximum jitter per known node. The jitter avoids a
- * burst when all nodes log a new policy at the same moment.
+ * The timing for gossiping the head (the signed latest hash) of this node's audit log.
+ * - `every`: the minimum interval.
+ * - `after`: the delay after a new entry, so that one head covers a whole rollout step.
+ * - `each`: the maximum jitter per known node, which avoids a burst when all nodes log a new policy at once.
  */
 const PUBLISH_MS = { every: 30_000, after: 2_000, each: 50 }
 /** The minimum interval at which this node republishes its audit log head for new neighbours. */
 const REPUBLISH_MS = 60_000
 /**
- * The kinds of entry that every host logs during a rollout. To limit gossip, the log head after such an entry is sent
- * with the host's next health report. The head is published separately only if no report is sent within ROUTINE_MS.each
- * times the number of known nodes.
+ * The kinds of audit entry that every host logs during a rollout. To limit gossip, the log's new head (signed entry
+ * number and hash) is then attached to the host's next health report. It is sent separately only if no report goes out
+ * in time: ROUTINE_MS.each for every known node.
  */
 const ROUTINE_KINDS: ReadonlySet<string> = new Set<AuditKind>([
   ...(['plan-accepted', 'rollout-phase', 'image-added', 'image-removed', 'evidence'] as const),
@@ -36,17 +37,17 @@ const ROUTINE_KINDS: ReadonlySet<string> = new Set<AuditKind>([
 ])
 const ROUTINE_MS = { each: 10_000, most: 3_600_000 }
 /**
- * The maximum number of nodes whose audit log heads are stored. A fleet that replaces hosts daily eventually reaches
- * this limit.
+ * The maximum number of nodes whose signed audit log checkpoints (heads) are stored. A fleet that replaces hosts daily
+ * eventually reaches this limit.
  */
 const MAX_NODES = 8_192
 
-/** Publishes the signed head of this node's audit log, and stores the heads that other nodes publish. */
+/** Publishes the head (the signed latest hash) of this node's audit log, and stores the heads of other nodes' logs. */
 export interface Witness extends HeadCarrier {
   /** Call when this node's log has new entries of these kinds. */
   grown(kinds: readonly string[]): void
   linkUp(): void
-  /** The stored heads of a node's log, which may be this node's own. */
+  /** The stored checkpoints (signed entry number and hash) of `node`'s audit log. `node` may be this node. */
   heads(node: NodeId): HeadList
   stop(): Promise<void>
 }
@@ -60,7 +61,9 @@ export interface WitnessInit {
   readonly knows: (node: NodeId) => boolean
   /** Whether the node is in the member list now. Unlike `knows`, this is false once the node is removed. */
   readonly isListed: (node: NodeId) => boolean
-  /** Whether all members support delta-encoded health reports, which can carry the log head. */
+  /**
+   * Whether all members support delta-encoded health reports, which can also carry the audit log's signed checkpoint.
+   */
   readonly takesDeltas: () => boolean
   readonly now: () => Millis
   readonly random: Random
@@ -77,12 +80,14 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
   let growing = false
   let publishAt = 0
   /**
-   * True until the head has been sent as a separate message for new neighbours, which may be unable to decode deltas.
+   * Whether a new neighbour still needs this node's audit log head as a separate message. Attaching the head to a
+   * delta-encoded health report is not enough, because a new neighbour may be unable to decode that.
    */
   let isAwaited = true
 
   /**
-   * Whether another node's heads can be stored. If the store is full, evicts the least recently heard former member.
+   * Whether there is room for one more node's audit log heads. If the store is full, makes room by evicting the former
+   * member that was heard from least recently.
    */
   const hasRoom = (): boolean => {
     if (known.size < MAX_NODES) return true
@@ -95,7 +100,8 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
 
   const take = (node: NodeId, head: StoredHead): ReturnType<typeof takeHead>['taken'] => {
     const likely = takeHead(known.unverified(node), head)
-    // Verify the stored heads before trusting a conflict or a duplicate, because the database may hold forged ones.
+    // If the new log checkpoint seems to repeat or contradict a stored one, verify the stored ones and compare again.
+    // The database may hold forged checkpoints.
     const { list, taken } = likely.taken === 'news' ? likely : takeHead(known.verified(node), head)
     if (taken === 'known') return taken
     known.set(node, list)
@@ -127,8 +133,8 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     network.publish('events', encodeEvents('audit', sign()))
   }
   /**
-   * Schedules publication of the head after `wait`. If a publication is already scheduled, the earlier time wins, so
-   * that a long republish delay never holds up new entries.
+   * Schedules gossip of the audit log's signed checkpoint after `wait`. If that is already scheduled, the earlier time
+   * wins, so that a distant repeat of an old checkpoint never delays a new one.
    */
   const publishAfter = (wait: number): void => {
     const at = now() + wait
@@ -145,7 +151,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
 
   return {
     grown(kinds) {
-      // The pending publication will cover these entries too.
+      // A checkpoint of the audit log is already due to be gossiped soon, and will cover the new entries too.
       if (growing) return
       const soon = Math.max(PUBLISH_MS.after, publishedAt + PUBLISH_MS.every - now())
       growing = !kinds.every(kind => ROUTINE_KINDS.has(kind)) || !init.takesDeltas()

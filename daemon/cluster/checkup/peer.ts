@@ -48,7 +48,7 @@ export function serveCheckup(init: {
   readonly network: Pick<Network, 'tcpProbe'>
   readonly addressesOf: (node: NodeId) => readonly Address[]
   readonly now: () => Millis
-  /** The clock that is reported. Defaults to `now`. */
+  /** The clock whose time is sent to the requesting peer. Defaults to `now`. */
   readonly wall?: () => Millis
 }): RequestHandler {
   const { network, addressesOf, now, wall = now } = init

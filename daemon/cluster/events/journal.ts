@@ -39,8 +39,8 @@ export interface Journal {
   /** True if the segment is large enough to `roll`. */
   full(): boolean
   /**
-   * Starts a new segment with `state`, which must reflect everything appended. Deletes segments whose events all
-   * precede `oldest`.
+   * Starts a new segment file with the snapshot `state`, which must reflect everything appended so far. Deletes the
+   * segments whose events all precede the position `oldest`.
    */
   roll(state: EventsState, oldest: number): Promise<void>
   close(): Promise<void>

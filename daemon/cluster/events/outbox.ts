@@ -9,7 +9,7 @@ import type { JournalWriter } from './journal-writer.ts'
 const OWN_SHARE = 0.9
 /** The maximum number of events waiting to be fired. */
 const MAX_QUEUED = 4_096
-/** How often a pending `fire` on a new node checks whether the event history has been learned. */
+/** A new node sends no events until it has learned the fleet's past events. A waiting `fire` call checks this often. */
 const HISTORY_POLL_MS = 20
 export interface NewEvent {
   readonly name: string

@@ -55,8 +55,8 @@ export async function* replay(
 }
 
 /**
- * Yields the buffered events from before this node joined, which were never announced to listeners. A new node first
- * waits until it has received them from its peers.
+ * Yields the buffered events from before this node joined, which were never passed to listeners. A new node first waits
+ * until it has received them from its peers.
  */
 export async function* history(source: ReplaySource, signal: AbortSignal): AsyncGenerator<UserEvent> {
   while (!source.hasHistory() && !signal.aborted) await more(source, source.durable(), signal)

@@ -108,7 +108,10 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
 
   let isReviewDue = false
   let reviewed: readonly NodeId[] = []
-  /** Pulls invites from new sync peers that are not neighbours. Neighbours are handled when their link comes up. */
+  /**
+   * Fetches invites from each member that is new in `peers()`. Skips neighbours, which are asked when their link comes
+   * up.
+   */
   function reviewPeers(): void {
     isReviewDue = false
     const known = new Set([...reviewed, ...network.links()])

@@ -30,9 +30,11 @@ export interface InviteRegistry {
   status(invite: Digest, node: NodeId): InviteStatus
   /** Drops the invites that expired long ago, and returns the others. */
   entries(now: Millis): InviteEntry[]
-  /** One checksum for each bucket of invites. */
+  /** Splits the invites into buckets and returns a checksum for each, so that peers can find where they differ. */
   summary(now: Millis): number[]
-  /** The statements in the buckets whose checksum differs from the one in `summary`, in the order of their ids. */
+  /**
+   * Compares a peer's `summary` with this node's, and returns the statements in the buckets that differ, sorted by id.
+   */
   differing(summary: readonly number[], now: Millis): InviteFact[]
 }
 

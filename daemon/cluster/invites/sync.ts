@@ -12,7 +12,7 @@ import { type Item, itemSchema, toItem } from './store.ts'
  * The RPC service that takes the caller's bucket checksums, and returns a page of statements from differing buckets.
  */
 const PULL = 'invites-pull'
-/** The RPC service that delivers new statements to a peer. */
+/** The RPC service that sends a peer new invites, and records of their use or revocation. */
 const PUSH = 'invites-push'
 /** The maximum number of statements in one message. Verifying this many blocks the event loop for about 30 ms. */
 const ITEMS_PER_MESSAGE = 64
@@ -46,7 +46,7 @@ export interface InviteSyncInit {
 export interface InviteSync {
   /** Fetches what the peer has and this node lacks. */
   pull(peer: NodeId): void
-  /** Sends new statements to all peers except `from`. Those that record a use of a reusable invite may be delayed. */
+  /** Sends new invite statements to all peers except `from`. Reports that a reusable invite was used may be delayed. */
   push(facts: readonly InviteFact[], from?: NodeId): void
 }
 
@@ -108,7 +108,9 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
   }
 
   const unsent: { readonly fact: InviteFact; readonly from: NodeId | undefined }[] = []
-  /** The timer for batching uses of reusable invites. While it is running, new uses are queued instead of sent. */
+  /**
+   * Batches the reports that a node has joined with a reusable invite. While this timer runs, new reports are queued.
+   */
   let timer: NodeJS.Timeout | undefined
   function flush(): void {
     clearTimeout(timer)
@@ -124,15 +126,16 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
     pull: peer => schedule(peer, 1, []),
     push(facts, from) {
       unsent.push(...facts.map(fact => ({ fact, from })))
-      // An urgent statement also flushes the queued uses. When an invite is revoked, peers need its uses to tell which
-      // hosts have already joined with it, because those hosts remain members.
+      // An urgent statement, such as an invite's revocation, also flushes the queued records of hosts that used an
+      // invite. Peers need those records, because hosts that joined before the revocation remain members.
       if (timer === undefined || !facts.every(canWait)) flush()
     },
   }
 }
 
 /**
- * True if the statement records a use of a reusable invite. Such a statement blocks no host, so it can be sent late.
+ * True if the statement records a use of a reusable invite. That stops no other host from joining, so the statement can
+ * be sent late.
  */
 const canWait = ({ kind, invite }: InviteFact): boolean => kind === 'use' && invite.body.once !== true
 

@@ -29,7 +29,7 @@ export interface MemberDirectory
   alivePeers(): NodeId[]
   /** Whether a member is a spare: a replacement host whose predecessor is still up. A spare may yet be terminated. */
   isSpare(member: MemberSnapshot): boolean
-  /** The group's failed members, which count against the disruption budget even if they are in no plan's roster. */
+  /** The group's failed members. They count against the limit on unavailable hosts even if no rollout includes them. */
   down(group: string): readonly UnavailableMember[]
   /**
    * Lists the members that count against the disruption budget when `asker` wants to go down: failed or drained

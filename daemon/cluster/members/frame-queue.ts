@@ -58,8 +58,8 @@ export function createFrameQueue({ decode, deliver, onError }: FrameQueueInit): 
       if (bytes.byteLength <= SMALL_BYTES) {
         const frame = decode(peer, bytes)
         if (frame === undefined) return
-        // Deliver a small frame at once, unless it ends a response whose earlier frames are still queued: that would
-        // mark the sync complete too early.
+        // Let a small frame skip the queue, unless it is the last frame of a sync response. Delivering that one ahead
+        // of the queued frames would mark the sync complete too early.
         if (queue === undefined || frame.type !== 'items' || !frame.last) return deliver(peer, frame)
       }
       if (queue === undefined) {

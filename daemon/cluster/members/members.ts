@@ -74,11 +74,17 @@ export interface LocalMember {
 
 /** Replicates operators' documents to every member. */
 export interface DocumentGossip {
-  /** Stores and gossips a document. Resolves once it is on disk. Throws `refused` if there is no room. */
+  /**
+   * Stores and gossips a signed document, such as a rollout plan. Resolves once it is on disk. Throws `refused` if the
+   * document table is full.
+   */
   addDocument(document: Uint8Array): Promise<void>
   /** Deletes a document on this node only, and stops requesting it from peers. */
   dropDocument(document: Uint8Array): void
-  /** Requests rejected documents again. Call it when the policy or the known ledgers have changed. */
+  /**
+   * Asks peers again for the operator-signed documents that this node rejected. Call it when the policy or the known
+   * ledgers have changed, since those documents may now be valid.
+   */
   retryRejected(): void
 }
 

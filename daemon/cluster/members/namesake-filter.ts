@@ -18,7 +18,7 @@ export interface MemberReport {
 export interface NamesakeFilter {
   /** Filters one member event, and returns the events to report immediately. */
   take(now: Millis, report: MemberReport): MemberReport[]
-  /** Returns the delayed failure events that are now due. */
+  /** Returns the failure events that have waited long enough for a live member with the same name to appear. */
   due(now: Millis): MemberReport[]
   /** When the delayed events become due, or Infinity if there are none. */
   nextAt(): number
@@ -31,7 +31,7 @@ export interface NamesakeFilterInit {
 
 export function createNamesakeFilter({ self, find }: NamesakeFilterInit): NamesakeFilter {
   const nameOf = new Map([[self.id, self.name]])
-  /** The ids of the live members with each name. The last id is the one most recently announced to listeners. */
+  /** The ids of the live members with each name. The last id is the member most recently reported in a member event. */
   const idsByName = new Map<string, readonly NodeId[]>([[self.name, [self.id]]])
   const held = new Map<NodeId, MemberReport>()
   let heldSince = 0
@@ -69,7 +69,8 @@ export function createNamesakeFilter({ self, find }: NamesakeFilterInit): Namesa
     held.delete(id)
     remove(id)
     if (isUnclaimed(report)) return earlier === undefined ? [report] : [earlier, report]
-    // Announce the remaining member of this name again, or listeners would keep the departed member's address.
+    // Another member has the same name. Emit its `join` event again, or listeners would keep the departed member's
+    // address for that name.
     const survivor = wasLast ? find(idsByName.get(name)!.at(-1)!) : undefined
     return survivor === undefined ? [] : [{ event: 'join', member: survivor }]
   }

@@ -12,9 +12,9 @@ export function* predecessors(node: NodeId, members: Pick<MemberLookup, 'find'>)
 }
 
 /**
- * Returns the roster entry that becomes vacant if the replacement host `node` is written off, so that a rollout does
- * not wait for that entry forever. Returns undefined if another host may still fill the entry. Even an unreachable host
- * counts, because it may still hold a permit.
+ * A replacement host inherits the roster entry of the host that it replaces. Returns the entry left vacant if the
+ * replacement `node` is written off, so that a rollout does not wait for that entry forever. Returns undefined if
+ * another host may still fill it, even an unreachable host, which may still hold a permit.
  */
 export function positionVacatedBy(node: NodeId, roster: readonly NodeId[], members: MemberLookup): NodeId | undefined {
   if (roster.includes(node)) return undefined

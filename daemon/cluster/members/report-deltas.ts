@@ -40,7 +40,7 @@ const parse = messageParser('health report delta', 4 * LIMITS.vitals)
  */
 const OVERTAKEN_MS = { perMember: 100, most: 10_000 }
 
-/** Supplies and receives the signed audit log heads that are attached to health reports. */
+/** Supplies and receives the heads (signed checkpoints) of audit logs, which are gossiped along with health reports. */
 export interface HeadCarrier {
   /** Signs and returns the head of this node's audit log if the log has grown. The caller must gossip the head. */
   takeOwn(): Uint8Array | undefined
@@ -97,7 +97,8 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     const base = published
     published = own
     const { node, epoch, seq } = own.body
-    // Send the full report after an epoch change, because members may hold a different previous report.
+    // Send the full health report after this node's epoch changes. Members may hold a different previous report, and
+    // could not apply a delta.
     if (base?.body.epoch !== epoch || !init.takesDeltas()) return undefined
     const head = heads?.takeOwn()
     const headDelta = head === undefined ? null : encodeDelta(bytes, head)
@@ -109,7 +110,8 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     const held = machine.vitals(node)
     const ahead = held === undefined ? 1 : epoch - held.body.epoch || seq - held.body.seq
     if (ahead < 0) return 'ignore'
-    // If anti-entropy has already delivered this report, use that copy to decode the attached audit head.
+    // Anti-entropy may already have delivered this health report. If so, use the stored copy: the attached audit log
+    // head is encoded as a delta against the report.
     const report = ahead === 0 ? held!.bytes : rebuild(held, baseId, reportDelta)
     if (report === undefined) {
       init.fetch(from, node)
@@ -118,8 +120,8 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     const verdict = ahead === 0 ? 'ignore' : init.gossip(encodeGossip('vitals', report))
     if (headDelta === null || heads === undefined || (ahead > 0 && verdict !== 'accept')) return verdict
     if (ahead > 0) return worseOf(verdict, heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead)))
-    // Do not penalize the sender for an invalid head. The head is decoded against the local copy of the report, which
-    // may differ from the sender's copy even though both have the same seq.
+    // Do not penalize the sender for an invalid audit log checkpoint (head). It is a delta against the health report,
+    // and this node's copy of the report may differ from the sender's even though both have the same seq.
     if (attempt(() => heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead))) !== 'accept') return 'ignore'
     cancelWhole(node)
     return 'accept'

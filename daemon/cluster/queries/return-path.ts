@@ -37,7 +37,10 @@ export interface ReturnPathInit {
   readonly now: () => Millis
   /** Sends a batch to the node `to`, and returns whether that node accepted it. Never rejects. */
   handOver(to: NodeId, batch: Batch, deadline: Millis): Promise<boolean>
-  /** Called when neither the neighbour nor the asker accepted the batch. */
+  /**
+   * Called when a batch of answers was accepted neither by the neighbour that relayed the query nor by the node that
+   * sent it.
+   */
   stranded(batch: Batch): void
 }
 

@@ -33,7 +33,7 @@ export interface RollSyncInit {
  * function that requests a sync. `createRollSync` registers an RPC service, so it must run before the network starts.
  */
 export function createRollSync({ roll, network, random, log }: RollSyncInit): () => void {
-  /** The neighbours already asked for their roll. The set is cleared once every neighbour has been asked. */
+  /** The neighbours already asked for their list of past members. Cleared once every neighbour has been asked. */
   let asked = new Set<NodeId>()
 
   network.serve(SERVICE, (_from, body) => {

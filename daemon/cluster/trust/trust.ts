@@ -93,7 +93,10 @@ export interface TrustInit {
   readonly onUse?: (use: InviteFact) => void
   readonly remember?: (node: NodeId) => void
   readonly onChange: () => void
-  /** Called when an unknown peer is refused for an unusable invite. The peer may be a past member known to others. */
+  /**
+   * Called when an unknown peer is refused because its invite is no longer valid. The peer may have joined earlier
+   * without this node's knowledge, so the callback can sync the list of past members.
+   */
   readonly onUnknown?: () => void
   /** Called when a member refuses this node. */
   readonly onRefused?: (peer: NodeId, rejection: Rejection) => void
@@ -192,9 +195,11 @@ export function createTrust(init: TrustInit): Trust {
     refusedBy(peer, reason, clock) {
       const invite = ownInvite()
       const rejection = reason === 'expired' && clock !== undefined ? explainExpiry(invite, now(), clock) : { reason }
-      // Connections also break for other reasons, so report an unexplained close only if this node has met no member.
+      // A connection that closes without a reason may simply have broken. Report it as a refusal only if this node has
+      // met no member since it started.
       if (reason === 'unexplained' && !alone()) return rejection
-      // Ignore `invite-used` if this node is the invite's recorded user: the peer must have used the same token later.
+      // Ignore an `invite-used` refusal if the single-use invite is on record as used by this node. The refusing peer
+      // must have joined with the same token later.
       if (reason === 'invite-used' && inviteStatus(invite.id, self) === 'holder') return rejection
       wasRefused = true
       init.onRefused?.(peer, rejection)
@@ -213,8 +218,8 @@ export function createTrust(init: TrustInit): Trust {
           await store.saveMembership({ chain: authority.chain.map(({ bytes }) => bytes), certificate: made.bytes })
           certificate = made.bytes
           wasRefused = false
-          // Record the invite's use here, because members that are already connected will not check the new
-          // certificate.
+          // Peers normally record an invite's use when they check a node's certificate. Those already connected will
+          // not check the new certificate, so record the use here.
           if (!alone()) recordUse(offered)
           onChange()
           return true

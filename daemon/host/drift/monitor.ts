@@ -21,7 +21,10 @@ const MAX_DELAY_MS = 60 * 60_000
 /** An operating system image that failed, and that the host has rolled back from. */
 type LeftImage = Pick<Evidence, 'image' | 'version'>
 
-/** Taints slots that have drifted or are too old, or on an operator's order. It does not reinstall them. */
+/**
+ * Marks a slot for reinstallation (taints it) if its files differ from its image, it is too old, or an operator orders
+ * it. The monitor does not do the reinstall itself.
+ */
 export interface DriftMonitor {
   /** Starts watching a layer, or updates the settings of a layer that is already watched. */
   watch(slot: MonitoredLayer): void
@@ -45,7 +48,7 @@ export interface DriftMonitor {
     signal: AbortSignal,
     left?: LeftImage,
   ): Promise<Evidence | undefined>
-  /** The kinds of taint on this node's slots. */
+  /** Lists the reasons (such as `drift` or `age`) for which this node's current slots are marked for reinstallation. */
   taints(): string[]
   stop(): Promise<void>
 }

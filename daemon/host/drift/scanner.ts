@@ -13,7 +13,10 @@ const BATCH_BYTES = 1024 * 1024
 export interface Scanner {
   /** Compares a directory with its image. Unlike `scan`, it runs immediately and does not taint the slot. */
   diff(slot: MonitoredLayer, digest: Digest, directory: string, signal: AbortSignal): ReturnType<typeof driftOf>
-  /** Taints the layer's current slot if it differs from its image. Scans run one at a time. */
+  /**
+   * Flags the layer for reinstallation (taints it) if its installed files differ from its image. Scans run one at a
+   * time.
+   */
   scan(slot: MonitoredLayer, signal: AbortSignal): Promise<void>
   lastResult(layer: string): LayerDrift['compared']
   idle(): Promise<void>
@@ -46,7 +49,7 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
       signal.throwIfAborted()
       const { digest, directory, slot: name, marks } = slot.driver.current()
       if (digest === undefined || directory === undefined) return
-      // A slot under a hotfix is expected to differ.
+      // Skip a slot that an operator has opened for manual changes (a hotfix): it is expected to differ from its image.
       if (marks.some(({ why }) => why === 'hotfix')) return
       try {
         const drift = await diff(slot, digest, directory, signal)

@@ -15,7 +15,7 @@ export interface MonitoredLayer {
   marked(): void
 }
 
-/** Puts taints on slots, and records them in the audit log. */
+/** Flags installed images (slots) for reinstallation, and records each such taint in the audit log. */
 export interface Tainter {
   mark(slot: MonitoredLayer, added: Omit<SlotMark, 'at'>): Promise<void>
   /** Applies an operator's taint or hotfix order to the `chosen` layers, which must not be empty. */

@@ -51,7 +51,8 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
         changed()
       },
       async stop(leaveRunning) {
-        // End the trial when leaving the fleet, or the launcher would take the exit for a crash and restart fleetd.
+        // When leaving the fleet, end the trial period in which the launcher watches a newly installed fleetd.
+        // Otherwise the launcher would treat the exit as a crash and restart fleetd.
         if (!leaveRunning) await launcher.endTrial()
       },
       // The daemon was never out of service, so there is nothing to restart.
@@ -69,8 +70,9 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
           throw new FleetError('refused', `the launcher rolled back the new fleetd: ${refused.reason}`)
         const trial = await launcher.trial()
         settled = false
-        // Do not start a trial when rolling back: if the old version fails too, there is nothing left to fall back to.
-        // Instead, end the current trial once the launcher points at the old slot.
+        // During a trial, the launcher restores the previous fleetd if the new one fails. Start no trial for a
+        // rollback, which has nothing left to fall back to. Instead, end the current trial once the launcher points at
+        // the old slot.
         const isRollback = trial?.back === slot
         if (!isRollback)
           await launcher.beginTrial({
@@ -89,8 +91,8 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
       },
 
       async settle(failed) {
-        // If the new fleetd failed and there is no previous slot, leave the trial running. When the trial expires, the
-        // launcher falls back to the packaged fleetd.
+        // If the new fleetd failed and there is no previous slot, do not cancel the launcher's rollback deadline (the
+        // trial). When it passes, the launcher falls back to the packaged fleetd.
         givenUp ||= failed && slots.current().previous === undefined && (await launcher.trial()) !== undefined
         if (settled || givenUp) return
         await launcher.endTrial()

@@ -35,13 +35,16 @@ export interface DriverInit {
   readonly node: NodeId
   readonly random: Random
   readonly log: Logger
-  /** Stores the layer's records with spare copies. */
+  /** Stores the layer's state files, each with a backup copy. */
   readonly files?: SparedFiles
   /** A monotonic clock in milliseconds. Defaults to `performance.now`. */
   readonly now?: () => number
   /** Exits the daemon so that the launcher starts a new fleetd process. Supervised programs keep running. */
   readonly restart?: () => void
-  /** Only for the `instance` driver. */
+  /**
+   * Information about the host that this one replaced and the host that will replace it. Only for the `instance`
+   * driver.
+   */
   readonly succession?: Succession
   /** Only for the `machine` driver. */
   readonly imageFiles?: ImageFiles
@@ -57,7 +60,9 @@ export interface Succession {
   createToken(launch: Pick<Launch, 'host' | 'image' | 'previous'>): string
   /** The member that was launched under this name to replace this host. */
   find(host: string): SuccessorMember | undefined
-  /** Reports that a successor was terminated, so that its absence is not treated as a failure. */
+  /**
+   * Reports that a host launched to replace this one was terminated, so that its absence is not treated as a failure.
+   */
   forget(host: string): void
   /** Downloads an image to this host. */
   fetch(image: Digest, signal: AbortSignal): Promise<void>
@@ -92,9 +97,9 @@ export interface DriverRunner {
   settle?(failed: boolean): Promise<void>
   readonly system?: SystemSteps
   readonly tasks?: Driver['tasks']
-  /** Cleans up after an incomplete flip by returning to the image that is still recorded as current. */
+  /** Cleans up after an incomplete image switch by returning to the image that is still recorded as current. */
   resume?(): Promise<void>
-  /** Prepares an image after it is unpacked and before its slot is sealed. */
+  /** Prepares an image after it is unpacked and before its slot is made read-only. */
   prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
   /** Returns the program's state. `run` changes with each start, so that earlier check results can be discarded. */
   state(): ProgramState & { readonly run: number }
@@ -218,7 +223,8 @@ export function createBaseDriver(
       const { digest } = slots.current()
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : hook('drain', digest, signal)
     },
-    // If the runner has no `halt`, bypass the step queue, which may be blocked by the command that reboots the host.
+    // If the runner has no `halt`, return without queueing: `inTurn` may be blocked by the command that reboots the
+    // host.
     halt: async () => runner.halt && inTurn(undefined, () => runner.halt!()),
     undrainHost: ({ isRestarted }, signal) => inTurn(signal, () => undrain(isRestarted, signal)),
 

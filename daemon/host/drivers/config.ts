@@ -129,7 +129,10 @@ const instanceSchema = z.strictObject({
    * invite and `--replaces "$FLEET_REPLACES"`, and be idempotent: at most one host for each FLEET_HOST.
    */
   launch: stepOf(600_000),
-  /** Destroys the host FLEET_HOST, which is this host or its successor. Must succeed if the host is already gone. */
+  /**
+   * The command that destroys the host FLEET_HOST: either this host or the one launched to replace it. Must succeed if
+   * the host is already gone.
+   */
   terminate: stepOf(600_000),
   /** The image that this host runs, if fleetd did not launch the host. If unset, the next plan replaces the host. */
   image: digest.optional(),

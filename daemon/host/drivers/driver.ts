@@ -31,15 +31,18 @@ export interface SlotInfo {
 export interface FlipOptions {
   /** The token of the ledger permit that authorizes the flip. */
   readonly token?: number
-  /** True if the flip rolls back from a failed image. */
+  /** True if this switch of slots rolls back from a failed image. */
   readonly isRollback?: boolean
-  /** How long the image will have to become healthy, in milliseconds. */
+  /** The time allowed for the new image to become healthy, in milliseconds. */
   readonly within?: number
   /** If true and the image has run here before, reuse the settings it ran with instead of the configured ones. */
   readonly keepSettings?: boolean
   /** The id of a restart plan. The program is restarted once per plan, even if nothing else changes. */
   readonly restartFor?: Digest | undefined
-  /** Unpacks the image again, to repair a slot whose scratch paths were used or whose shared files were modified. */
+  /**
+   * Unpacks the image again. Used to repair a slot if a program has used its writable paths, or if files that it shares
+   * with another slot were modified.
+   */
   readonly unpack?: (directory: string, donor?: Donor) => Promise<void>
 }
 
@@ -53,7 +56,10 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   readonly fromRelease: boolean
   /** True if the configured run settings differ from the active ones. The next rollout or restart applies them. */
   readonly changed: boolean
-  /** Names a host variable that has changed since the program started. If set, the next flip restarts the program. */
+  /**
+   * Describes a host-specific variable that has changed since the program started. If set, the next `flip` (slot
+   * switch) restarts the program.
+   */
   readonly outdated?: string | undefined
   /** The app was undeployed, and nothing runs. */
   readonly undeployed: boolean
@@ -61,7 +67,7 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   readonly unit?: string | undefined
 }
 
-/** The settings of a layer whose configuration applies to every image. */
+/** Builds the settings of a layer that takes them from the host's configuration, whichever image it runs. */
 export const fixedSettings = ({
   drift,
   maxAge,
@@ -143,12 +149,12 @@ export interface DriverSteps {
    * itself. For the `agent` driver, removal instead exits the daemon, so that the packaged fleetd starts.
    */
   remove(signal: AbortSignal): Promise<void>
-  /** Undoes a flip that changed only the run settings. */
+  /** Rolls back an update that changed only the run settings and kept the same image. */
   restoreSettings(): Promise<void>
   /**
    * Accepts the running image as final and disables automatic rollback. Called before the permit is released, and again
-   * when no replacement is in progress (no intent is stored). `failed` means that the program is unhealthy, and there
-   * was no previous image to roll back to.
+   * when no unfinished replacement is recorded on disk. `failed` means that the program is unhealthy, and there was no
+   * previous image to roll back to.
    */
   settle(failed?: boolean): Promise<void>
   /** The id of the last restart plan that was carried out. */
@@ -172,13 +178,16 @@ export interface SystemSteps {
   readonly isRestorable: boolean
   /** Reports the outcome of the last flip. `settle` clears it. */
   report(): SwitchReport | null
-  /** If the host booted another image without a flip, as in a boot loader fallback, returns the image it ran before. */
+  /**
+   * If the host booted another image without fleetd switching to it, as in a boot loader fallback, returns the image
+   * that the host ran before.
+   */
   fellBackFrom(): Digest | undefined
   /** Present if fleetd itself reboots the host into a trial boot. Until `commit`, any reset boots the old system. */
   readonly trial?: { isRunning(): boolean; commit(): Promise<void> }
 }
 
-/** What is installed in a layer, and the taints of its current slot. */
+/** What is installed in a layer, and any reasons to reinstall its current slot, such as drift or a hotfix. */
 export interface DriverSlots {
   current(): {
     readonly digest: Digest | undefined
@@ -194,8 +203,8 @@ export interface DriverSlots {
   /** The images that are unpacked in a slot. */
   holds(): readonly Digest[]
   /**
-   * Changes the taints of the current slot. A tainted slot is not reused for staging, so a reinstall unpacks the same
-   * image into another slot. Flipping to the new slot clears the taints.
+   * Changes the current slot's taints (reasons to reinstall it). A tainted slot is not reused for staging, so a
+   * reinstall unpacks the same image into another slot. Switching to that slot clears the taints.
    */
   mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>
   /** Makes the current slot writable by its owner, for a hotfix. */
@@ -211,7 +220,10 @@ export interface DriverHealth {
    * `unknown`: nothing is installed, or a check has not passed yet.
    */
   health(): { readonly health: Health; readonly reason: string }
-  /** The health by which a rollout judges the image, if that can differ from `health`. */
+  /**
+   * Used by rollouts instead of `health`, if present. It is `unknown` for failures that must not be blamed on the
+   * image, such as those just after a boot.
+   */
   judgedHealth?(): { readonly health: Health; readonly reason: string }
   /** Calls `listener` immediately and on every change of health or state. Replaces the previous listener. */
   onHealth(listener: () => void): void
@@ -227,8 +239,8 @@ export type Driver = DriverLifecycle & DriverShutdown & DriverSteps & DriverSlot
 /** Replacement of the whole host by a successor that is launched beside it. */
 export interface Surge {
   /**
-   * The successor's health, or undefined if no successor was launched. `passing` means that the successor has joined,
-   * runs the expected image and is healthy.
+   * The health of the new host launched to replace this one, or undefined if there is none. `passing` means that the
+   * new host has joined, runs the expected image and is healthy.
    */
   successor(): { readonly node: NodeId | undefined; readonly health: Health; readonly reason: string } | undefined
   /** Terminates this host permanently. */
@@ -244,7 +256,7 @@ export const notRemovable = (layer: string): FleetError =>
     `cannot undeploy layer ${layer}: only layers whose program fleetd supervises can be undeployed`,
   )
 
-/** Classifies a failed flip for the replacement state machine. */
+/** Classifies the error from a failed switch to another image, for the replacement state machine. */
 export function flipFailure(error: unknown): { why: 'busy' | 'refused' | 'failed'; reason: string } {
   const { code, message, detail } = toFleetError(error)
   return { why: detail.busy === true ? 'busy' : code === 'refused' ? 'refused' : 'failed', reason: message }

@@ -29,7 +29,7 @@ const trialSchema = z.object({
 })
 type Trial = z.infer<typeof trialSchema>
 
-/** The state of an interrupted switch, as observed when the daemon starts. */
+/** What a starting daemon can observe about an image switch that was in progress when the last daemon stopped. */
 export interface StartFacts {
   /**
    * True if the last command ended without fleetd seeing its exit. fleetd then assumes a reboot. It cannot rely on the
@@ -94,8 +94,8 @@ export class ExecTrial {
   }
 
   /**
-   * Reports the switch's state. A failure is marked unproven, meaning that the image may not be at fault, because a
-   * power cut looks the same as a boot loader fallback.
+   * Reports the state of the switch to a new image. A failure is marked unproven (the image may not be at fault),
+   * because the host ends up on its old system after a power cut just as it does after a failed boot.
    */
   report(isPending: boolean): SwitchReport | null {
     if (this.trial === undefined) return null
@@ -113,8 +113,8 @@ export class ExecTrial {
 }
 
 function failureOf({ image, reboots, starts, isRollback }: Trial, booted: Digest | undefined): string | undefined {
-  // Booting the wrong image counts as a failure, except during a rollback: a power cut may have been the cause, and a
-  // rollback can only be retried.
+  // Booting the wrong image fails an update, but not a rollback. A power cut may have caused the wrong boot, and a
+  // rollback has nothing to fall back to, so it is retried.
   if (booted !== undefined && booted !== image && !isRollback)
     return `the boot loader fell back: the host booted ${shortNameOf(booted)}`
   if (reboots > MAX_REBOOTS[isRollback ? 'rollback' : 'forward'])

@@ -182,8 +182,8 @@ class ExecRunner implements DriverRunner {
   }
 
   /**
-   * Updates the slot records to match the image that actually booted. The old image is not recorded as `previous`, so
-   * that returning to it runs `switch` and not `undo`.
+   * Updates the slot records to match the image that actually booted. The old image is not recorded as `previous`, so a
+   * later return to that image runs the layer's `switch` command, not its `undo` command.
    */
   private async follow(booted: Digest): Promise<void> {
     const { slots } = this.context
@@ -205,8 +205,8 @@ class ExecRunner implements DriverRunner {
   }
 
   /**
-   * Chooses whether `switch` or `undo` leads to `image`. To finish an interrupted command, it is repeated. To revert
-   * it, the opposite command is run.
+   * Chooses which command, `switch` or `undo`, brings the layer to `image`. An interrupted command is finished by
+   * running it again, and reverted by running the opposite one.
    */
   private commandFor(image: Digest): PendingCommand['step'] {
     const { pending } = this
@@ -227,7 +227,7 @@ class ExecRunner implements DriverRunner {
     try {
       await runInstallCommand(this.config[step], { name: step, detached: this.detached, ...this.shell(image, cwd) })
     } catch (error) {
-      // A command that reported `busy` has changed nothing, so the previous pending state is restored.
+      // A command that reported `busy` has changed nothing, so undo the `savePending` call above.
       const { why, reason } = flipFailure(error)
       if (why === 'busy') await this.savePending(before)
       else if (image === INSTALLED_SYSTEM && ++this.failedRestores >= RESTORE_ATTEMPTS)

@@ -13,7 +13,7 @@ const recordSchema = z.object({
 })
 export type InstanceRecord = z.infer<typeof recordSchema>
 
-/** The `instance` driver's stored state: this host's age and taints, and its successor. */
+/** The `instance` driver's stored state: this host's age and taints, and the new host launched to replace it. */
 export interface InstanceFile {
   get(): InstanceRecord
   /** Updates the record, and resolves once it is on disk. */

@@ -138,7 +138,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       marks: file.get().marks,
     }),
     mark: change => file.change(record => ({ ...record, marks: [...change(record.marks)].slice(0, 16) })),
-    // There is no sealed slot to make writable.
+    // Do nothing: this layer is the host itself, so it has no read-only slot directory to make writable.
     open: async () => undefined,
     output: async bytes => (await succession.auditTail()).slice(-bytes),
     slots: () => slots.list(),
@@ -157,7 +157,10 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
   }
 }
 
-/** Fetches a new host's own image and the previous image, because their replicas may vanish with the old hosts. */
+/**
+ * On a newly launched host, fetches the image that it runs and the previous image. Otherwise all copies of these images
+ * could vanish when the old hosts are terminated.
+ */
 async function fetchOwnImages(
   succession: Succession,
   image: Digest,

@@ -30,7 +30,7 @@ export interface LauncherFiles {
   point(slot: string): Promise<void>
   /** Makes the launcher start the packaged fleetd from now on. */
   unpoint(): Promise<void>
-  /** Ends the trial, so that the running fleetd stays. */
+  /** Ends the running fleetd's trial period, so that the launcher does not roll it back. */
   endTrial(): Promise<void>
   /** Clears the record of a rollback, so that the slot can be tried again. */
   clearRollback(): Promise<void>

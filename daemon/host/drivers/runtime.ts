@@ -77,8 +77,8 @@ export interface Runtime {
   /** Does any slow preparation of a newly unpacked slot, while the old program is still serving. */
   load(image: Digest, slot: string, signal: AbortSignal): Promise<void>
   /**
-   * Prepares a sealed slot for the instance's run settings. Called once before the slot becomes current, while no
-   * program runs in it.
+   * Prepares an unpacked, read-only slot for the instance's run settings. Called once before the slot becomes current,
+   * while no program runs in it.
    */
   activate(instance: ProgramInstance, slot?: { readonly mayHavePrivateFiles: boolean }): Promise<void>
   /** Builds the program's command and environment. Called before each start, while none of its processes run. */

@@ -21,7 +21,7 @@ export interface RuntimePlacement {
   readonly slot: string
   /** The FLEET_ variables that describe the layer. */
   readonly variables: Variables
-  /** Overrides for the current values of the host variables. */
+  /** Values to use instead of the current ones for variables that describe the host, such as FLEET_ADDRESS. */
   readonly given: Variables
 }
 
@@ -62,7 +62,8 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
       const overriding = { ...(await host.secrets.resolve(secrets, signal)), ...variables }
       const filled =
         run.envTemplates && fillTemplates(run, { ...(await inherited(runtime, slot)), ...ofHost, ...overriding })
-      // Keep the expanded templates out of `run.env`, so that a container runtime treats them as secrets.
+      // Do not add the expanded templates to `run.env`. They may contain secrets, and the container runtime treats the
+      // values in `run.env` as safe to put on a command line.
       const env = { ...ofHost, ...run.env, ...filled, ...overriding }
       return { image, slot, run, fromRelease, env }
     },

@@ -61,7 +61,7 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
       }
     }
 
-    /** Points the link at the current slot. */
+    /** Points the symlink that the systemd unit uses at the current slot. */
     const point = async (): Promise<void> => {
       const { directory } = slots.current()
       if (directory === undefined) return
@@ -82,7 +82,8 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
     return {
       async start() {
         if (slots.current().directory !== undefined) {
-          // A daemon that was killed during a flip may have left the link on the other slot.
+          // Point the symlink at the current slot. A daemon that was killed while switching slots may have left it
+          // wrong.
           await point()
           // Do not await the start: a unit that hangs would block the daemon's startup, and so prevent a rollback.
           const started = existsSync(due) ? unit.restart().then(restarted) : unit.start()
@@ -135,13 +136,13 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
           await poll()
         }
         init.log.warn({ err: refused }, `layer ${init.layer}: unit ${config.unit} could not be restarted`)
-        // If systemd never attempted the restart, the old program is still running, so undo the flip. Otherwise leave
-        // the outcome to the health checks and the deadline, as for a program that crashes.
+        // If systemd never attempted the restart, the old program is still running, so switch back to the old slot.
+        // Otherwise leave the outcome to the health checks and the deadline, as for a program that crashes.
         if (before.state !== 'running' || seen.state !== 'running' || seen.invocation !== before.invocation) return
         await slots.correct(before.slot)
         await point()
         await restarted()
-        // Count a new run, so that the health checks restart against the old slot.
+        // Increment the run number, which makes the health checks start again, now against the old slot.
         run += 1
         changed()
         throw refused

@@ -8,7 +8,7 @@ export interface StepQueues {
   inTurn<T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T>
   /** Queues staging work. The signal passed to `work` aborts when `signal` does or when the driver stops. */
   stage(signal: AbortSignal, work: (signal: AbortSignal) => Promise<void>): Promise<void>
-  /** Runs `last` after the steps in progress. */
+  /** Aborts staging and rejects steps that have not started. Runs `last` once the work in progress has ended. */
   stop(last: () => Promise<void>): Promise<void>
 }
 

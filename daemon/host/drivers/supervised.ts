@@ -27,7 +27,7 @@ import { type TaskSource, Tasks } from './tasks/tasks.ts'
 import { VariableFollower } from './variables/follower.ts'
 import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmediate } from './workload.ts'
 
-/** After this long in good health, a program's settings count as proven. */
+/** Once a program has been healthy for this long, its run settings count as known to work. See `healthChanged`. */
 const PROVEN_AFTER_MS = 10_000
 const SECRETS_TIMEOUT_MS = 10_000
 const VARIABLES_POLL_MS = 2_000
@@ -96,7 +96,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       await this.program.endLeftover(stopTimeout)
       return this.context.changed()
     }
-    // Resolve the settings now: an adopted program skips the normal start, but its checks still need their environment.
+    // Resolve the settings now. A program still running from before the daemon restarted skips the normal start, but
+    // its health checks still need their environment.
     const recorded = await this.program.leftoverVariables()
     await this.resolve(recorded).catch(error =>
       this.init.log.error({ err: error }, "cannot resolve the program's settings"),
@@ -170,7 +171,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   async remove(drain: () => Promise<void>): Promise<void> {
-    // Only warn if the marker cannot be written, so that a full disk does not prevent the removal.
+    // Record on disk that a removal has begun. Only warn on failure, so that a full disk does not prevent the removal.
     await writeDurably(join(this.init.directory, REMOVAL_FILE), '').catch(error =>
       this.init.log.warn(
         { err: error },
@@ -188,7 +189,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   async settle(): Promise<void> {
-    // Keep the pinned settings of an emptied layer: a restarted daemon needs them to find the layer's data and logs.
+    // If the layer has no image any more, keep its saved run settings: a restarted daemon needs them to find the
+    // layer's data and logs.
     const { digest } = this.context.slots.current()
     if (digest === undefined) return
     const workload = this.current()
@@ -207,9 +209,9 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   /**
-   * Marks the run settings as proven once the program stays healthy. If the program fails before then, and the host's
-   * configuration now has different settings, applies those at once. The operator has probably corrected a mistake, and
-   * restarting a program that is down needs no permit.
+   * Marks the run settings as known to work (`proven`) once the program stays healthy. If the program fails before then
+   * and the host's configuration has changed, applies the new settings at once. The operator has probably corrected a
+   * mistake, and restarting a program that is down needs no permit.
    */
   healthChanged(health: Health): void {
     const { digest } = this.context.slots.current()
@@ -350,8 +352,9 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   private async isConfined(workload: Workload): Promise<boolean> {
-    // A layer in the host's configuration never counts as confined, because some of its settings can change without a
-    // new slot. This holds even if the layer still runs a release from before it was configured.
+    // "Confined" means that the program cannot modify its slot. Never assume this of a layer declared in fleetd.yaml,
+    // because some of its settings can change without a new slot. That holds even if the layer still runs a release
+    // deployed before it was declared.
     const fromRelease = workload.fromRelease && this.configured === undefined
     return (await this.runtimes.of(workload)?.isConfined({ ...workload, fromRelease })) === true
   }

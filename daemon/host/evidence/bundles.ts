@@ -22,7 +22,7 @@ export interface EvidenceBundles {
   has(digest: Digest): boolean
   /** Stores a bundle durably, and returns the bundles that were evicted to make room. Idempotent. */
   put(digest: Digest, bytes: Uint8Array, evidence: Evidence): Promise<readonly EvidenceBundle[]>
-  /** Reads a bundle. Returns undefined if it is missing or damaged. */
+  /** Reads a bundle of diagnostic data. Returns undefined if it is missing or damaged. */
   get(digest: Digest): Promise<Uint8Array | undefined>
 }
 
@@ -55,8 +55,8 @@ export async function openBundles(folder: string, log: Logger): Promise<Evidence
       .sort((a, b) => a.evidence.at - b.evidence.at)[0]
   const countOf = (node: NodeId): number => [...known.values()].filter(({ evidence }) => evidence.node === node).length
   /**
-   * Picks the bundle to evict, if any. If node `newcomer` has too many bundles, this is its oldest bundle. Otherwise,
-   * if the store is too large, it is the oldest bundle of the node that has the most.
+   * Picks the evidence bundle to evict, if any, after one from node `newcomer` is added. If that node has too many,
+   * picks its oldest. Otherwise, if the store is too large, picks the oldest bundle of the node that has the most.
    */
   const victim = (newcomer: NodeId): EvidenceBundle | undefined => {
     if (countOf(newcomer) > RETENTION.ofNode) return oldestOf(newcomer)

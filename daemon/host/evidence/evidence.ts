@@ -26,13 +26,13 @@ import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Network } from '../../network/index.ts'
 import { type EvidenceBundle, openBundles } from './bundles.ts'
 
-/** How many other nodes store a copy of each bundle. */
+/** How many other nodes store a copy of each evidence bundle (the diagnostic data saved before a slot is replaced). */
 const COPIES = 2
 const SERVICE = { keep: 'evidence-keep', list: 'evidence-list', get: 'evidence-get' } as const
 const REQUEST_TIMEOUT_MS = 5_000
 /** The delay before trying again to copy a bundle that too few peers have stored. */
 const COPY_RETRY_MS = 10_000
-/** The rate limit for bundles from peers: a burst of 64, then one a minute. */
+/** The rate limit for diagnostic bundles that peers send here for safekeeping: a burst of 64, then one a minute. */
 const RECEIVE_LIMIT = { burst: 64 * 60, rate: 1, each: 60 }
 
 const listSchema = z
@@ -60,13 +60,13 @@ export interface EvidenceStore {
    * block a rollout.
    */
   keep(evidence: Evidence): Promise<void>
-  /** Waits up to `timeoutMs` for one attempt to send the under-replicated bundles to peers. */
+  /** Waits up to `timeoutMs` for one attempt to send peers the diagnostic bundles that have too few copies. */
   copied(timeoutMs: number): Promise<void>
   /** Lists the bundles on all members that respond. */
   list(node: NodeId | undefined, signal: AbortSignal): Promise<EvidenceList>
   /**
-   * Fetches a bundle from any member that has it. Throws `not-found` if no bundle matches `digestPrefix`, or `conflict`
-   * if several do.
+   * Fetches a bundle of diagnostic data from any member that has it. Throws `not-found` if no bundle matches
+   * `digestPrefix`, or `conflict` if several do.
    */
   get(digestPrefix: string, signal: AbortSignal): Promise<EvidenceView>
   stop(): Promise<void>
@@ -86,7 +86,7 @@ export async function createEvidence(init: {
   const bundles = await openBundles(join(init.directory, 'evidence'), log)
   const pace = createTokenBucket(RECEIVE_LIMIT.rate, RECEIVE_LIMIT.burst)
   const stopping = new AbortController()
-  /** Maps each of this node's under-replicated bundles to the peers that already have a copy. */
+  /** For each of this node's evidence bundles that needs more copies, the peers that already have one. */
   const lacking = new Map<Digest, Set<NodeId>>()
   let offering: Promise<void> | undefined
   let again: NodeJS.Timeout | undefined

@@ -46,7 +46,8 @@ export async function openCursors(store: CursorStore): Promise<Cursors> {
       try {
         await store.writeDurably(FILE, encode([...cursors]))
       } catch (error) {
-        // Roll back, or another handler's write would persist this cursor.
+        // Restore the old cursor in memory. All cursors share one file, so another handler's write would otherwise save
+        // the new one.
         if (before === undefined) cursors.delete(key)
         else cursors.set(key, before)
         throw error

@@ -1,4 +1,5 @@
-// packaging/debian/share/resolver-interface creates the interface and its address.
+// The DNS resolver's network interface and addresses. packaging/debian/share/resolver-interface creates the interface
+// and assigns its address.
 
 export const RESOLVER_INTERFACE = 'fleetd-dns'
 /** The resolver's listen address. It is link-local rather than loopback, so that containers can reach it too. */

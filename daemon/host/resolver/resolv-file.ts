@@ -18,7 +18,7 @@ const EMPTY_SETTLE_MS = 1_000
 /** How often to poll for changes that file watchers miss, for example when resolv.conf is a bind mount. */
 const POLL_MS = 2_000
 
-/** Keeps the resolver first in a resolv.conf that other programs rewrite. */
+/** Keeps fleetd-resolver as the first name server in resolv.conf, even when other programs rewrite the file. */
 export class ResolvFile {
   private text: string
   private readonly watchers = new Map<string, FSWatcher>()

@@ -12,8 +12,8 @@ export interface Applicant {
   readonly node: NodeId
   readonly certificate: Uint8Array
   /**
-   * The group that the node claims to be in. Access to a secret requires a matching claim, so that every holder appears
-   * in the group's member list. The claim alone is not enough to grant access.
+   * The group that the node says it is in. This must be the secret's group, so that every host with the secret appears
+   * in that group's member list. A match alone does not grant access.
    */
   readonly claims: string | undefined
 }
@@ -28,7 +28,7 @@ export function admissionOf(authority: Authority, { node, certificate, claims }:
   const certified = checkCertificate(authority, certificate, now)
   const boundTo = certified.node === node ? certified.invite.body.group : undefined
   return ({ body: { group, hosts, payload } }) =>
-    // Any host may hold a removal, because it contains no secret value. This lets it reach hosts that an earlier
-    // version of the secret listed in `hosts`, but the latest version does not.
+    // Any host may store the record of a secret's removal, which contains no secret value. The record can then reach
+    // hosts that only an earlier version of the secret listed in `hosts`.
     payload === null || (claims === group && (boundTo === group || hosts.includes(node)))
 }

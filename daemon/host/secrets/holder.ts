@@ -86,7 +86,10 @@ export class Holder {
     return entryOf(openStatement(this.init.trust.demand(), statement), payload)
   }
 
-  /** Stores an entry that this host may hold. Returns false if a later removal supersedes the entry. */
+  /**
+   * Stores a change to a secret, if this host is authorized to hold it. Returns false if the secret was removed after
+   * the change was signed.
+   */
   private async store(entry: SecretEntry): Promise<boolean> {
     const { store, peers, group, audit, onStored } = this.init
     const { body } = entry.statement

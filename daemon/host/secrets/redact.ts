@@ -85,7 +85,7 @@ export class Redactor {
     return longest > done ? longest : undefined
   }
 
-  /** Whether the text before `end` is the rest of a pattern whose start was cut off. */
+  /** Whether the first `end` characters are the tail of a secret, as when an excerpt starts in the middle of one. */
   private endsCutValue(text: string, end: number, hash: number): boolean {
     if (end < MIN_CUT_LENGTH) return false
     for (const pattern of this.byEnd.get(hash) ?? [])

@@ -25,7 +25,7 @@ export interface ResolverInit {
   readonly isOnline: () => boolean
 }
 
-/** The outcome of searching the group for a version. */
+/** The outcome of asking the group's members for one version of a secret. */
 interface Search {
   isWithheld: boolean
   failure: string | undefined

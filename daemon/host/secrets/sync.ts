@@ -85,7 +85,8 @@ export class Sync implements ReplicatedSet {
       const random = isSampling ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
       yield* askable.filter(id => due.includes(id) || random.includes(id))
     }
-    // Include peers whose member records have not arrived yet, so that the sync with them fails and is retried.
+    // Include peers whose member records have not arrived yet. A sync with such a peer fails, but the failure causes a
+    // retry, whereas skipping the peer would not.
     yield* due.filter(id => peers.groupOf(id) === undefined)
   }
 
@@ -115,7 +116,10 @@ export class Sync implements ReplicatedSet {
     return versions.slice(0, LIMITS.storedSecrets)
   }
 
-  /** Lists a group's retained statements, newest first, so that a receiver sees a removal before any older version. */
+  /**
+   * Lists the retained versions and removals of a group's secrets, newest first, so that a receiver sees a removal
+   * before any older version.
+   */
   private kept(group: string): Statement<Secret>[] {
     const kept = this.init.store.histories(group).flatMap(history => {
       const retentionOf = retentionIn(history)

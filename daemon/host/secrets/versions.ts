@@ -3,7 +3,8 @@ import { type Digest, LIMITS, type Secret, type Statement } from '../../../proto
 /** How many older versions are kept even though no release is known to use them. */
 const RECENT_VERSIONS = 8
 /**
- * Versions signed within this interval count as concurrent, so the newer one does not cause the older to be dropped.
+ * A version of a secret that was signed at most this long before the newest version counts as concurrent with it. It is
+ * kept even if the newest version's `keep` list omits it.
  */
 const CONCURRENT_MS = LIMITS.clockSkew
 

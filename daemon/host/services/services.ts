@@ -15,7 +15,7 @@ type ReleasedServices = Pick<ActiveSettings, 'services' | 'shell'>
 
 /** The services that this host advertises to other members. */
 export interface Services {
-  /** The services for this node's record. Undefined if there are none. */
+  /** The services to list in this node's gossiped member record. Undefined if there are none. */
   offered(): Service[] | undefined
   /** Returns the layer that offers a service: null if the service has no layer, undefined if the service is unknown. */
   layerOf(service: string): string | null | undefined

@@ -12,7 +12,7 @@ export interface BundleContext {
   readonly pushes: Pick<Pushes, 'naming' | 'importPush'>
   /** The newest plan of each group and layer that rolls out this image. */
   readonly plansFor: (image: Digest) => readonly Statement<Plan>[]
-  /** Throws `refused` for a local plan that this node is not allowed to carry out. */
+  /** Throws `refused` for a plan with `coordination: local` that this node is not allowed to carry out. */
   readonly assertPossible: (plan: Statement<Plan>) => void
   /** Accepts the next policy in the chain and gossips it. */
   readonly acceptPolicy: (statement: Uint8Array) => Promise<void>

@@ -12,7 +12,8 @@ const FIELDS = { mode: [100, 108], size: [124, 136], mtimeAndChecksum: [136, 156
 type Store = ChunkReader & ImageCatalog
 
 /**
- * Returns the most recently signed image if `reference` matches several that differ only in private modes and mtimes.
+ * Returns the most recently signed image if `reference` matches several builds of the same files. The builds may differ
+ * only in mtimes and in whether other users can read a file.
  */
 export async function lastOfRepacked(
   store: Store,

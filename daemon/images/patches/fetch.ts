@@ -17,13 +17,13 @@ import { openRequest, openResponse, patchId, SERVICE } from './wire.ts'
 
 const OPEN_TIMEOUT_MS = 3_000
 /**
- * The maximum number of providers to ask for a patch, not counting one extra seed (a peer with the whole image). Also
- * the maximum number of each provider's relays to ask.
+ * The maximum number of peers to ask for a patch, not counting one extra peer that has the whole image. A peer may
+ * redirect this node to others that asked for the patch earlier; at most this many of those are tried.
  */
 const MAX_ASKED = 2
 /**
- * A patch window that includes chunks already stored here is fetched only if it is at least this many times smaller
- * than the missing chunks that it provides.
+ * A window (one section of a patch) may cover both missing and already stored chunks. Such a window is fetched only if
+ * its missing chunks add up to at least this many times the window's size.
  */
 const MIN_GAIN = 8
 
@@ -55,7 +55,8 @@ export async function fetchPatch(context: PatchContext, cache: PatchCache, fetch
   }
   try {
     for await (const source of sourcesOf(context, fetch)) {
-      // Cache only the first source's patch for relaying, because a later source may itself be reading from this host.
+      // Cache the patch for other peers only if it comes from the first peer tried. A peer tried later may itself be
+      // fetching the patch from this host.
       const copy = isFirst ? cache.begin(patchId(image.digest, source.base.digest), image.digest) : undefined
       isFirst = false
       try {
@@ -125,7 +126,10 @@ function providersToAsk(context: PatchContext, { digest }: StoredImage): NodeId[
   return [...new Set([...all.slice(0, MAX_ASKED), ...seed])]
 }
 
-/** Applies the patch windows that contain missing chunks. Appends each to `copy` once its chunks are verified. */
+/**
+ * Downloads and applies the parts (windows) of a patch that contain missing chunks. Appends each window to the cached
+ * patch `copy` once its chunks are verified.
+ */
 async function receive(
   context: PatchContext,
   { image, signal, onStored }: PatchFetch,

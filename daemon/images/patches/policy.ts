@@ -11,7 +11,9 @@ const MIB = 1024 * 1024
  * worker has started, and a large patch takes too long to compute, at about 15 MiB/s.
  */
 const CHANGE_BYTES = { free: { min: MIB / 4, max: 32 * MIB }, scarce: { min: 1, max: 1024 * MIB } } as const
-/** How many replaced chunks are sampled to detect compressed or encrypted content. */
+/**
+ * How many of the old image's chunks that the new image lacks are sampled, to detect compressed or encrypted content.
+ */
 const SAMPLED_CHUNKS = 8
 /**
  * The maximum number of earlier versions considered as a patch base. Comparing a version requires a scan of its chunk
@@ -29,7 +31,10 @@ export function isWorthPatching(changedBytes: number, scarce: boolean): boolean 
 export const bytesNotIn = (index: readonly ChunkRef[], other: readonly ChunkRef[]): number =>
   positionsNotIn(index, other).reduce((sum, at) => sum + index[at]!.length, 0)
 
-/** The sender's version of `isWorthPatching`, which also counts the cost of reading the replaced chunks. */
+/**
+ * Whether it is worth the sender's effort to compute a patch. Unlike `isWorthPatching`, also counts the cost of reading
+ * the old chunks that the new image replaces.
+ */
 export const isWorthComputing = (addedBytes: number, replacedBytes: number, scarce: boolean): boolean =>
   addedBytes > 0 && isWorthPatching(Math.max(addedBytes, replacedBytes / 4), scarce)
 
@@ -58,8 +63,8 @@ export async function basesFor(
 }
 
 /**
- * Whether the replaced chunks look compressible. For compressed or encrypted content, a patch saves nothing beyond what
- * shared chunks and delta hints already save.
+ * Whether the chunks of `base` that `image` no longer has look compressible. For compressed or encrypted content, a
+ * whole-image patch saves no more than reusing unchanged chunks and sending per-chunk deltas.
  */
 async function replacesPlainContent(
   store: Pick<ChunkReader, 'read'>,

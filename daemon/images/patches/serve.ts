@@ -19,8 +19,8 @@ const WORK = { bytes: 2 * 1024 ** 3, min: 16 * 1024 ** 2, periodMs: 10 * 60_000 
  */
 const FAN_OUT = 4
 /**
- * The minimum patch size for redirecting a peer to a relay. Sending a smaller patch directly costs less than the peer's
- * new connection to the relay would.
+ * The minimum patch size for redirecting a peer to another peer that asked for the same patch. Sending a smaller patch
+ * directly costs less than the new connection would.
  */
 const MIN_RELAYED_BYTES = 64 * 1024
 
@@ -114,7 +114,8 @@ function createPatchMaker({ store, now, log }: PatchContext, cache: PatchCache) 
      */
     start(image: StoredImage, base: StoredImage, scarce: boolean): CachedPatch | undefined {
       if (now() - period.start >= WORK.periodMs) period = { start: now(), bytes: 0 }
-      // Queue behind other patches only if bandwidth is scarce. Otherwise, sending chunks is faster than waiting.
+      // Queue behind other patches only if bandwidth is scarce. Otherwise, sending whole chunks is faster than waiting
+      // for the patch.
       if (jobs.size >= (scarce ? MAX_JOBS : 1) || period.bytes >= WORK.bytes) return undefined
       if (image.manifest.name !== base.manifest.name || !isComplete(store, image) || !isComplete(store, base))
         return undefined

@@ -14,9 +14,15 @@ const MIN_PIECE_BYTES = 4 * 1024
  */
 const QUEUE_MS = 250
 
-/** Reads the windows of one patch from one peer, a piece at a time and within this host's rate limits. */
+/**
+ * Downloads the windows (compressed sections) of one patch from one peer, in small pieces and within this host's rate
+ * limits.
+ */
 export interface WindowReader {
-  /** Fetches a window's size and chunk positions, without its content. Returns undefined after the last window. */
+  /**
+   * Fetches the size and chunk positions of one part (window) of the patch, without its content. Returns undefined
+   * after the last part.
+   */
   describe(window: number): Promise<{ readonly size: number; readonly targets: number[] } | undefined>
   read(window: number, size: number): Promise<Uint8Array>
 }

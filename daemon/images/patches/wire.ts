@@ -36,7 +36,8 @@ export const openRequest = message(
 export const openResponse = message(z.object({ base: fields.digest, relays: z.array(fields.nodeId).max(MAX_RELAYS) }))
 
 /**
- * Requests a piece of a patch window. `patch` is the `patchId`. A `length` of 0 requests only the window's metadata.
+ * Requests a byte range of one window (a separately compressed step) of a patch. `patch` is the `patchId`. A `length`
+ * of 0 requests only the window's metadata.
  */
 export const readRequest = message(
   z.object({ patch: z.string().max(64), window: count, offset: count, length: count.max(MAX_PIECE_BYTES) }),

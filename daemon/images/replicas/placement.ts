@@ -41,12 +41,14 @@ export interface ReplicaLookup {
 }
 
 export interface ReplicaPlacement extends ReplicaLookup {
-  /** The wanted replicas and their holders, cached for a moment. */
+  /**
+   * Returns the images that need replicas, and the members assigned to store each one. The result is cached briefly.
+   */
   current(): Survey
   invalidate(): void
   /** Computes the replica assignment, using `isFull` in place of the actual state of this node's store. */
   assignment(isFull: boolean): Survey['holdersOf']
-  /** Whether an image is assigned or was pushed to this node. */
+  /** Whether this node is assigned a replica of the image, or is the node that the image was pushed to. */
   isMine(wanted: readonly WantedCopies[], holdersOf: Survey['holdersOf']): boolean
 }
 
@@ -71,7 +73,7 @@ interface Survey {
   readonly byImage: ReadonlyMap<Digest, readonly WantedCopies[]>
   readonly holdersOf: ReturnType<typeof createAssignment>
   readonly members: ReadonlyMap<NodeId, MemberSnapshot>
-  /** `assigned` maps each holder to the images assigned to it, and `vouched` to those that its inventory confirms. */
+  /** `assigned` maps each member to the images that it should store, and `vouched` to those that it reports having. */
   readonly assigned: ReadonlyMap<NodeId, readonly Digest[]>
   readonly vouched: ReadonlyMap<NodeId, ReadonlySet<Digest>>
   /** The images that this node must keep, computed on first use. */
@@ -88,7 +90,10 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
       : { id: member.id, zone: member.zone, full: member.full, holds: image => member.whole.includes(image) }
   const stays = ({ status, since, class: kind }: MemberSnapshot): boolean =>
     kind !== 'intermittent' && (isReachable({ status }) || (status === 'failed' && now() - since < FAILURE_GRACE_MS))
-  /** Returns a function that assigns holders. It reads the member list lazily, since most fleets want no replicas. */
+  /**
+   * Returns a function that picks the members that should store an image's replicas. It reads the member list only on
+   * first use, since most fleets configure no replicas.
+   */
   const assignment = (isFull: boolean): Survey['holdersOf'] => {
     let assign: Survey['holdersOf'] | undefined
     return (wanted, more) => {
@@ -142,9 +147,8 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
   const isMine = (wanted: readonly WantedCopies[], holdersOf: Survey['holdersOf']): boolean =>
     wanted.some(each => each.origin === self || holdersOf(each).includes(self))
   /**
-   * Whether this node must keep an image that is no longer assigned to it, because the new holders still lack it. One
-   * holder without a complete copy is tolerated, so that a stuck node does not force every other node to keep the
-   * image.
+   * Whether this node must keep its copy of an image because the nodes now assigned to store the image still lack it.
+   * If there are several, one may lack it, so that a stuck node does not force every other node to keep the image.
    */
   const isNeeded = (image: Digest, wanted: readonly WantedCopies[], now: Survey): boolean => {
     if (!isWhole(image)) return false

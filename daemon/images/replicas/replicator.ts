@@ -80,7 +80,7 @@ export function createReplicator(init: ReplicatorInit): Replicator {
     init.onChange()
   }
 
-  /** The inventory last given to the health report. */
+  /** The summary of this node's image replicas that was last put in its health report. */
   let reported: Inventory | undefined
 
   const setFull = (image: StoredImage, lacking: number): void => {
@@ -131,12 +131,15 @@ export function createReplicator(init: ReplicatorInit): Replicator {
     }
     placement.invalidate()
     const { byImage, holdersOf } = placement.current()
-    // The inventory also changes without a download, when membership or the orders change.
+    // A change in membership or in the requested replica counts can alter the replicas that this node reports, even
+    // without a download.
     if (!isDeepStrictEqual(reported, placement.inventory())) init.onChange()
     for (const image of completeAt.keys()) if (images.get(image) === undefined) completeAt.delete(image)
-    // After FULL_RETRY_MS, a node that ran out of space retries the replicas that it would otherwise be assigned.
+    // A node that ran out of space tries again after FULL_RETRY_MS: it fetches the replicas that it would be assigned
+    // if it had room.
     const tried = fullUntil !== undefined && now() >= fullUntil ? placement.assignment(false) : holdersOf
-    // Running out of space for one image does not cancel the downloads already admitted.
+    // Compute the assignment as if this node had room, so that lacking space for one image does not cancel other
+    // downloads.
     const withRoom = fullUntil === undefined ? holdersOf : placement.assignment(false)
     for (const [image, { drop }] of fetching) {
       const wanted = byImage.get(image)

@@ -63,13 +63,13 @@ export interface Pushes {
    * let this node accept pushes.
    */
   publish(push: Pick<Push, 'repository' | 'reference' | 'pushed'>): Promise<void>
-  /** The current push for a tag or digest. Undefined if it is unknown or deleted. */
+  /** The record of the newest registry push to a tag or digest. Undefined if the reference is unknown or deleted. */
   resolve(repository: string, reference: string): LivePush | undefined
-  /** The current pushes of a repository, without deletions. */
+  /** The newest push of each tag and digest in a repository, except deleted ones. */
   of(repository: string): readonly LivePush[]
-  /** Live pushes of all repositories. */
+  /** The newest push of every tag and digest in all repositories, except deleted ones. */
   live(): readonly LivePush[]
-  /** Live pushes that point to this image. */
+  /** The current registry pushes that point to this image, excluding deleted tags and digests. */
   naming(image: Digest): readonly LivePush[]
   gossip(statement: Uint8Array): GossipVerdict
   /** Imports a push from a bundle, tolerating a slow local clock. Throws `unauthorized`, `refused` or `corrupt`. */
@@ -83,11 +83,11 @@ export interface PushesInit {
   readonly trust: Pick<Trust, 'authority' | 'demand' | 'sign' | 'credentials'>
   readonly db: Pick<Database, 'put' | 'del' | 'list'>
   readonly now: () => Millis
-  /** The trusted clock, against which the timestamps of other nodes' pushes are checked. */
+  /** The time against which the timestamps of other nodes' registry pushes are checked. See `TrustedClock`. */
   readonly latest: () => Millis
   readonly random: Random
   readonly log: Logger
-  /** Called when the newest push of any reference changes. */
+  /** Called when the newest push record of any tag or digest changes. */
   readonly onChange: () => void
 }
 
@@ -98,7 +98,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   const writing = new Set<Promise<void>>()
   let summary: { readonly of: Authority | undefined; readonly digest: Digest } | undefined
 
-  /** Whether the node that signed a push is still allowed to push and is not revoked. Other pushes are ignored. */
+  /** Whether the node that signed this registry push may still push and is not revoked. If not, the push is ignored. */
   const isAllowed = ({ body }: Statement<Push>): boolean => {
     const authority = trust.authority()
     if (authority === undefined || authority.revoked.has(body.node)) return false
@@ -151,7 +151,10 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
     if (push !== undefined) register.take(push)
   }
 
-  /** Lists the ids of allowed pushes. If disallowed pushes were listed, peers would fetch and reject them forever. */
+  /**
+   * Lists the ids of the pushes whose signer may still push. If the others were listed, peers would fetch and reject
+   * them forever.
+   */
   const ids = (): Digest[] =>
     register
       .all()
@@ -170,7 +173,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
     return encodeStatements(request.ids.flatMap(id => register.get(id)?.bytes ?? []))
   })
 
-  /** Fetches the pushes that a neighbour has and this node lacks. */
+  /** Fetches the signed records of registry pushes that a neighbour has and this node lacks. */
   const exchange = async (peer: NodeId, signal: AbortSignal): Promise<void> => {
     const ask = (body: Uint8Array): Promise<Uint8Array> =>
       network.request(peer, SERVICE, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })

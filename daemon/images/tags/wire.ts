@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { type Digest, encode, LIMITS } from '../../../protocol/index.ts'
 import { messageParser } from '../../cluster/incoming.ts'
 
-/** RPC service for anti-entropy of pushes. */
+/** The RPC service through which nodes sync their records of registry pushes. */
 export const SERVICE = 'pushes'
 
 /**
@@ -11,8 +11,8 @@ export const SERVICE = 'pushes'
 export const MAX_STATEMENTS = 100
 
 /**
- * A `differ` request asks for all of the peer's push ids, unless their digest equals `summary`. A `get` request asks
- * for statements by id.
+ * A `differ` request asks for the ids of all registry pushes that the peer knows, unless those ids hash to `summary`. A
+ * `get` request asks for the signed push records by id.
  */
 export type PushSyncRequest =
   | { readonly type: 'differ'; readonly summary: Digest }

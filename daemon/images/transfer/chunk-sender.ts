@@ -66,7 +66,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
   const waiting = new Set<number>()
   const policy = createCompressionPolicy(performance.now())
   let sending = false
-  /** Whether the peer cancelled every chunk of the previous run during the disk read. */
+  /** Whether the peer cancelled the whole previous batch of chunks while it was being read from disk. */
   let lastRunCancelled = false
 
   /**

@@ -2,7 +2,10 @@
 export const SAMPLE_BYTES = 1024 * 1024
 /** How long a measurement of the uncompressed rate stays valid. */
 const RATE_TTL_MS = 30_000
-/** On a link that was fast until recently, the uncompressed rate is measured again after this many samples. */
+/**
+ * If a link was recently fast enough to need no compression, compression is switched off again after this many
+ * throughput samples, to see whether the link has recovered.
+ */
 const SAMPLES_UNTIL_RETRY = 2
 
 /**

@@ -10,7 +10,10 @@ import {
 import { decompress } from './compression.ts'
 import type { SwarmMessage } from './wire.ts'
 
-/** A download stops sending delta hints once the bytes spent on hints exceed the bytes saved by this amount. */
+/**
+ * A download stops asking for chunks as patches once those requests (delta hints) have cost this many bytes more than
+ * the patches saved.
+ */
 const TRIAL_BYTES = 64 * 1024
 
 /**
@@ -18,11 +21,11 @@ const TRIAL_BYTES = 64 * 1024
  * so that the sender can reply with a patch.
  */
 export interface DeltaHints {
-  /** Whether the store holds another image that could serve as a base. */
+  /** Whether the store holds another image against which this image's chunks could be sent as patches. */
   isWorthTrying(): boolean
   /**
-   * Returns the hint to send before requesting a chunk. Returns undefined if no local data resembles the chunk, or if
-   * hints are costing more than they save.
+   * Returns a hint to send before requesting a chunk: hashes of similar local data that the sender can patch against.
+   * Returns undefined if there is no such data, or if hints are costing more bytes than they save.
    */
   like(index: number): Promise<Extract<SwarmMessage, { type: 'like' }> | undefined>
   /** Applies a patch. Undefined if the result has the wrong length. The caller must verify the digest. */
@@ -46,7 +49,7 @@ export function createDeltaHints(
     )
     const pieces: Uint8Array[] = []
     for (const { digest } of resemblance(index)) {
-      // A missing or damaged base chunk only makes the hint shorter.
+      // Skip a similar local chunk that cannot be read. The sender then just has less data to build its patch against.
       const bytes = await store.read(digest).catch(() => undefined)
       if (bytes !== undefined) pieces.push(...piecesOf(bytes))
     }

@@ -39,7 +39,8 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     isRemote: init.isRemote,
     inOrder: init.isFollowed,
     isFast: () => init.pacer.free,
-    // Skip the lookup unless a duplicate request is possible, because this runs for every candidate chunk.
+    // This runs for every candidate chunk, so skip the lookup unless a chunk could be requested twice: the image
+    // repeats a chunk, or another download is running.
     isTaken: at => (hasRepeats || concurrent.count > 1) && concurrent.isRequested(index[at]!.digest),
   })
   const lacking = lackingChunks(index, have)
@@ -91,7 +92,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
         let heard = bytes > 0
         if (woken) {
           source.granter.consider()
-          // A peer that is waiting for credit from this node is not stalled.
+          // A peer that is waiting for this node's permission to send more bytes is not stalled.
           heard ||= source.granter.starves()
         }
         if (heard) batch.unshift({ type: 'heard', peer })
@@ -128,8 +129,8 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     }
 
     /**
-     * Marks a stored chunk as done and announces it, at every position where it occurs in the image. The position `but`
-     * is not reported to the swarm, which already knows about it.
+     * Marks a stored chunk as done and advertises it to peers, at every position where it occurs in the image. `but` is
+     * a position that the download state machine already knows about, and so is not passed to it again.
      */
     const arrived = (chunk: Digest, but?: number): void => {
       for (const at of lacking.get(chunk) ?? []) {

@@ -7,14 +7,17 @@ import { encodeMessage, MAX_INDEXES } from './wire.ts'
  */
 const HAVE_INTERVAL_MS = 100
 /**
- * The interval for announcing chunks that the peer already has. These HAVE messages are only a keepalive: after 3 s
- * without one, the peer suspects that this node has stopped downloading.
+ * How often this node reports its new chunks to a peer that already has them. These HAVE messages are only a keepalive:
+ * after 3 s without one, the peer suspects that this node has stopped downloading.
  */
 const KEEPALIVE_INTERVAL_MS = 1_000
 
 /** Batches HAVE messages (`has` on the wire) for one peer that downloads from this node. */
 export interface HaveSender {
-  /** Announces a new chunk. Set `isHeld` if the peer already has the chunk. Closes the channel if sending fails. */
+  /**
+   * Queues a HAVE for a newly stored chunk. Set `isHeld` if the peer already has the chunk, so that the message can
+   * wait longer. Closes the channel if sending fails.
+   */
   announce(index: number, isHeld: boolean): void
   close(): void
 }
@@ -26,8 +29,8 @@ export function createHaveSender(channel: Pick<Channel, 'send' | 'close'>): Have
   let within = Number.POSITIVE_INFINITY
 
   /**
-   * Sends the pending announcements, one message at a time. If the peer stops reading, the backlog is then kept as
-   * chunk indexes instead of encoded frames.
+   * Sends the pending HAVEs, awaiting each message. If the peer stops reading, the backlog therefore builds up as chunk
+   * indexes instead of encoded frames.
    */
   const flush = async (): Promise<void> => {
     within = 0

@@ -20,7 +20,7 @@ export interface Throttles {
   readonly down: Throttle
 }
 
-/** Database key of the budget spent so far. */
+/** The database key that stores how much of the cross-zone traffic budget has been used. */
 const KEY = 'zone-budget'
 /**
  * The fraction of the byte budget that is recorded on disk as spent in advance. After a crash, the node may forfeit
@@ -61,7 +61,9 @@ export async function createThrottles(init: {
   }
 }
 
-/** Decodes the saved budget usage. A damaged record counts as nothing spent. */
+/**
+ * Decodes the saved number of bytes spent from the cross-zone traffic budget. A damaged record counts as nothing spent.
+ */
 function spendingOf(value: Uint8Array): Spending | undefined {
   try {
     const [window, bytes] = spendingSchema.parse(decode(value, 256))
@@ -71,7 +73,10 @@ function spendingOf(value: Uint8Array): Spending | undefined {
   }
 }
 
-/** A budget tracker that persists its spending, rounded up by WRITE_AHEAD_SHARE. */
+/**
+ * Tracks how much of the cross-zone traffic budget is used, and saves that to disk. The saved figure runs ahead by
+ * WRITE_AHEAD_SHARE of the budget, so that a crash does not cause overspending.
+ */
 function persistentTracker(
   before: Spending | undefined,
   { db, limits, log }: { db: Pick<Database, 'put'>; limits: () => TrafficLimits; log: Logger },

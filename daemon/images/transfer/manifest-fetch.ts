@@ -183,7 +183,8 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
             timeouts.set(digest, Math.min(MAX_TIMEOUT_MS, timeoutMs * 2))
             lastTimeouts.set(peer, ++timedOut)
             await pause(overloadPauseMs(timedOut), signal)
-            // After a pause, start over with a fresh provider list, which may now include a neighbour.
+            // If repeated timeouts caused a pause, list the image's providers again: a neighbour may have got the image
+            // meanwhile.
             if (overloadPauseMs(timedOut) > 0) break
           }
         }

@@ -11,8 +11,8 @@ const POLL_INTERVAL_MS = 500
  */
 const MAX_WAIT_MS = 30_000
 /**
- * The maximum probability of dialling a provider on each poll. The cap is low even with many providers, because a link
- * that is about to come up may make dialling unnecessary.
+ * The maximum probability, on each poll, of dialling a member that offers the image. The cap is low even with many such
+ * members, because a link that is about to come up may make dialling unnecessary.
  */
 const MAX_DIAL_CHANCE = 0.25
 

@@ -4,9 +4,14 @@ import { type CreditRequest, createCongestionControl } from '../../../rollout/in
 /** How often the pacer checks whether it can grant credit to waiting senders, while no data is arriving. */
 const TICK_MS = 250
 
-/** Grants credit to senders so that the queue on this node's link stays short. Shared by all downloads. */
+/**
+ * Tells each sender how many more bytes it may send (its credit), so that the queue on this node's network link stays
+ * short. Shared by all downloads.
+ */
 export interface Pacer {
-  /** Whether the link is fast enough that senders need no credit. */
+  /**
+   * Whether the link is so fast that pacing is off, and peers may send without waiting for credit (a byte allowance).
+   */
   readonly free: boolean
   lane(): PacerLane
   /** Reports the bytes that a download has received. `busy` means that it is waiting for more. */
@@ -16,11 +21,11 @@ export interface Pacer {
 /** The pacing state of one sender. */
 export interface PacerLane {
   /**
-   * Waits for credit and returns the number of bytes granted, which is 0 if pacing is no longer needed or `wanted()` is
-   * 0. Rejects with the signal's reason when aborted.
+   * Waits until this sender may be asked for more data, and returns the number of bytes allowed (its credit). Returns 0
+   * if pacing is no longer needed or `wanted()` is 0. Rejects with the signal's reason when aborted.
    */
   take(wanted: () => number, signal: AbortSignal): Promise<number>
-  /** Reports credited bytes that have arrived. */
+  /** Reports the arrival of bytes that `take` allowed the sender to send. */
   came(bytes: number): void
   /** Reports that the sender has enough credit for all requested chunks. `awaited` bytes have yet to arrive. */
   settled(awaited: number): void
@@ -41,7 +46,8 @@ export function createPacer(now: () => Millis): Pacer {
     wait?.give(bytes)
   }
   const share = (): void => {
-    // Release senders that need no more credit, as when a requested chunk arrived compressed or from another peer.
+    // End the wait of senders that need no further byte allowance, as when a requested chunk arrived compressed or from
+    // another peer.
     for (const [lane, { wanted }] of [...waiting]) if (pace.free(now()) || wanted() <= 0) serve(lane, 0)
     const wants = [...waiting].map(
       ([id, { since, wanted }]): CreditRequest<PacerLane> => ({ id, since, bytes: wanted() }),

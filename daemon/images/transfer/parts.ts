@@ -106,13 +106,16 @@ export function createPartReader(): PartReader {
   }
 }
 
-/** Grants a sender credit for the requested chunks, as this node's limits and link allow. */
+/**
+ * Flow control for a download: tells a peer how many more bytes it may send (its credit), as this node's rate limits
+ * and link speed allow.
+ */
 export interface CreditGranter {
-  /** Re-evaluates the credit after a new request or a change of limits. */
+  /** Recomputes how many bytes the sender may send, after a new request or a change of limits. */
   consider(): void
-  /** Reports bytes received in parts. */
+  /** Records the arrival of part of a chunk that the sender split to meet a rate limit. */
   came(bytes: number): void
-  /** Whether the sender is out of credit. */
+  /** Whether the sender has used up its credit: the bytes that this node has allowed it to send. */
   starves(): boolean
   close(): void
 }
@@ -151,7 +154,8 @@ export function createCreditGranter(init: {
       }
       if (lacks() <= 0) return lane.settled(init.asked().bytes)
       const paced = pacer.free ? lacks() : await lane.take(lacks, signal)
-      // The pacer grants its bytes all at once, but the throttle may allow less at a time, so send the credit in steps.
+      // Congestion control allows all `paced` bytes at once, but the rate limit may allow fewer at a time, so grant
+      // them to the peer in steps.
       for (let left = paced; left > 0; ) {
         const bytes = await throttle.take(channel.peer, left, signal)
         left -= bytes
@@ -191,8 +195,8 @@ export function createCreditGranter(init: {
     },
     starves: () => unused !== undefined && unused <= 0,
     close() {
-      // Compressed chunks use less credit than was granted. Refund the unused credit, unless a chunk may still be in
-      // flight.
+      // With compression, the peer sends fewer bytes than it was allowed to. Return the unused bytes to the rate
+      // limiter, unless a chunk may still be in flight.
       if (!closing.signal.aborted && unused !== undefined && init.asked().bytes === 0)
         throttle.refund(channel.peer, unused)
       closing.abort()

@@ -46,8 +46,8 @@ const STUCK_AFTER_POLLS = 6
  */
 const peersWorthDialling = (idlePolls: number): number => 1 + Math.floor(Math.sqrt(Math.max(0, idlePolls) / 4))
 /**
- * If a neighbour is a seed, dialling is delayed by this many polls times the number of this node's links. In that case
- * the image is already spreading over existing links, so other neighbours may soon have it too.
+ * If a neighbour has the whole image, a download waits this many polls per existing link before it dials new peers. The
+ * image is already spreading over those links, so other neighbours may soon have it too.
  */
 const IDLE_POLLS_PER_LINK = 3
 
@@ -119,7 +119,8 @@ export function createPeerSelector(init: {
     // Retry timed-out peers one at a time: on a slow link, concurrent handshakes starve each other.
     const late = [...connecting].some(backoff.wasLate) ? [] : init.random.shuffle(candidates.filter(backoff.wasLate))
     const retried = [...late.filter(init.isSeed), ...late].slice(0, 1)
-    // Prefer a seed to a neighbour only for a large or stalled download, and not if many peers compete for each seed.
+    // Reserve a connection for a seed (a peer with the whole image) only if the download is large or stalled. Do not
+    // reserve one if many downloaders compete for each seed.
     const isCrowd = providers.length > MAX_PEERS * Math.max(1, providers.filter(init.isSeed).length)
     const wantsSeed = (enough >= TARGET_PEERS || idle > 1) && !isCrowd && ![...picked].some(init.isSeed)
     const seed = wantsSeed ? [...others, ...retried].filter(init.isSeed).slice(0, 1) : []
@@ -133,7 +134,8 @@ export function createPeerSelector(init: {
       .filter(mayConnect)
       .slice(0, Math.min(room, Math.max(seed.length, picks - picked.size)))
     for (const peer of own) picked.add(peer)
-    // Leave room for the peers that this node will pick itself, unless there are none left to pick.
+    // Reserve connections for this node's own choice of peers, so that those downloading from it do not take them all.
+    // Reserve no more than there are peers left to choose.
     const kept = Math.min(Math.max(0, MIN_OWN_PICKS - picked.size), others.filter(peer => !picked.has(peer)).length)
     const places = Math.min(room, enough - kept - open.size - connecting.size) - own.length
     return [...own, ...calledBack.filter(peer => !picked.has(peer)).slice(0, Math.max(0, places))]

@@ -2,32 +2,37 @@ import { createTokenBucket, type TokenBucket } from '../../../membership/index.t
 import { type Millis, makePatch, type NodeId } from '../../../protocol/index.ts'
 import { MAX_HINTS, type SwarmMessage } from './wire.ts'
 
-/** Memory limit for one peer's hints, across all its channels. */
+/**
+ * The memory limit for one peer's delta hints, across all its channels. A hint lists hashes of data that the peer has,
+ * so that a chunk can be sent as a patch.
+ */
 const MAX_BYTES_PER_PEER = 256 * 1024
-/** Memory charged for a hint in addition to its hashes. */
+/** The bytes that each delta hint counts against MAX_BYTES_PER_PEER, in addition to its hashes. */
 const HINT_OVERHEAD_BYTES = 256
 /**
- * The per-peer rate limit on chunk bytes encoded as patches. It is needed because a tiny hint from a peer can cost this
- * node 1.2 ms of CPU for an 80 kB chunk.
+ * The per-peer rate limit on chunk bytes encoded as patches. A peer can request a patch with a tiny message, but
+ * encoding it can cost this node 1.2 ms of CPU for an 80 kB chunk.
  */
 const PATCH_RATE_LIMIT = { perSecond: 2 * 1024 * 1024, burst: 16 * 1024 * 1024 } as const
 
 type Hint = Extract<SwarmMessage, { type: 'like' }>
 
 /**
- * Holds each delta hint from a peer until the chunk that it refers to is sent. If the peer exceeds its limits, the hint
- * is dropped and the full chunk is sent.
+ * Stores peers' delta hints: hashes of data that a peer already has, so that a chunk can be sent as a patch. A hint is
+ * kept until its chunk is sent. If the peer exceeds its limits, the hint is dropped and the full chunk is sent.
  */
 export interface ReceivedHints {
   of(peer: NodeId): ChannelHints
 }
 
-/** The hints received on one channel. */
+/**
+ * The delta hints received on one channel. Each lists hashes of the peer's data that resembles a chunk the peer wants.
+ */
 export interface ChannelHints {
   hear(like: Hint): void
   /**
-   * Encodes a chunk as a patch against its hint. Returns undefined if there is no hint, the hint matches no part of the
-   * chunk, or the peer is over its rate limit.
+   * Encodes a chunk as a patch against the data that the peer says it has (its hint). Returns undefined if there is no
+   * hint, the hint matches no part of the chunk, or the peer is over its rate limit.
    */
   patch(index: number, chunk: Uint8Array): Uint8Array | undefined
   has(index: number): boolean

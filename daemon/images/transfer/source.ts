@@ -22,8 +22,8 @@ type ChunkMessage = Extract<SwarmMessage, { type: 'chunk' | 'packed' | 'patch' }
 type RequestMessage = Extract<SwarmMessage, { type: 'request' | 'cancel' }>
 
 /**
- * The number of bad patches after which a peer gets no more delta hints. The peer is not banned, because a patch also
- * fails if this node has since removed the data that the patch is based on.
+ * The number of bad patches after which a peer is asked only for whole chunks. The peer is not banned, because a patch
+ * also fails if this node has since removed the data that the patch is based on.
  */
 const MAX_BAD_PATCHES = 3
 
@@ -32,8 +32,8 @@ const MAX_BAD_PATCHES = 3
  */
 export interface PeerSource {
   /**
-   * Sends a `request` or `cancel` message. Messages go out in call order, even if one must wait for its delta hints to
-   * be computed. Closes the channel on failure.
+   * Sends a `request` or `cancel` message. Messages go out in call order, even if a request must wait while similar
+   * local data is hashed so that the peer can send a patch. Closes the channel on failure.
    */
   send(message: RequestMessage): void
   /** Bytes received since the last call. */
@@ -86,7 +86,10 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
   return channel => {
     const { peer } = channel
     const granter = createCreditGranter({ ...init, channel, asked: () => init.asked(peer) })
-    /** The chunks for which a hint was sent. Undefined while hints are not used with this peer. */
+    /**
+     * The chunks for which this peer was sent a delta hint (hashes of similar local data), so that it can reply with a
+     * patch. Undefined while hints are not used with this peer.
+     */
     let hinted: Set<number> | undefined
     /** The previous send, which the next one waits for. */
     let lastSend: Promise<void> | undefined
@@ -113,8 +116,8 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
     }
 
     /**
-     * Requests a chunk again without a hint, after its patch failed. The peer is not necessarily at fault, since the
-     * local data that the patch refers to may have been deleted.
+     * Requests a chunk again in full, after the patch sent for it failed. The peer is not necessarily at fault, since
+     * the local data that the patch refers to may have been deleted.
      */
     const onBadPatch = (at: number): void => {
       const times = (badPatches.get(peer) ?? 0) + 1

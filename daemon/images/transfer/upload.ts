@@ -92,7 +92,8 @@ export async function serve(
           parts.credit(message.bytes)
           break
         case 'like':
-          // Also rejects a hint sent before `open`, when the index is still empty.
+          // This bounds check also rejects a `like` message sent before `open`, because the chunk index is still empty
+          // then.
           if (message.index < 0 || message.index >= index.length) return
           hints.hear(message)
           break

@@ -64,10 +64,13 @@ export const MAX_RUN_BYTES = 512 * 1024
 /** The encodings that this version accepts. */
 export const ACCEPTS: readonly Accepted[] = [...COMPRESSIONS, 'parts', 'runs']
 
-/** The size limit for the hashes in one hint. It allows a hint to describe twice as much data as the largest chunk. */
+/**
+ * The size limit for the hashes in one `like` message, which describe data that the requester already has. They may
+ * cover twice as much data as the largest chunk.
+ */
 export const MAX_HINT_BYTES = ((2 * CHUNK.max) / PIECE.min + 2) * PIECE_NAME_BYTES
 
-/** The maximum number of outstanding delta hints per channel. */
+/** The maximum number of unanswered `like` messages (requests to send a chunk as a patch) per channel. */
 export const MAX_HINTS = 256
 
 /** The maximum number of chunk indexes in one message. */

@@ -25,6 +25,7 @@ export async function proxyAccept(
   const action = change === null ? null : withVoterTime(change.action, now(), LIMITS.clockSkew)
   const outcome = await proposeFor(from, { group, action }, signal)
   if (outcome.type === 'no-quorum') return { type: 'illegal', reason: outcome.reason }
-  // A rejection makes the proposer read the ledger again, which shows whether its action took effect.
+  // Reject if the result is not the value that the sender expected. The sender then reads the ledger again, and sees
+  // whether its action took effect.
   return agreesWith(outcome.value, value) ? { type: 'accepted' } : { type: 'rejected', promised: ballot }
 }

@@ -16,7 +16,10 @@ import type { Session } from '../sessions.ts'
 import { BULK_SERVICE, type BulkOffer, decodeOffer, encodeOffer, OFFER_LIFETIME, SIZES } from './offer.ts'
 import { bulkConnect, bulkServer, HANDSHAKE_TIMEOUT, socketFrames, type TlsEndpoint } from './tls.ts'
 
-/** The maximum number of unused connection offers per peer. This also limits the peer's pending connections. */
+/**
+ * The maximum number of unused offers (single-use keys for a bulk connection) issued to one peer. This also limits the
+ * peer's pending connections.
+ */
 const MAX_OFFERS = 32
 /** The maximum number of bulk connections that one peer may have open to this node. */
 const MAX_OPEN = 64
@@ -69,7 +72,7 @@ export function createBulk(init: BulkInit): Bulk {
   const offers = new Map<string, IssuedOffer>()
   const open = new Map<Session, Set<TLSSocket>>()
   const unreached = new Map<NodeId, number>()
-  /** Maps each TLS connection to the offer whose key it used. */
+  /** Maps each TLS connection to the single-use pre-shared key (the offer) that it used. */
   const taken = new WeakMap<TLSSocket, IssuedOffer>()
   const memory = createFrameMemory()
   /** Connections that have not finished their handshake, by remote address and port. */
@@ -83,7 +86,8 @@ export function createBulk(init: BulkInit): Bulk {
   }
   const offersOf = (session: Session): number => [...offers.values()].filter(each => each.session === session).length
 
-  // Tie the offer to the session that requested it, since the peer may already have dropped its other sessions.
+  // Issue a single-use key for a bulk connection. Tie the key to the session that requested it, since the peer may
+  // already have dropped its other sessions.
   init.serve(BULK_SERVICE, (_peer, _body, _signal, session) => {
     if (offersOf(session) >= MAX_OFFERS || (open.get(session)?.size ?? 0) >= MAX_OPEN)
       throw new FleetError('unavailable', 'too many bulk connections are open or pending for the requesting peer')
@@ -158,7 +162,7 @@ export function createBulk(init: BulkInit): Bulk {
 
   return {
     take(socket) {
-      // With no offer outstanding, drop the socket before spending anything on a handshake.
+      // If no peer has been invited to open a bulk connection, drop the socket without the cost of a TLS handshake.
       if (offers.size === 0 || (lanOnly && !isLocalHost(socket.remoteAddress ?? ''))) return void socket.destroy()
       server ??= bulkServer(secretOf, accept)
       const origin = originOf(socket)

@@ -1,8 +1,8 @@
 import { type Address, decode, encode, FleetError, LIMITS } from '../../../protocol/index.ts'
 
-/** The RPC service that issues offers for bulk connections. */
+/** The RPC service that gives a peer a single-use key and the addresses for opening a bulk (direct TLS) connection. */
 export const BULK_SERVICE = 'bulk'
-/** How long an offer is valid, in milliseconds. */
+/** How long a peer has to use the single-use key offered to it for a bulk connection, in milliseconds. */
 export const OFFER_LIFETIME = 10_000
 
 /** Sizes in bytes of the pre-shared key's identity and secret. */
@@ -14,7 +14,7 @@ export interface BulkOffer {
   /** The identity of the pre-shared key, in hex. */
   readonly name: string
   readonly secret: Uint8Array
-  /** Where the offering node can be reached. */
+  /** The addresses of the node that issued the key. */
   readonly addresses: readonly Address[]
 }
 

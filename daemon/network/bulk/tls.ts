@@ -70,7 +70,10 @@ export function bulkServer(
 /** The TLS context. All connections share it, because creating one costs as much as a handshake. */
 let secureContext: SecureContext | undefined
 
-/** Connects with the offer's pre-shared key. Rejects if the server is unreachable or does not know the key. */
+/**
+ * Connects over TLS with the pre-shared key that the peer sent in `offer`. Rejects if the server is unreachable or does
+ * not know the key.
+ */
 export async function bulkConnect(
   { host, port }: Endpoint,
   offer: BulkOffer,

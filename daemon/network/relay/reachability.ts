@@ -67,8 +67,9 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   }
   const beginRoutine = (present: readonly NodeId[]): void => {
     routineAt = performance.now() + RECHECK_MS + randomInt(RECHECK_MS / 5)
-    // Forget the failures of disconnected peers only in a routine round. If they were forgotten on disconnect, a
-    // relay's restart would make all hosts behind NAT seem reachable.
+    // `failed` holds the peers that could not dial this node. Drop disconnected ones only in this periodic check. If
+    // they were dropped on disconnect, a relay's restart would empty the set, and hosts behind NAT would seem
+    // reachable.
     for (const peer of failed) if (!present.includes(peer)) failed.delete(peer)
     const sample = shuffled(present.filter(peer => !failed.has(peer)))
     for (const peer of [...failed, ...sample.slice(0, Math.max(0, PEERS_PER_ROUND - failed.size))])

@@ -56,8 +56,8 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   const circuits = createCircuits(init, relay => reservations.uses(relay))
   const slots = createRelaySlots()
   const endCarrying = await startRelayServer(init, slots, () => dialled)
-  // Skip peers that need a relay themselves. A peer behind the same NAT as this node may grant reservations before it
-  // detects that it is behind NAT.
+  // Skip peers that need a relay themselves. A peer behind the same NAT as this node may agree to relay before it
+  // detects that outside hosts cannot reach it.
   const candidates = (): readonly Session[] => dialledByUs().filter(({ peer }) => !needsRelay(addressesOf(peer)))
   const reservations = createReservations({ self, circuits, candidates, changed, log })
   const reachability = createReachability({

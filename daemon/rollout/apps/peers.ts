@@ -43,7 +43,7 @@ const reportSchema = z.object({
   /** Explains what the layer is waiting for, or why it is idle. */
   explanation: z.string().max(LIMITS.reason),
   warnings: z.array(z.string().max(LIMITS.reason)).max(MAX_WARNINGS).optional(),
-  /** The image in the layer's spare slot. */
+  /** The layer's previous image, which is still installed beside the current one. */
   previous: z
     .object({
       digest: fields.digest,

@@ -21,13 +21,16 @@ const programSchema = z.object({
   hasSecrets: z.boolean(),
   /**
    * Whether this is a container whose volumes under FLEET_DATA could be swapped for symlinks before they are mounted.
-   * False if the host is known to pin the volumes, which prevents the swap.
+   * False if the host is known to prevent that by first bind-mounting (pinning) each volume to a private path.
    */
   hasUnpinnedVolumes: z.boolean(),
 })
 export type Program = z.infer<typeof programSchema>
 
-/** The user that each of a host's programs runs as. The list is empty if no program has secrets or unpinned volumes. */
+/**
+ * The user that each of a host's programs runs as. The list is empty if sharing a user is no risk: no program has
+ * secrets, or volumes that could be swapped for a symlink.
+ */
 export const programUsersSchema = z.object({
   isRoot: z.boolean(),
   programs: z.array(programSchema).max(LIMITS.layers + 1),

@@ -88,9 +88,10 @@ function stepsToShow(
 }
 
 /**
- * Decides whether to query a host directly, which is needed when its last pushed report does not explain its outcome.
- * Returns a key that triggers one request in `ProgressFeed.read`, or an empty string if no request is needed. The next
+ * Decides whether to ask a host for its progress, because its last pushed report does not explain its outcome. The next
  * push could come too late, since clients stop polling once the ledger shows the result.
+ *
+ * Returns '' if no request is needed, and otherwise a key for which `ProgressFeed.read` sends one request.
  */
 function occasionToAsk(
   { phase }: AppState,

@@ -37,8 +37,8 @@ export async function sharedUsersOn(
 }
 
 export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] {
-  // Ignore containers that run as root. That is the default for most images, and outside containers only the host's own
-  // programs run as root.
+  // Do not report containers that run as root, which is the default for most images. Only a non-container program with
+  // the same user could attack them, and the only such programs are the host's own.
   const relevant = programs.filter(({ isContainer, uid }) => !(isContainer && uid === 0))
   const byName = relevant.toSorted((a, b) => a.app.localeCompare(b.app))
   const users = new Set(byName.map(({ uid, user }) => uid ?? user))
@@ -52,7 +52,8 @@ export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] 
       return { victims, attackers: processes.filter(other => victims.some(victim => victim !== other)) }
     }
     const secrets = exposureOf(({ hasSecrets }) => hasSecrets)
-    // Container engines mount volumes by path, so the owner of FLEET_DATA can swap in a symlink after fleetd's check.
+    // Container engines mount volumes by path. Another app that runs as the owner of the data directory (FLEET_DATA)
+    // could therefore replace a volume with a symlink after fleetd has checked the path.
     const volumes = exposureOf(({ hasUnpinnedVolumes }) => hasUnpinnedVolumes)
     return secrets.victims.length + volumes.victims.length === 0 ? [] : [describe(sharing, secrets, volumes, isRoot)]
   })

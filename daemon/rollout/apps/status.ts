@@ -126,8 +126,8 @@ async function shortageOf(app: AppState, { value, members, memory, now }: GroupS
 }
 
 /**
- * Lists the app's earlier images, newest first. The ledger keeps only a few generations, so older images come from the
- * `lineage` of those generations' plans or, failing that, from the hosts' spare slots.
+ * Lists the app's earlier images, newest first. The ledger keeps only a few rollouts. Older images come from the image
+ * history (`lineage`) in those rollouts' plans or, failing that, from the hosts' spare slots.
  */
 function earlierOf(
   value: AppState,
@@ -137,8 +137,8 @@ function earlierOf(
   const target = value.target?.image
   const own = value.history
   const isDone = (past: HistoryEntry): boolean => (past.end ?? value).phase === 'done'
-  // Lineage entries need no `isDone` check. They list only completed generations, and a generation's outcome cannot
-  // change once the next one has started.
+  // A plan's `lineage` (its list of earlier images) needs no `isDone` filter. It lists only completed rollouts, and a
+  // rollout's outcome cannot change once the next one has started.
   const completed = [...own.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...own.filter(isDone)]
     .filter(({ image, version }) => image !== target && !isUndeployment(version))
     .map(({ image, version }) => [image, { digest: image, version }] as const)

@@ -12,7 +12,10 @@ import { type AppJobs, createAppJobs } from './app-jobs.ts'
 
 /** How long layer changes are batched before the job schedulers are updated, because changes come in bursts. */
 const COALESCE_MS = 20
-/** The stagger between hosts: each waits this much longer than the previous host before it claims a scheduled run. */
+/**
+ * The stagger between hosts: each waits this much longer than the previous host before it asks the ledger for the right
+ * to start a scheduled run.
+ */
 const TURN_MS = 2_000
 const MAX_DELAY_MS = 60_000
 /**
@@ -49,7 +52,8 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
   let isStopped = false
 
   /**
-   * Computes this host's delay before it claims each job. The order of hosts differs by job, which spreads the load.
+   * Computes how long this host waits before it asks the ledger for the right to run each job. Hosts take turns in an
+   * order that differs by job, which spreads the load.
    */
   function delaysOf({ group, layer }: AppState, jobs: readonly string[]): JobHost['delayOf'] {
     const serving = (jobs.length === 0 ? [] : directory.inGroup(group))

@@ -33,7 +33,10 @@ const START_TIMEOUT_MS = 15_000
  */
 const LINGER_MS = 60_000
 
-/** Validates an order and starts its command. `caller` is the public key that the client has proved it owns. */
+/**
+ * Validates a signed `fleetctl run` request and starts its command. `caller` is the public key that the client has
+ * proved it owns.
+ */
 export type StartCommand = (
   order: Uint8Array,
   caller: PublicKey | undefined,

@@ -12,7 +12,10 @@ const usedSchema = z.object({
   orders: z.array(z.tuple([fields.digest, fields.counter])),
 })
 
-/** Durably records an order as executed, to prevent replay. Throws `refused` if it may already have been executed. */
+/**
+ * Durably records that a signed request was executed, so that it cannot be replayed. Throws `refused` if it may already
+ * have been executed.
+ */
 export type UseOrder = (order: Pick<Statement<unknown>, 'id' | 'clock'>) => Promise<void>
 
 export async function openUsedOrders(
@@ -25,7 +28,8 @@ export async function openUsedOrders(
     bytes === undefined
       ? { forgottenUntil: isLost ? now() : 0, orders: [] }
       : usedSchema.parse(decode(bytes, LIMITS.rpcMessage))
-  // Persist the cutoff now, because after the next restart the daemon would not know that the file had been lost.
+  // If the file was lost, every request signed until now counts as executed. Save that cutoff at once, because after
+  // another restart the daemon would not know about the loss.
   if (isLost) await store.writeDurably(FILE, encode(used)).catch(() => undefined)
   const inTurn = createSerialQueue()
   return ({ id, clock }) =>

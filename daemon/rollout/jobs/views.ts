@@ -16,7 +16,7 @@ export const runView = ({ node, since, end }: JobRun, nameOf: NameOf): JobRunVie
   end: end && { outcome: end.outcome, code: end.code, at: end.at },
 })
 
-/** Lists the jobs of an app's target release, plus any other jobs that are still recorded in the ledger. */
+/** Lists the jobs of the release that an app should be running, plus any other jobs still recorded in the ledger. */
 export function jobViews(app: AppState, jobs: RunSettings['jobs'] = {}, nameOf: NameOf, now: Millis): JobView[] {
   const names = [...new Set([...Object.keys(jobs), ...(app.jobs ?? []).map(({ name }) => name)])].sort()
   const releaseOf = (generation: number): string | undefined =>

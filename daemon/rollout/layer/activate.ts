@@ -28,10 +28,10 @@ export interface Activation {
   flip(image: Digest, actBy: Millis | null): Promise<ReplacementInput>
   /** Withdraws the layer's services, stops its program, and leaves the layer without an image. */
   remove(reason: string): Promise<ReplacementInput>
-  /** Asks peers to confirm that this host, or its successor, is healthy. */
+  /** Asks peers to confirm that this host, or the new host launched to replace it, is healthy. */
   confirm(): Promise<ReplacementInput>
   commit(): Promise<ReplacementInput>
-  /** Moves this host's replicas to other hosts before its successor takes over. Runs once per permit. */
+  /** Moves this host's app replicas elsewhere before the new host that replaces it takes over. Runs once per permit. */
   evacuate(token: number | null): Promise<void>
   /** Leaves the fleet and terminates this host. This must be idempotent, because a restarted daemon calls it again. */
   retire(): Promise<ReplacementInput | undefined>
@@ -46,10 +46,10 @@ export function createActivation(
   signal: AbortSignal,
 ): Activation {
   const { layer, node, driver, now, steady = now, log } = init
-  /** The permit under which the services were last withdrawn. */
+  /** The token of the permit that the layer held when it last stopped advertising its services. */
   let quiescedUnder: number | null | undefined
   let evacuatedUnder: number | null | undefined
-  /** Set if the flip reboots the host, which takes every app out of service. */
+  /** Set if switching this layer's image reboots the host, which takes every app out of service. */
   const downtime = driver.system?.trial && init.host.downtime
   const drainHost = (): Promise<readonly string[] | undefined> =>
     unlessAborted(init.host.downtime.drain(), timeLimit(HOST_DRAIN_WAIT_MS, signal))
@@ -89,7 +89,8 @@ export function createActivation(
       }
     },
     async flip(image, actBy) {
-      // Refuse to flip if the last permit check is too old, as happens when the process was paused after the check.
+      // Do not switch images if the last permit check is too old, as happens when the process was paused after the
+      // check.
       if (actBy !== null && steady() > actBy)
         return {
           type: 'flip-failed',
@@ -97,8 +98,8 @@ export function createActivation(
           why: 'late',
           reason: 'the update is delayed until this host has confirmed that it still holds its permit',
         }
-      // Delay a first install while the host is out of service. The ledger does not enforce this, because a first
-      // install needs no permit, and a whole-host permit does not count against this app's budget.
+      // Delay an app's first install while the host is out of service. The ledger would not stop it: a first install
+      // needs no permit, and the host's drain or reboot permit does not count against this app's disruption budget.
       if (driver.current().digest === undefined && init.hostLock.keepsDown(layer))
         return { type: 'flip-failed', image, why: 'busy', reason: 'waiting for the host to return to service' }
       try {

@@ -12,13 +12,13 @@ export interface LayerAudit {
   removed(image: Digest, reason: string): void
   /** Records that the slot with these marks (drift, hotfix or taint) has been replaced. */
   unmarked(marks: readonly SlotMark[]): void
-  /** At startup, records a flip that the previous daemon process made and may not have recorded. */
+  /** At startup, logs an image switch that the previous daemon process made but may not have logged. */
   activatedBeforeRestart(): void
 }
 
 export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerState>): LayerAudit {
   const { layer, driver, log } = init
-  /** The last permit and staged image that were recorded. */
+  /** The last permit token and the last staged image that were written to the audit log. */
   let notedToken = init.intents.initial?.token ?? 0
   let notedStaging: Digest | undefined
 
@@ -100,8 +100,8 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
       const failure = intent.failure ?? (report?.state === 'failed' ? report.reason : null)
       if (failure === null && to === runs)
         note('activated', `${activatedText(to, from)} (found at daemon startup)`, { image: to, from: from ?? '' })
-      // Record a system layer's rollback here. Rollbacks are normally recorded on a flip, but this one happened before
-      // the daemon started.
+      // A rollback is normally logged when the daemon switches images. This operating system rollback happened before
+      // the daemon started, so log it here.
       if (failure !== null && from === runs && driver.system !== undefined)
         note('rolled-back', `rolled back from ${name(to)} to ${name(from)}: ${failure}`, { image: from, from: to })
     },

@@ -13,11 +13,11 @@ import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import type { Network } from '../../network/index.ts'
 
 const SERVICE = 'confirm'
-/** The confirmation RPC in which the caller names one of its layers, and only that layer's health is checked. */
+/** The RPC in which an updated node asks a peer to confirm its health, checking only the layer named in the request. */
 const LAYER_SERVICE = 'confirm-layer'
 /**
- * The confirmation RPC in which the caller includes its layer's health in the request. The peer may not know it
- * otherwise, because the steps of a replacement are not gossiped.
+ * The RPC that asks a peer to confirm an updated node, with the layer's health included in the request. The peer may
+ * not know that health otherwise, because the steps of an update are not gossiped.
  */
 const REPORT_SERVICE = 'confirm-report'
 const REQUEST_TIMEOUT_MS = 2_000
@@ -71,13 +71,13 @@ export interface ConfirmationOptions {
    */
   readonly needsPeer?: boolean
   readonly hasQuorum: () => Promise<boolean>
-  /** The replaced layer. Peers that support per-layer confirmation ignore the health of this node's other layers. */
+  /** The layer that was updated. Peers that can confirm a single layer's health ignore this node's other layers. */
   readonly layer?: { readonly status: ReportedHealth; featuresOf(peer: NodeId): readonly string[] } | undefined
 }
 
 /**
- * Returns the name and request body of the most specific layer confirmation RPC that a peer supports, or undefined if
- * the peer supports none.
+ * Chooses how to ask a peer to confirm one layer's health. Returns the name and body of the most specific RPC that the
+ * peer supports, or undefined if it supports none.
  */
 function questionFor(peer: NodeId, layer: ConfirmationOptions['layer']): [string, Uint8Array] | undefined {
   if (layer?.featuresOf(peer).includes('deltas') === true) return [REPORT_SERVICE, encode(layer.status)]

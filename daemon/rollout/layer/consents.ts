@@ -31,19 +31,23 @@ const consentSchema: z.ZodType<ConsentView> = z.object({
 export interface Consents {
   /** Returns the consent as input for the replacement state machines. Null if no consent is needed. */
   current(): Consent | null
-  /** Returns the consent for display. Null if none was given or it has expired. */
+  /** Returns the operator's consent to update this host, for display. Null if none was given or it has expired. */
   report(): ConsentView | null
   /** Durably stores a consent. Throws `refused` if `until` is in the past or too far ahead. */
   give(until: Millis, reason: string, by: string): Promise<void>
   /**
-   * Durably binds an unused consent to this plan. An update under any other plan is then cancelled before its drain.
+   * Durably ties the operators' consent to update this host to one plan, if the consent is still unused. An update
+   * under any other plan is then cancelled before it drains the host.
    */
   use(plan: Digest): Promise<void>
-  /** Expires a consent that was used. Resolves once the change is on disk. */
+  /** Ends the operator's consent to update this host, if a plan has used it. Resolves once the change is on disk. */
   end(): Promise<void>
 }
 
-/** Loads this host's consent from disk. Throws `corrupt` if it cannot be read. */
+/**
+ * Loads from disk the operators' consent to update this host, which a protected group requires. Throws `corrupt` if the
+ * file cannot be read.
+ */
 export async function createConsents(init: {
   readonly name: string
   /** Undefined until the daemon has joined a fleet. */
@@ -59,8 +63,8 @@ export async function createConsents(init: {
   const bytes = await store.readFile(FILE)
   let given = bytes === undefined ? undefined : consentSchema.parse(decode(bytes, LIMITS.record))
   const ask = `fleetctl node consent ${init.name}`
-  // Serialize changes, because all layers share one consent. Otherwise a second plan could find the consent unused
-  // while the first plan's use of it is still being written to disk.
+  // Serialize changes, because an operator's consent is good for one plan, whichever layer uses it. Otherwise a second
+  // plan could find the consent unused while the first plan's use of it is still being written to disk.
   const inTurn = createSerialQueue()
 
   const save = async (next: ConsentView): Promise<void> => {

@@ -5,18 +5,21 @@ import type { LayerMembers } from './members.ts'
 
 const INTERVAL_MS = 1_000
 /**
- * A longer gap than this between state machine inputs means that the host was frozen, since the contact checks would
- * otherwise have produced an input.
+ * While connectivity checks are running, each one gives the state machine an input. A gap longer than this between
+ * inputs therefore means that the host was frozen.
  */
 const FROZEN_MS = 8_000
 
 /** Repeatedly checks whether this host is cut off from its peers, for as long as a layer's health is in doubt. */
 export interface ContactWatch {
-  /** Starts a contact check if one is needed. Call after each state machine input. */
+  /**
+   * Starts checking whether this host can reach its peers, if the layer's health is in doubt. Call after each state
+   * machine input.
+   */
   update(): void
   /**
-   * Whether the host was frozen since the last state machine input. Call this before every input, passing that input's
-   * monotonic time.
+   * Whether the host was suspended or stalled while the layer's health is in doubt, judging by the time since the last
+   * state machine input. Call this before every input, passing that input's monotonic time.
    */
   wasFrozen(atMs: number): boolean
 }

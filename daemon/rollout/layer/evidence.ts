@@ -6,11 +6,13 @@ import { type Secrets, withoutSecrets } from '../../host/secrets/index.ts'
 /** How long to wait for peers to copy a slot's evidence. After that, the slot is overwritten even without a copy. */
 const REPLICATION_TIMEOUT_MS = 20_000
 
-/** Saves evidence of a layer's slot before it is overwritten. */
+/**
+ * Saves diagnostic data (health, recent output, changed files) from a layer's installed image before it is overwritten.
+ */
 export interface LayerEvidence {
   /**
-   * Collects evidence. Pass `image` if the evidence concerns an image that the layer no longer runs. Never rejects, and
-   * returns early if the signal aborts.
+   * Collects diagnostic data. Pass `image` if the data concerns an image that the layer no longer runs. Never rejects,
+   * and returns early if the signal aborts.
    */
   collect(cause: 'marked' | 'failed' | 'replaced', reason: string, signal: AbortSignal, image?: Digest): Promise<void>
   /** Resolves when peers have copies of all evidence, or after a timeout. */

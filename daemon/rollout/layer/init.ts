@@ -73,9 +73,15 @@ export interface LayerHost {
 
 /** A ledger's state, as passed to the layers that follow that ledger. */
 export interface ObservedLedger extends EffectiveLedger {
-  /** This host's labels. They are omitted for a local ledger, because there the host follows only the current plan. */
+  /**
+   * This host's name and tags, for matching plans' selectors. Omitted for a local ledger (one that this host keeps
+   * alone), where only the current plan applies.
+   */
   readonly host?: HostLabels
-  /** Returns the absent roster member, if any, in whose place this host should try the plan's image. */
+  /**
+   * If every host of the rollout's current stage is gone, another host tries the image instead. Returns the absent host
+   * that this host should stand in for, if any.
+   */
   standIn?(app: AppState, plan: Plan): NodeId | undefined
 }
 
@@ -95,8 +101,10 @@ export interface SharedLayerState {
   value: LedgerValue | undefined
   /** The current rollout plan for this layer's app. */
   plan: Statement<Plan> | undefined
-  /** Looks up a plan by id among the ledger's generations. */
+  /** Looks up a plan by id among the current and past rollouts in the ledger. */
   planOf(id: Digest): Statement<Plan> | undefined
-  /** Extra fields for ledger proposals. `seat` is the roster member that this node has replaced or substitutes for. */
+  /**
+   * Extra fields for ledger proposals. If this node has taken another host's place in the plan, `seat` is that host.
+   */
   position: { readonly seat?: NodeId }
 }

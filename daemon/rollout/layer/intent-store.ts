@@ -16,10 +16,13 @@ const attemptsSchema = z.object({
 
 /** Stores what a layer is doing under its permit, so that a restarted daemon can continue. */
 export interface IntentStore {
-  /** The intent that was on disk at startup. */
+  /** The operation that was in progress when the daemon last stopped, as read from disk at startup. */
   readonly initial: Intent | null
   readonly attempts: Attempts | null
-  /** Durably stores the intent, and uses up the operators' consent if the intent requires consent. */
+  /**
+   * Durably stores the operation in progress. If the operation needs an operator's approval (`fleetctl node consent`),
+   * also marks that approval as used.
+   */
   save(intent: Intent | null): Promise<void>
 }
 
@@ -33,7 +36,10 @@ export async function openIntentStore(
   const bytes = await dataDir.intent.load(layer)
   const attemptsFile = join(directory, 'attempts.json')
 
-  /** Whether a reinstall is due without an operator having ordered it. That needs consent, as a replacement does. */
+  /**
+   * Whether a reinstall is due that no operator ordered, for example after drift. In a protected group it needs the
+   * operators' consent, as an update does.
+   */
   const isUnorderedReinstall = (): boolean => {
     const mark = markOf(driver.current().marks, latest())
     return mark?.due === true && !mark.ordered
@@ -43,11 +49,12 @@ export async function openIntentStore(
     initial: bytes === undefined ? null : (decode(bytes, LIMITS.record) as Intent),
     attempts: (await readRecord(dataDir.spared, attemptsFile, attemptsSchema)) ?? null,
     async save(intent) {
-      // Bind the consent to this plan before storing the intent, so that a second plan cannot reuse the consent to take
-      // the host down.
+      // Tie the operators' consent to this plan before recording that the update has begun. Otherwise a second plan
+      // could reuse the same consent to take the host down.
       if (intent?.act === 'replace' && (intent.kind === 'replace' || isUnorderedReinstall()))
         await consents.use(intent.plan)
-      // Expire the consent once the replacement ends: a consent covers one replacement, including its retries.
+      // The operators' consent covers one update of this host, including its retries, so expire it once the update
+      // ends.
       if (intent?.act === 'release' && (intent.outcome === 'ok' || intent.outcome === 'rolledback'))
         await consents.end()
       if (intent?.act === 'release' && intent.attempts !== undefined)

@@ -16,7 +16,7 @@ export interface LayerSet {
   reserve(layer: string): void
   /** Call when all layers that exist at startup have been added. */
   markLoaded(): void
-  /** Passes each layer the ledger that it follows, and then passes all ledgers to the subscribers. */
+  /** Gives each layer its ledger (the group's or a local one), then passes all ledgers to the subscribers. */
   observe(ledgers: ObservedLedgers): void
   subscribe(listener: (ledgers: ObservedLedgers) => void): void
   /** Passes the most recently observed ledger to a newly added layer. */
@@ -29,7 +29,10 @@ export interface LayerSet {
   healthChanged(layer?: string): void
   /** Notifies the other layers that `layer` has switched images. */
   flipped(layer: string): void
-  /** Whether the layer holds a permit, excluding a permit that it would give up for a newer plan. */
+  /**
+   * Whether the layer holds a permit. Ignores a permit held only because the host is offline and cannot verify its new
+   * image, since the layer would give that up for a newer plan.
+   */
   holdsPermit(layer: string): boolean
   /**
    * Lists the images that the layers need, with the reasons. Returns undefined until `markLoaded` is called, so that no

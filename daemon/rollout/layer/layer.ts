@@ -40,9 +40,15 @@ export interface Layer extends LayerView {
   observe(ledger: ObservedLedger): void
   /** Releases the layer's permit and stops requesting new permits. Call before the host leaves the fleet. */
   leave(): void
-  /** Call when the current slot's marks (drift, hotfix or taint) change, or when a mark makes a reinstall due. */
+  /**
+   * Call when the reasons to reinstall the current slot (such as drift, a hotfix or an operator's order) change, or
+   * when one of them falls due.
+   */
   marksChanged(): void
-  /** Call when the operators' consent, or the need for it, may have changed. */
+  /**
+   * Call when an operator's approval to update this host (`fleetctl node consent`) may have changed, or when the need
+   * for that approval may have changed.
+   */
   consentChanged(): void
   /** Call when another layer on this host has switched images. */
   siblingsChanged(): void
@@ -104,7 +110,8 @@ export function createLayer(init: LayerInit): Layer {
   }
 
   /**
-   * Passes the current slot's marks to the state machine, and schedules another check for when the next mark is due.
+   * Passes the current slot's taints (reasons to reinstall it) to the state machine. Runs again when the next taint is
+   * due, as when a hotfix expires.
    */
   const checkMarks = (): void => {
     if (signal.aborted) return
@@ -138,8 +145,8 @@ export function createLayer(init: LayerInit): Layer {
     return health
   }
   /**
-   * Re-evaluates a system layer's health. It depends on the health of the other layers, and on which of them are listed
-   * in this layer's stored intent.
+   * Re-evaluates the health of an operating system layer. During an update, it passes only if the apps that were
+   * healthy beforehand, as recorded in `shared.intent`, are healthy again.
    */
   const judgeSystem = (): void => void (isStarted && driver.system !== undefined && judge())
   const steps = createLayerSteps(init, shared, { onStaged: siblingsChanged, onFlipped, onIntent: judgeSystem }, signal)
@@ -154,7 +161,7 @@ export function createLayer(init: LayerInit): Layer {
     input({ type: 'exited', exit })
   }
 
-  /** The slot that the driver was last told to keep. */
+  /** The slot last made permanent with `driver.settle()`, remembered to avoid repeating the call. */
   let settled: string | undefined
 
   const perform = (effect: ReplacementEffect): void => {
@@ -239,7 +246,8 @@ export function createLayer(init: LayerInit): Layer {
     },
     async drain(signal) {
       const { digest } = driver.current()
-      // If this layer is updated by replacing the whole host, drain even when no image is known: the host still serves.
+      // If this layer is updated by replacing the whole host, the host serves traffic even when fleetd does not know
+      // its image. It must therefore still be drained.
       if (digest === undefined && driver.surge !== undefined) return driver.drainHost(signal)
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : driver.drain(digest, signal)
     },

@@ -15,8 +15,8 @@ type Report = Effect<'already' | 'unwell'>
 
 const REPORT_RETRY_MS = 30_000
 /**
- * The time limit for re-reading a permit after restarting into a new fleetd or system image. The limit is short so that
- * the daemon can act on the replacement's deadline before the automatic rollback timer fires.
+ * The time limit for checking that the permit is still held, after restarting into a new fleetd or system image. It is
+ * short so that the daemon can enforce the update's health deadline itself, before the automatic rollback timer fires.
  */
 const RESUME_TIMEOUT_MS = 10_000
 
@@ -25,7 +25,7 @@ const RESUME_TIMEOUT_MS = 10_000
  * machine.
  */
 export interface LayerLedger {
-  /** Takes the host lock and requests a permit. The caller must release the lock. */
+  /** Takes the lock that coordinates this host's layers, and requests a permit. The caller must release the lock. */
   askPermit(request: PermitRequest): Promise<ReplacementInput>
   /** Checks with a quorum read that this layer still holds its permit. */
   reread(token: number | null, asked: Millis, isResuming: boolean): Promise<ReplacementInput>
@@ -88,7 +88,8 @@ export function createLayerLedger(
     async release(release) {
       const { token, outcome, reason, inconclusive } = release
       const intent = shared.intent?.act === 'release' ? shared.intent : undefined
-      // Make the slot permanent first, because the driver must not roll back by itself once the permit is released.
+      // Commit to the current image before releasing the permit. Otherwise the driver could later roll back by itself,
+      // taking the host down without a permit.
       try {
         if (intent?.fallsBack === true && driver.current().digest !== undefined) await driver.remove(signal)
         await driver.settle(outcome === 'rolledback' || inconclusive === true)
@@ -107,8 +108,8 @@ export function createLayerLedger(
       const answer = await ledger.propose({ ...release, node, reason: cause, now: now() }, signal)
       if (answer.type === 'no-quorum') return { type: 'not-released', gone: false, reason: answer.reason }
       const gone = !answer.value.permits.some(permit => permit.node === node && permit.token === token)
-      // Audit the permit's release even after a refusal: an earlier attempt may have committed without its response
-      // arriving.
+      // Record the permit's release in the audit log even if this proposal was refused: an earlier attempt may have
+      // committed without its response arriving.
       if (gone) audit.permitReturned(release)
       return answer.type === 'refused'
         ? { type: 'not-released', gone, reason: answer.refusal.reason }

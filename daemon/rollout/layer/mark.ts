@@ -8,9 +8,9 @@ export const restartPlanOf = (plan: Statement<Plan> | undefined, layer: string):
   plan?.body.purpose === 'restart' && plan.body.layer === layer ? plan.id : undefined
 
 /**
- * Returns why a layer must be replaced even if it already runs the plan's image: its slot is marked, its run settings
- * have changed, or the plan is a restart. If the cause is a slot mark or a changed variable, the layer requests a
- * permit without waiting for a plan.
+ * Returns why a layer must be replaced even if it already runs the plan's image: its slot is marked for reinstallation,
+ * its run settings or a host variable have changed, or the plan is a restart. For a marked slot or a changed variable,
+ * the layer requests a permit without waiting for a plan.
  */
 export function markOfLayer(driver: Driver, restartPlan: Digest | undefined, now: Millis): Mark | null {
   const { outdated } = driver.settings()

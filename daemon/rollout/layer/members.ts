@@ -37,7 +37,7 @@ export interface LayerMembers {
   staysCutOff(signal: AbortSignal, options: { needsPeer: boolean; waitMs?: number | undefined }): Promise<boolean>
   /** The predecessor whose position in the plan's roster this node has inherited, if any. */
   inheritedPosition(plan: Statement<Plan> | undefined): NodeId | undefined
-  /** Hands off this node's votes and leaves the fleet, after `successor` has taken over. */
+  /** Gives up this node's role as a voter and leaves the fleet, after the new host `successor` has replaced it. */
   leave(successor: NodeId | undefined, signal: AbortSignal): Promise<void>
 }
 
@@ -48,7 +48,8 @@ export function createLayerMembers(
   layer: string,
 ): LayerMembers {
   const featuresOf = (peer: NodeId): readonly string[] => directory.find(peer)?.features ?? []
-  // Skip the startup grace period for a local plan, since devices that run local plans often start without a network.
+  // A daemon that has just started may still be connecting, so it does not count as cut off yet. This does not apply
+  // under a local plan (one that needs no voters), since devices that run such plans often start without a network.
   const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
   const isInContact = async (signal: AbortSignal, needsPeer = false): Promise<boolean> => {
     const all = known(labels().group)?.voters ?? []

@@ -31,20 +31,23 @@ export interface LayerProgress {
   reset(): void
   entered(state: LayerState, reason: string): void
   unpacking(): void
-  /** Records how much of a system image is written, as the reason of the `unpacking` step. */
+  /** Records how much of an operating system image is written. Clients see it in the text of the `unpacking` step. */
   written(fraction: number): void
   /** Records why the image could not be fetched or unpacked. Pass undefined to clear the problem. */
   blocked(problem: string | undefined): void
   /**
    * Marks where the old program's output ends, so that those lines are not attributed to the new program. Call this
-   * before the flip.
+   * before switching to the new slot.
    */
   flipping(): Promise<void>
   /** Records the first time that the new program exits, with its last lines of output. */
   exited(reason: string): Promise<void>
   /** Records the first failure, with the program's last lines of output. */
   failed(reason: string): Promise<void>
-  /** Returns the recorded progress. If `missing` is set, it is reported instead of any other problem. */
+  /**
+   * Returns the recorded progress. `missing` describes an image that no live member has in full. If set, it is reported
+   * instead of any other problem.
+   */
   report(missing: MissingImage | undefined): HostProgress
 }
 

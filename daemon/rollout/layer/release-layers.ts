@@ -40,7 +40,9 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   /** The layers waiting to be created, each with its target image and a controller that cancels its retry loop. */
   const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
   const enqueue = createSerialQueue()
-  /** The layers for which the group is waiting on this host, because a roster or replica assignment lists the host. */
+  /**
+   * The layers that the group expects this host to run, because a plan lists the host or a replica is assigned to it.
+   */
   const named = new Set<string>()
   let isStopped = false
 
@@ -110,7 +112,10 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   }
 }
 
-/** The layers below `root` that hold a release. Their programs start with the daemon, before any ledger is known. */
+/**
+ * Lists the layers under `root` that have an app release installed. They are found on disk because their programs start
+ * with the daemon, before it has read any ledger.
+ */
 export async function storedReleaseLayers(root: string): Promise<string[]> {
   const found: string[] = []
   for (const name of await readdir(root).catch(() => [])) {

@@ -4,9 +4,15 @@ import { predecessors } from '../../cluster/members/predecessors.ts'
 
 /** This node's position in a plan's roster. A successor host inherits the position of the host that it replaced. */
 export interface RosterPosition {
-  /** Recomputes the position for this plan. Returns the predecessor whose position is inherited, if any. */
+  /**
+   * Recomputes which entry of the plan's roster this host uses. If it is the entry of a host that this one replaced,
+   * returns that host's id.
+   */
   update(plan: Statement<Plan> | undefined): NodeId | undefined
-  /** The inherited position as of the last update, or this node's own id. */
+  /**
+   * Returns the id to look up in the plan's host list: the predecessor found by the last `update`, or else this node's
+   * own id.
+   */
   current(): NodeId
 }
 
@@ -21,9 +27,11 @@ export function createRosterPosition(
     const isInRoster = (node: NodeId): boolean => plan?.body.roster.includes(node) === true
     if (launched === undefined || isInRoster(self)) return undefined
     const { node, seat } = launched.launch.body
-    // Inherit the roster position only once the predecessor is unreachable.
+    // This host was launched to replace `node`. It takes that node's place in the plan only once the node is
+    // unreachable.
     if (isReachable(members.find(node))) return undefined
-    // Search earlier predecessors too, because the plan may predate the host that this node replaced.
+    // `node` may itself have replaced another host since the plan was made, so search the whole chain of replaced
+    // hosts.
     return [node, seat, ...predecessors(node, members)].find(isInRoster)
   }
 

@@ -5,7 +5,7 @@ import type { Succession } from '../../host/drivers/index.ts'
 import type { LayerImages } from './images.ts'
 import type { RosterPosition } from './roster-position.ts'
 
-/** How often, and for how long, to poll for a terminated successor to be marked failed or left. */
+/** After terminating a replacement host, how often and for how long to poll until it is listed as failed or left. */
 const GONE_POLL_MS = 1_000
 const GONE_TIMEOUT_MS = 300_000
 /** How many recent audit log entries are included in this host's evidence. */

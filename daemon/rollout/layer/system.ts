@@ -2,7 +2,7 @@ import { type Digest, type Health, INSTALLED_SYSTEM } from '../../../protocol/in
 import { type HostCondition, type Intent, type SystemInit, systemHealth } from '../../../rollout/index.ts'
 import type { LayerInit } from './init.ts'
 
-// Provides the replacement state machine's inputs for a system layer, whose flip may reboot the host.
+// Provides the replacement state machine's inputs for a system layer: one where switching images may reboot the host.
 
 type Seen = { health: Health; reason: string }
 
@@ -27,7 +27,8 @@ export function conditionOf({ host, members }: LayerInit): HostCondition {
 export function judgedHealth({ driver, host }: LayerInit, intent: Intent | null): Seen {
   const own = driver.surge?.successor() ?? driver.judgedHealth?.() ?? driver.health()
   if (driver.system === undefined) return own
-  // An `exec` layer's checks run in a slot, so they cannot test the originally installed system, which has no slot.
+  // Assume that the host's original operating system is healthy if it is running. An `exec` layer runs its checks in an
+  // image's slot directory, and the original system has none.
   const isUnchecked = driver.current().slot === undefined && driver.state().state === 'running'
   const system: Seen = isUnchecked ? { health: 'passing', reason: 'the originally installed system is running' } : own
   const whole = systemHealth(system, host.siblingsHealth(), intent)
@@ -39,7 +40,7 @@ export function judgedHealth({ driver, host }: LayerInit, intent: Intent | null)
 export const hadPeers = (intent: Intent | null): boolean =>
   intent?.act === 'replace' && intent.before?.hadPeers === true
 
-/** Returns the intent's image and the failure reason if the boot loader has abandoned that image's trial boot. */
+/** If the boot loader has abandoned the trial boot of the image being installed, returns that image and the reason. */
 export function endedTrial(
   { driver }: LayerInit,
   intent: Intent | null,

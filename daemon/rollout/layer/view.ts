@@ -40,8 +40,8 @@ export interface LayerView {
   /** Whether the layer is switching images in a way that may reboot the host. */
   isRebooting(): boolean
   /**
-   * Whether the layer holds a local permit only because its new image cannot be verified while the host is offline. The
-   * layer gives up such a permit for a newer plan.
+   * Whether the layer still holds a permit from its own ledger (`coordination: local`) only because the host is offline
+   * and so cannot verify the new image's health. The layer gives up such a permit for a newer plan.
    */
   awaitsContact(): boolean
   /**
@@ -88,7 +88,8 @@ export function createLayerView(
     },
     isEmpty,
     isGone: () => isEmpty() && machine.view().stage === 'idle',
-    // Until the built-in agent layer has an image, the packaged fleetd runs in its place.
+    // The built-in agent layer is fleetd itself. It is healthy even without an image, because the fleetd from the
+    // system package then runs.
     health: () =>
       init.isBuiltIn === true && driver.current().digest === undefined
         ? { health: 'passing', reason: 'the packaged fleetd is running' }

@@ -6,15 +6,18 @@ import type { LayerView } from '../layer/layer.ts'
  */
 const REPLACING: readonly LayerState[] = ['draining', 'starting', 'verifying', 'reverting']
 
-/** Tells service discovery and host promises whether this host is in service. */
+/** Reports whether this host is in service, for service discovery and for the host's health objectives (promises). */
 export interface HostAvailability {
   /** Returns a layer's health and state, or undefined if the host has no such layer. */
   layer(name: string): { health: Health; state: LayerState } | undefined
-  /** Whether the whole host is out of service: drained or written off by an operator, or handing over to a successor. */
+  /**
+   * Whether the whole host is out of service: drained or declared lost by an operator, or handing over to a replacement
+   * host.
+   */
   isOutOfService(): boolean
   /**
-   * Returns why a layer's host promises are suspended, or null if they are active. Pass undefined to ask about the
-   * promises that apply to the whole host.
+   * Returns why a layer's host promises (conditions that fleetd checks and repairs) are suspended, or null if they are
+   * active. Pass undefined for the promises that apply to the whole host.
    */
   promisesSuspended(layer: string | undefined): string | null
 }

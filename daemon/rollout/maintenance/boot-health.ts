@@ -1,7 +1,7 @@
 import { UNHEALTHY_HOLD_MS } from '../../../rollout/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 
-/** A driver whose health takes the host's last shutdown into account. */
+/** A driver whose reported health allows for a slow start after a boot, and for a failure to return to service. */
 export interface BootingDriver extends Driver {
   /**
    * Records why the undrain failed. While a reason is set, the layer is reported as failing even if its checks pass.

@@ -43,7 +43,10 @@ export async function openBootRecord(
   return { hasBooted: before !== undefined && (before.boot !== boot || before.stage === 'halted'), wasDrained, save }
 }
 
-/** Parses the record. A damaged one counts as `halted`: an extra undrain is harmless, but a missed one is an outage. */
+/**
+ * Parses the stored shutdown stage. A damaged file counts as `halted`, so that the undrain hooks run. Running them
+ * needlessly is harmless, but skipping them leaves the host out of service.
+ */
 function parse(bytes: Uint8Array, boot: string): z.infer<typeof recordSchema> {
   try {
     return recordSchema.parse(decode(bytes, LIMITS.record))

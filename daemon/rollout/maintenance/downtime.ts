@@ -19,7 +19,9 @@ const STARTUP_POLL_MS = 100
  * drain, this needs no permit, because the host goes down whatever the ledger says.
  */
 export interface Downtime {
-  /** Adds a layer's driver, and returns the driver that the layer must use. */
+  /**
+   * Registers a layer's driver. The layer must use the returned wrapper, which adds a health grace period after boot.
+   */
   add(name: string, driver: Driver): Driver
   /** At startup, returns a drained host to service, unless `isRebootDue` is set and the host has not rebooted yet. */
   start(isRebootDue: boolean): void

@@ -28,7 +28,7 @@ const servingSchema = z.object({ serving: z.literal(true) })
 
 /** Performs the drain state machine's effects on this host's disk, services and layers. */
 export interface DrainSteps {
-  /** The drain intent that was on disk at startup. */
+  /** The record of a drain in progress that was on disk at startup, or null if there was none. */
   readonly stored: DrainIntent | null
   /** Call when a host that is in service gets the permit for a drain. */
   begin(): void

@@ -198,8 +198,8 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       const stays = intent?.act === 'leave' || intent?.act === 'stay'
       const isUnrecorded = held === undefined ? !isFenced(value, node) : held.kind === 'recover'
       if (!isUnrecorded || !stays || renewing || isLeaving) return
-      // Renew the drain permit, which was lost in a ledger recovery or when this host left the fleet. Otherwise
-      // rollouts would wait for this host.
+      // This host is drained, but its drain permit was lost in a ledger recovery or when it left the fleet. Take a new
+      // one, or rollouts would wait for this host.
       renewing = true
       spawn(async () => {
         await permits.take({ drain: true, renew: true }, timeLimit(LEDGER_TIMEOUT_MS, effects.signal)).finally(() => {

@@ -41,7 +41,10 @@ export async function giveUpPermit(init: GiveUpInit): Promise<void> {
   )
 }
 
-/** Releases permits that the ledger lists but no layer knows about: a request that timed out may have been granted. */
+/**
+ * Releases permits that the ledger lists for this host but that none of its layers knows about. Such a permit exists if
+ * a request timed out here but the voters granted it.
+ */
 async function releaseUnknown({ node, layers, ledger, now }: GiveUpInit, signal: AbortSignal): Promise<void> {
   if (layers.every(layer => layer.wanted() === null) || layers.some(layer => layer.holdsPermit())) return
   const permits = (await ledger.read(null, signal))?.permits.filter(held => held.node === node && !isHostPermit(held))

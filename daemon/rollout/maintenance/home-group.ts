@@ -24,7 +24,8 @@ export async function enterGroup(
       'conflict',
       `cannot move to group ${group} while this host holds a permit of group ${before} (${busyWith}); start fleetd in group ${before}, put the host back into service, and then change its group`,
     )
-  // Stop the apps before storing the group, so that a daemon killed in between detects the change again on restart.
+  // Stop the old group's apps before saving the new group's name. If the daemon is killed in between, it then detects
+  // the change of group again on restart.
   if (before !== undefined)
     await Promise.all(layers.map(layer => layer.evict(`the host has moved from group ${before} to ${group}`)))
   await store.writeDurably(FILE, encode(group))

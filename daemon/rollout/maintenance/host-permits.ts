@@ -19,7 +19,7 @@ export interface HostPermits {
     purpose: HostPermitPurpose,
     signal: AbortSignal,
   ): Promise<{ permit: Permit | undefined; answer: ProposerOutcome }>
-  /** Whether the permit counts against every app that the host has now. */
+  /** Whether the permit counts against the disruption budget of every app that the host has now. */
   covers(permit: Permit): boolean
   /** Releases a permit. `gone` is true if a quorum confirms that the ledger no longer has it. */
   release(token: number, reason: string, signal: AbortSignal): Promise<{ gone: boolean; answer: ProposerOutcome }>

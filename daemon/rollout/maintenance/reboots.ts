@@ -54,7 +54,7 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
   const bytes = await store.readFile(FILE)
   let storedHolder = bytes === undefined ? null : holderSchema.parse(decode(bytes, LIMITS.record))
   if (storedHolder !== null) hostLock.resume(RESTART)
-  /** When an unlock was first refused because the host was unhealthy. */
+  /** When a request to release the reboot permit was first refused because the host was unhealthy. */
   let unhealthySince: Millis | undefined
 
   const remember = async (holder: string | null): Promise<void> => {
@@ -86,8 +86,8 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
     if (failures === undefined)
       throw new FleetError('conflict', `this host is still being drained: ${downtime.waitingFor()}; try again`)
     if (failures.length === 0) return
-    // Undo the failed drain. If the host is not healthy immediately, it keeps the permit until the client's next
-    // request.
+    // Undo the failed drain. Unless the host is healthy at once, it keeps its permit until the next request from the
+    // client that asked to reboot.
     void downtime.resume()
     await reboots.unlock(holder, signal).catch(() => undefined)
     throw new FleetError('conflict', `this host cannot be drained: ${failures.join('; ')}; fix the hook`)
@@ -104,8 +104,8 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
           'conflict',
           answer.type === 'refused' ? answer.refusal.reason : 'no reboot permit was granted; try again',
         )
-      // Check that the permit covers every app. Repeated calls by the same holder skip this, because no app can start
-      // once the holder has been stored.
+      // Check that the permit covers every app on the host. Skip this if the same client already holds the reboot lock,
+      // because no app can have started since it took the lock.
       if (permit !== undefined && holder !== storedHolder && !permits.covers(permit)) {
         await permits.release(permit.token, 'the host received a new app after the permit was granted', signal)
         throw new FleetError(

@@ -2,7 +2,10 @@ import { isFenced, WRITTEN_OFF } from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Ledger } from '../../ledger/index.ts'
 
-/** Returns a function that tells whether this host is written off, according to its group's last known ledger value. */
+/**
+ * Returns a function that tells whether the group has declared this host permanently lost ("written off"), according to
+ * the last known ledger value.
+ */
 export function watchWriteOff(
   { network, labels, log }: Pick<NodeContext, 'network' | 'labels' | 'log'>,
   ledger: Pick<Ledger, 'subscribe'>,

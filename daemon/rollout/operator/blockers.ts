@@ -95,8 +95,8 @@ export function memberBlockers(scope: BlockerScope, node: NodeId): Blocked | und
 }
 
 /**
- * Returns the hosts that use up the budget. Returns undefined if the ledger would grant a permit to one of
- * `candidates`, or to a failing host that has priority over the candidates.
+ * Returns the hosts that use up the max-unavailable budget. Returns undefined if progress is possible: the ledger would
+ * grant a permit to one of `candidates`, or to a failing host that goes before them.
  */
 function budgetBlockers(
   { value, plan, members, countsAllLayers }: BlockerScope,
@@ -160,7 +160,8 @@ function budgetBlockers(
 }
 
 /**
- * Returns the hosts that block a system layer. Undefined unless every candidate runs an app whose budget is used up.
+ * Returns the hosts that hold up an operating system update, which takes all of a host's apps down. Undefined unless
+ * every waiting host in `candidates` runs an app whose disruption budget is used up.
  */
 function systemBlockers(scope: BlockerScope, candidates: readonly NodeId[]): Blocked | undefined {
   const { value, members, appOf } = scope

@@ -1,5 +1,5 @@
-// Searches a layer's earlier plans for image constraints (irreversible images and barriers) that are missing from a new
-// plan's lineage.
+// Searches a layer's earlier plans for images that cannot be rolled back or must not be skipped (barriers), but that
+// are missing from a new plan's list of earlier images (`lineage`).
 
 import { type Digest, INSTALLED_SYSTEM, type RolloutDraft } from '../../../protocol/index.ts'
 import type { AppState, PlanLookup } from '../../../rollout/index.ts'
@@ -44,13 +44,16 @@ function abortedSince(app: AppState, plans: PlanLookup, image: Digest | undefine
 export interface Host {
   readonly name: string
   readonly digest: Digest | null
-  /** Whether the host is reachable and in the roster. If so, this rollout installs the plan's barrier images on it. */
+  /**
+   * Whether the host is reachable and listed in the plan. If so, this rollout also installs on it any barrier images
+   * (earlier versions that may not be skipped).
+   */
   readonly updatesNow: boolean
 }
 
 /**
- * Lists the barrier images that have dropped out of the ledger's history or soon will, each with the hosts that may
- * still need to install it.
+ * Lists the barriers (images that an upgrade must not skip) that have dropped out of the ledger's history or soon will,
+ * each with the hosts that may still need to install it.
  */
 function expiringBarriersOf(
   app: AppState,

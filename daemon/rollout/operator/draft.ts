@@ -102,9 +102,9 @@ export async function draftOf(
   const drains = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
   const isDrained = (id: NodeId): boolean => drains.has(id)
   const byId = new Map(members.map(member => [member.id, member]))
-  // Offline devices are included in the roster in two cases. One is a local plan, which each device runs when it
-  // receives the plan. The other is a release whose hosts are all offline: the first device to come back then tries the
-  // release.
+  // The plan lists offline intermittent hosts in two cases:
+  // - with `coordination: local`, where each host updates by itself when it receives the plan;
+  // - for a release whose hosts are all offline, so that the first host to return tries it.
   const isPresent = (member: Member): boolean =>
     isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isFenced(value, member.id)
   const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
@@ -200,8 +200,8 @@ function hostsOf({ group, layer }: AppState, members: readonly Member[], roster:
 }
 
 /**
- * Returns why a plan excludes this host because of a handover, or undefined. When a successor replaces a host, a plan
- * includes only one of the two: the old host before the handover, and the successor afterwards.
+ * While a newly launched host replaces an old one, a plan includes only one of the two: the old host until it drains or
+ * becomes unreachable, and then the new host. Returns the reason if `member` is the one left out.
  */
 function surgeExclusion(member: Member, byId: ReadonlyMap<NodeId, Member>): string | undefined {
   const isLeaving = ({ layers }: Member): boolean => layers.some(({ surges, state }) => surges && state === 'draining')

@@ -13,8 +13,8 @@ const MANIFEST_TIMEOUT_MS = 3_000
 const OFFERED_TIMEOUT_MS = 8_000
 
 /**
- * Looks up `barrier` and `reversible` in the manifests of a layer's past images. If a manifest is unavailable, they
- * default to false and null.
+ * Reads two flags from the manifest of each of a layer's past images: `barrier` (hosts may not skip this version) and
+ * `reversible`. If a manifest is unavailable, they default to false and null.
  */
 export const lineageOf = (
   images: Pick<Images, 'get' | 'learn'>,

@@ -25,10 +25,16 @@ import type { Consents } from '../layer/consents.ts'
 import type { Drains } from '../maintenance/drains.ts'
 
 const FILE = 'mark-orders'
-/** Stores the time when FILE was last lost. It is separate because older releases read FILE as a plain list. */
+/**
+ * Stores the time when the list of executed orders (FILE) was last lost. The time has its own file because older fleetd
+ * versions expect FILE to hold only the list.
+ */
 const CUTOFF_FILE = 'mark-orders-cutoff'
 const SERVICE = { order: 'mark', report: 'kept', scan: 'compare' } as const
-/** How long an order is valid after signing. It can be short because orders are delivered immediately, never queued. */
+/**
+ * How long an operator's command to a node, such as a drain, is valid after signing. It can be short because commands
+ * are delivered immediately, never queued.
+ */
 const ORDER_TTL_MS = 10 * 60_000
 /** How many executed orders are remembered to prevent replay. Must exceed the number signed within ORDER_TTL_MS. */
 const MAX_REMEMBERED = 256
@@ -39,7 +45,8 @@ const SCAN_TIMEOUT_MS = 30 * 60_000
 const doneSchema = z.array(fields.digest)
 
 /**
- * Routes operators' orders (drain, consent, slot marks) and drift status requests from any member to their target node.
+ * Routes operators' signed commands (such as drain, consent, taint and hotfix) and drift status requests from any
+ * member to the node that they concern.
  */
 export interface NodeOrders {
   /**
@@ -54,8 +61,8 @@ export interface NodeOrders {
 type Store = Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
 
 /**
- * Returns when the list of executed orders was last lost, or 0. An order signed before then may already have been
- * executed. If the list has just been lost, this stores the current time as the new cutoff.
+ * Returns when this node last lost its record of executed operator commands, or 0. A command signed before that cutoff
+ * may already have run. If the record has just been lost, stores `now` as the new cutoff.
  */
 async function openCutoff(store: Store, now: Millis): Promise<number> {
   const bytes = await store.readFile(CUTOFF_FILE)
@@ -64,7 +71,8 @@ async function openCutoff(store: Store, now: Millis): Promise<number> {
     await store.writeDurably(CUTOFF_FILE, encode(now)).catch(() => undefined)
     return now
   }
-  // Cap the stored time, or a clock that was once far ahead would block all orders until then.
+  // Never return a future cutoff. One that was stored while the clock was far ahead would block all operator orders
+  // until that date.
   return bytes === undefined ? 0 : Math.min(now, fields.time.parse(decode(bytes, LIMITS.record)))
 }
 

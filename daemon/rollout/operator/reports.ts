@@ -39,7 +39,7 @@ export interface RolloutReports {
   statusIn(value: LedgerValue, app?: string): RolloutStatusView
   /** Returns the last known status of each group's newest rollout. Covers only groups with a cached ledger. */
   list(): readonly RolloutStatusView[]
-  /** Like `list`, for the older rollouts that have not ended. */
+  /** Returns the last known status of the unfinished rollouts other than each group's newest. */
   concurrent(): readonly RolloutStatusView[]
   /** Starts to follow the ledgers of all groups, and tries to read those that are not cached yet. */
   survey(signal: AbortSignal): Promise<void>
@@ -104,8 +104,8 @@ export function createRolloutReports(
         appOf: layer => appState(whole, layer, plans),
       })
     const missingImage = missingIn(status)
-    // Omit local rollouts that are only waiting for offline devices. Listing them as active would make it ambiguous
-    // which rollout an operator's order refers to.
+    // Omit rollouts with `coordination: local` that are only waiting for offline devices. Listing them as active would
+    // make it ambiguous which rollout an operator's command refers to.
     const otherActive = activeIn(whole)
       .filter(other => !isOver(settled(other).phase))
       .map(({ layer }) => layer)

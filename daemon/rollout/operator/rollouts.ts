@@ -51,7 +51,7 @@ import {
 } from './reports.ts'
 import { repeatOf } from './status.ts'
 
-/** A plan that has already expired on arrival is recorded in the audit log only if its signature is newer than this. */
+/** A plan that arrives already expired gets an audit entry only if it was signed less than this long ago. */
 const RECENT_MS = 60 * 60_000
 
 /** The operator's interface to rollouts: submitting plans and orders (such as pause or undo), and reading status. */
@@ -158,7 +158,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       throw rejectionError(rejection, newestRollout(value))
     }
     assertKeepsPreDeploy(plan.body, init.manifestOf(plan.body.image), appState(value, plan.body.layer))
-    // Store and gossip the plan before the ledger names it.
+    // Store and gossip the plan first, so that it is available by the time the ledger refers to it.
     plans.add(plan)
     await members.spread('plan', plan.bytes)
     const answer = await ledger.propose(group, { type: 'start', plan, now: wallClock() }, signal)
@@ -199,8 +199,8 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     const app = value.plan === null ? undefined : value.layer
     assertMayOrder(trust.demand(), order, app)
     if (verb === 'undo' && plan !== undefined) assertUndoable(value, plan)
-    // Reject future-dated orders. Such a readmit would block write-offs until its timestamp, and such a write-off would
-    // override a later readmit.
+    // Reject a future-dated order to write off or readmit a node, because the order with the later timestamp wins. It
+    // would override any opposite order given before that time.
     if (isNodeVerb(verb)) assertNotFromTheFuture(order, wallClock())
     const action = actionOf(order, value, wallClock())
     const what = `${verb} of generation ${generation}`
@@ -244,8 +244,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       try {
         plan = openPlan(trust.demand(), bytes)
         // Reject a future-dated plan. Hosts advance their trusted clock to the newest signed time, so such a plan would
-        // open maintenance windows and expire other plans early. Check a deployer's plan against the wall clock.
-        // Otherwise, a series of plans could push the trusted clock forward step by step.
+        // open maintenance windows and expire other plans early. Compare a deployer's plan with the wall clock, not the
+        // trusted clock. Otherwise a series of plans, each dated slightly ahead, could keep pushing the trusted clock
+        // forward.
         assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? wallClock() : latest())
         return await submit(plan, signal)
       } catch (error) {

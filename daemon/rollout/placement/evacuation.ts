@@ -25,13 +25,16 @@ export interface Evacuation {
   pending(): string[]
   /** Waits, with a timeout, for the replicas to move. The voters start moving them when they see the drain permit. */
   beforeDrain(signal: AbortSignal): Promise<void>
-  /** Announces through `reason` that the host is leaving, and waits, with a timeout, for its replicas to move. */
+  /**
+   * Makes the health report say that the host is leaving (see `reason`), then waits, with a timeout, for its replicas
+   * to move.
+   */
   beforeLeave(): Promise<void>
-  /** Cancels the announcement made by `beforeLeave`. */
+  /** Undoes `beforeLeave`: the host stops reporting that it is leaving. */
   stay(): void
   /**
-   * Returns the text that announces that this host is leaving. The text is sent as the health report's drain reason,
-   * because every fleetd version reads that field and setting it does not withdraw any service.
+   * Returns the text that tells other members that this host is leaving. It is sent as the health report's drain
+   * reason, because every fleetd version reads that field, and setting it leaves the host's services advertised.
    */
   reason(): string | undefined
 }
@@ -106,7 +109,8 @@ export function createEvacuation(
     async beforeLeave() {
       if (pending().length === 0) return
       announce('the host is leaving the fleet')
-      // Keep the announcement while any replica remains, or the voters would assume that the host is back in service.
+      // Keep reporting that the host is leaving while it has any replica, or the voters would assume it is back in
+      // service.
       if (await untilMoved(timeLimit(LEAVE_TIMEOUT_MS))) announce(undefined)
     },
     stay: () => announce(undefined),

@@ -42,7 +42,7 @@ export function replicaHosts(
       .reverse()
       .map(permit => [permit.node, permit]),
   )
-  // Use permits to find the hosts that are updating the app, because health reports may omit replacement steps.
+  // Use permits to find the hosts that are updating the app, because health reports may not show an update in progress.
   const replacing = new Set(value.permits.flatMap(({ node, app }) => (app === layer ? [node] : [])))
   const listed = members
     .filter(({ id, group }) => group === value.group || assigned.has(id))
@@ -51,8 +51,9 @@ export function replicaHosts(
       const own = layers.find(status => status.layer === layer && status.digest !== null)
       const apps = [...layers.map(each => each.layer), ...(otherApps.get(node) ?? [])]
       const load = new Set(apps.filter(name => name !== layer)).size
-      // If the host already has this replica, count only the layers that it reports. Otherwise two apps that compete
-      // for the host's last free layer would each count the other, and both would move away.
+      // If this replica is already assigned to the host, count only the layers that the host reports, not other
+      // assigned apps. Otherwise two apps assigned to a host with room for one would each see it as full, and both
+      // would move away.
       const taken = assigned.has(node) ? layers.length : load
       const isUp = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
       const isServing = isUp && !replacing.has(node)
@@ -130,7 +131,10 @@ export function canVacate(view: PlacementView, app: App, node: NodeId): boolean 
   return !assignReplicas(wanted, assignment, hosts).assignment.includes(node)
 }
 
-/** The hosts that would get a missing replica if they were not at the layer limit. */
+/**
+ * If the app is short of hosts for its replicas, returns the hosts that are suitable but already have the maximum
+ * number of layers.
+ */
 export function hostsAtLayerLimit(view: PlacementView, app: App): MemberSnapshot[] {
   const { placement } = app
   if (placement?.replicas == null || !view.members.some(({ layers }) => layers.length >= LIMITS.layers)) return []

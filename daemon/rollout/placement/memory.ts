@@ -33,8 +33,8 @@ function isComing({ plans }: MemoryLookup, { plan: id, incoming, assignment }: A
 }
 
 /**
- * Returns the images of an app that a host runs when no rollout is in progress. Empty if the app is no longer placed on
- * the host.
+ * Returns which of an app's images the host runs or is due to run, ignoring any rollout in progress. Empty if the app
+ * is no longer placed on the host.
  */
 function settledImages(app: App, member: MemberSnapshot, host: HostLabels): Digest[] {
   const { target } = app

@@ -14,7 +14,9 @@ export interface Note {
   readonly choices?: readonly string[]
   /** Set for a numeric key whose value may also be a reference to a variable. */
   readonly isInterpolated?: true
-  /** The notes for nested keys, including those inside lists and maps. For a layer, the notes for its drivers. */
+  /**
+   * The documentation of nested keys, including those inside lists and maps. For a layer, it has one entry per driver.
+   */
   readonly keys?: Notes
 }
 

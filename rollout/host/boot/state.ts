@@ -16,7 +16,7 @@ const contentSchema = openObject({
 
 const trialSchema = openObject({
   slot: slotName,
-  /** The token of the permit under which the trial runs. */
+  /** Identifies the permit that lets the host go down for this trial boot. */
   token: z.number(),
   /** `arming` and `committing` are stored before the boot loader is updated, `armed` and `committed` after. */
   stage: z.enum(['arming', 'armed', 'started', 'committing', 'committed', 'abandoned', 'failed']),

@@ -116,13 +116,14 @@ export function flipTo(
   return state.slots[otherSlot(state.booted)]?.image === image ? arm(state, token, boot) : 'not-staged'
 }
 
-/** Boots the idle slot once. */
+/** Returns the steps that reboot into the inactive slot for one trial boot, without making that slot the default. */
 function arm(state: BootState, token: number, boot: string): BootStep[] {
   const slot = otherSlot(state.good)
   const arming: BootState = { ...state, trial: { slot, token, stage: 'arming', armedIn: boot, reachedIn: boot } }
   return [
     save(arming),
-    // Reset the default first: after a fallback, the boot loader may still prefer the idle slot and keep booting it.
+    // First make the good slot the boot loader's default. After falling back from a failed boot, the loader may still
+    // prefer the other slot, and would boot it every time instead of once.
     backTo(state.good),
     { type: 'try', slot },
     save(withTrial(arming, { stage: 'armed' })),
@@ -149,7 +150,7 @@ export function commit(state: BootState, now: Millis): BootStep[] {
   ]
 }
 
-/** Abandons the trial and reboots into the last good system. */
+/** Abandons the trial boot of a new operating system, and reboots into the last good one. */
 const abandon = (state: BootState, boot: string): BootStep[] => [
   backTo(state.good),
   save(withTrial(state, { stage: 'abandoned', reachedIn: boot })),

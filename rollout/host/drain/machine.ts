@@ -64,7 +64,7 @@ export type DrainEffect =
 export interface Drain {
   step(now: Millis, input: DrainInput): DrainEffect[]
   view(): {
-    /** Null while the host is not drained. */
+    /** The record of the current drain. Null while the host is not drained. */
     readonly intent: DrainIntent | null
     readonly asking: boolean
     /** No traffic should be routed to this host. */
@@ -80,22 +80,22 @@ export interface Drain {
  */
 export function createDrain(init: {
   readonly node: NodeId
-  /** The intent that was on disk when the daemon started. */
+  /** The drain's write-ahead record, if one was on disk when the daemon started. */
   readonly intent: DrainIntent | null
   readonly random: Random
 }): Drain {
   const { node, random } = init
   let { intent } = init
   let ordered: { reason: string; by: string } | null = null
-  /** The number of intent writes still in flight. */
+  /** The number of unfinished disk writes of `intent`, the drain's write-ahead record. */
   let saving = 0
-  /** The last write failed. */
+  /** Whether the last attempt to save `intent` to disk failed. */
   let unsaved = false
   /** A step is in progress. Only one runs at a time. */
   let running = false
   /**
-   * Whether the intent's step has completed since the daemon started. A completed `return` step does not imply that the
-   * host is healthy.
+   * Whether the drain's current step, as stored in `intent`, has completed since the daemon started. Completing the
+   * `return` step, which puts the host back in service, does not imply that the host is healthy.
    */
   let done = false
   let retryAt: Millis | null = null
@@ -166,8 +166,9 @@ export function createDrain(init: {
         by: '',
         failure: '',
       })
-    // Adopt a newer permit, issued by a ledger recovery or taken after the host left the fleet. Tokens only increase,
-    // so a stale ledger value can never show a higher token.
+    // If the ledger has a newer permit for this drain, switch to its token. A ledger recovery issues such a permit, and
+    // the host may also have taken one after leaving the fleet. Tokens only increase, so a stale value cannot trigger
+    // this.
     const isForDrain = own.kind === 'recover' || own.kind === 'drain'
     if (intent !== null && intent.act !== 'release' && isForDrain && own.token > intent.token) {
       intent = { ...intent, token: own.token }

@@ -106,7 +106,9 @@ function positionOf({ value, plans, member }: ConvergenceInput): number {
   return plan === undefined ? -1 : rosterIndex(plan.body, member.id)
 }
 
-/** Whether the member is selected by neither the running rollout, if any, nor the plan for the current target. */
+/**
+ * Whether the member is left out of both the running rollout, if any, and the plan that set the group's desired image.
+ */
 function isUnselected(input: ConvergenceInput): boolean {
   const { value, host } = input
   const isRunning = !isOver(value.phase)
@@ -129,7 +131,8 @@ function catchesUp(input: ConvergenceInput): boolean {
  */
 function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined {
   const { value, plans, member, status } = input
-  // An empty layer installs the target without an operator, unless it is a system layer.
+  // A layer with nothing installed gets the group's image without an operator, unless it is the operating system's
+  // layer.
   if ((status?.digest === null && status.wholeHost !== true) || catchesUp(input)) return undefined
   const { command } = remedyForHeld(value, plans, status?.digest ?? undefined, target)
   const held = (reason: string): Standing => ({ state: 'held', reason, remedy: command })

@@ -25,7 +25,7 @@ export interface Straggler extends Partial<Standing> {
 export interface LayerDivergence {
   readonly group: string
   readonly layer: string
-  /** The target from the last finished generation, if any. */
+  /** The image that the layer should run according to the last finished rollout, if any. */
   readonly wanted: { readonly digest: Digest; readonly version: string | null } | null
   /** The images in use, most common first. */
   readonly running: readonly {

@@ -17,7 +17,10 @@ export const slotMarkSchema = z.object({
 })
 export type SlotMark = z.infer<typeof slotMarkSchema>
 
-/** Adds a taint. If one of the same kind exists, the new taint replaces it and inherits its start time. */
+/**
+ * Adds a taint (a reason to reinstall a slot). If one of the same kind exists, the new taint replaces it and inherits
+ * its start time.
+ */
 export function withMark(marks: readonly SlotMark[], mark: SlotMark): SlotMark[] {
   const before = marks.find(({ why }) => why === mark.why)
   const others = marks.filter(({ why }) => why !== mark.why)
@@ -33,7 +36,8 @@ export function markOf(
   now: Millis,
 ): { reason: string; due: boolean; ordered: boolean } | null {
   if (marks.length === 0) return null
-  // An unexpired hotfix defers the taints that the node set itself, but not those set by operators.
+  // An unexpired hotfix allows manual changes to the slot. It postpones the reinstalls that the node itself asked for
+  // (`by` is empty), but not those that operators ordered.
   const isOpen = marks.some(({ why, due }) => why === 'hotfix' && due > now)
   const due = marks.filter(mark => mark.due <= now && (!isOpen || mark.by !== ''))
   return {
@@ -43,7 +47,7 @@ export function markOf(
   }
 }
 
-/** When the next pending taint becomes due. */
+/** The next future time at which one of these taints requires the slot to be reinstalled. */
 export function nextDue(marks: readonly SlotMark[], now: Millis): Millis | undefined {
   const ahead = marks.map(({ due }) => due).filter(due => due > now)
   return ahead.length === 0 ? undefined : millis(Math.min(...ahead))

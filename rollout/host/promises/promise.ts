@@ -19,15 +19,15 @@ export const PROMISE_TIMES_MS = {
   /** How often the uptime is persisted. */
   save: 10 * 60_000,
   /**
-   * How long the promise must hold before an outage counts as over. A failure within this time belongs to the same
-   * outage, so the count of repair attempts is not reset.
+   * How long the promise (a monitored condition on the host) must hold before an outage counts as over. A failure
+   * within this time belongs to the same outage, so the count of repair attempts is not reset.
    */
   settled: 5 * 60_000,
   /** The cap on the backoff between repairs. */
   longestWait: 60 * 60_000,
   /** Extra time allowed for a TTL report after startup, because the daemon could not receive reports while down. */
   grace: 60_000,
-  /** The retry delay when the slot could not be tainted, for example on a full disk. */
+  /** The retry delay when the slot could not be marked for reinstallation, for example on a full disk. */
   mark: 60_000,
 } as const
 
@@ -48,13 +48,13 @@ const outageSchema = z.object({
   /** Whether all repair attempts are used up. */
   exhausted: z.boolean(),
 })
-/** The state of a host promise that is persisted across restarts. */
+/** The state that survives a restart for one promise: a condition on the host that fleetd checks and may repair. */
 export const promiseMemorySchema = z.object({
   hours: hoursSchema,
   outage: outageSchema.nullable(),
   brokenAt: fields.time.nullable(),
   repairedAt: fields.time.nullable(),
-  /** The last external report. `problem` is null if the report said that the promise holds. */
+  /** The last result submitted with `fleetctl report`. `problem` is null if it reported success. */
   report: z.object({ at: fields.time, problem: z.string().nullable() }).nullable(),
 })
 export type PromiseMemory = z.infer<typeof promiseMemorySchema>
@@ -102,7 +102,8 @@ export interface PromiseMachine {
  */
 export function createPromise(rules: PromiseRules, now: Millis, memory?: PromiseMemory): PromiseMachine {
   let { hours, outage, brokenAt, repairedAt, report } = memory ?? FRESH
-  // Clamp timestamps from a clock that ran ahead, so that they do not delay the next step.
+  // Saved timestamps can be in the future if the clock was ahead. Clamp them, so that they do not delay the next repair
+  // or the report's expiry.
   if (repairedAt !== null && repairedAt > now) repairedAt = now
   if (report !== null && report.at > now) report = { ...report, at: now }
   let seen = report === null ? UNSEEN : reported(report.problem)
@@ -141,7 +142,8 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
 
   const count = (at: Millis): void => {
     const was = state()
-    // Allow twice the interval, so that a late timer is not mistaken for a suspended host.
+    // Do not count time during which the host was suspended. Assume a suspend only after twice the interval, since a
+    // timer may just be late.
     const watched = at - countedAt <= 2 * PROMISE_TIMES_MS.count
     if (at > countedAt && watched && counts(was)) hours = counted(hours, countedAt, at, was === 'kept')
     countedAt = Math.max(countedAt, at)

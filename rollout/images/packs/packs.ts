@@ -23,7 +23,7 @@ export interface Packs extends Pick<PackReader, 'read' | 'readMany'> {
   remove(chunks: readonly Digest[], after: Promise<unknown>): Promise<void>
   /** Disk space occupied by removed chunks. */
   waste(): number
-  /** Compacts packs to free nearly all of `waste`. */
+  /** Compacts the pack files, which frees nearly all the disk space that removed chunks still occupy. */
   reclaim(): Promise<void>
   /** Waits for pending writes. The packs must not be used afterwards. */
   close(): Promise<void>

@@ -6,7 +6,10 @@ import type { Handles } from './handles.ts'
 import { type ChunkLocations, type InPack, isInPack } from './locations.ts'
 
 export interface PackReader {
-  /** Reads a chunk and checks its CRC-32, then its digest on a mismatch. Returns undefined if the chunk is absent. */
+  /**
+   * Reads a chunk, or returns undefined if it is absent. The chunk is `damaged` only if it fails the CRC-32 check and
+   * then the digest check too.
+   */
   read(chunk: Digest): Promise<Buffer | 'damaged' | undefined>
   /**
    * Reads chunks into `into`, each preceded by HEAD bytes, with one system call per contiguous extent. Never rejects:

@@ -19,8 +19,8 @@ export interface RecoveredPack {
   /** The offset at which the pack's last record ends. */
   readonly end: number
   /**
-   * Whether the pack is closed to appends, because it is sealed or damaged. Appending to a damaged pack would mark the
-   * damaged range as synced.
+   * Whether the pack is closed to appends, because it is sealed or damaged. Each new record says how much of the file
+   * was synced, so appending would make the next recovery trust the damaged range.
    */
   readonly full: boolean
 }
@@ -44,8 +44,8 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
   const table = await tableOf(file, size)
   if (table !== undefined) return { entries: table.entries, end: table.at, full: true }
   const heads = await walk(file, size)
-  // Ignore the `synced` offsets of records found after a corrupt header: they may be chunk data that resembles a
-  // record.
+  // Each record header says how much of the file had been synced. Do not trust that in headers found after a corrupt
+  // one: they may be chunk data that resembles a header.
   const synced = heads.reduce((most, { head, sure }) => (sure ? Math.max(most, head.synced) : most), 0)
   const entries: PackEntry[] = []
   let end = 0
@@ -57,8 +57,8 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
       unsure = true
       if (!(await isGood(file, offset, head))) continue
     }
-    // Keep the records that follow a gap. If the gap is bit rot rather than a torn write, those records may already
-    // have been reported as stored.
+    // Keep the valid records that follow a damaged region. If the damage is bit rot rather than a torn write, those
+    // records may already have been reported as stored.
     whole &&= offset === end
     entries.push({ digest: head.digest, offset, length: head.length })
     end = offset + HEAD + head.length
@@ -72,15 +72,16 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
       .catch(() => false))
   // Sync the recovered records, which may so far exist only in the page cache.
   if (unsure || !isEnded) await file.sync()
-  // Seal a pack that has gaps, so that the next start need not scan it and an older fleetd does not truncate it at the
-  // first gap. Do not seal after a read error, which may be transient.
+  // If the pack has gaps between its valid records, seal it by appending a table of those records. The next start then
+  // need not scan it, and an older fleetd will not truncate it at the first gap. Do not seal after a read error, which
+  // may be transient.
   if (!whole && ended && isAllRead) await seal(file, entries, end)
   return { entries, end, full: !whole || !ended }
 }
 
 async function tableOf(file: DiskFile, size: number): Promise<{ entries: PackEntry[]; at: number } | undefined> {
-  // Ignore a table that ends on a block boundary: it may be chunk data that looks like a table, left at the end of the
-  // file by a crash.
+  // Do not trust the pack's closing table of contents if the file ends on a block boundary. A crash may have cut a
+  // write short there, leaving chunk data that looks like a table.
   if (size < TRAILER || size % BLOCK === 0) return undefined
   const length = tableSize(await read(file, size - TRAILER, TRAILER), size)
   if (length === undefined) return undefined

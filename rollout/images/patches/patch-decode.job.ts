@@ -9,9 +9,9 @@ export interface DecodeTask {
 }
 
 export type DecodeCalls = {
-  /** Returns the next window to decode, or undefined after the last one. */
+  /** Returns the patch's next zstd frame to decode, or undefined after the last one. */
   next(): Promise<DecodeTask | undefined>
-  /** Reports that the targets are in the shared memory, or that the frame is invalid. */
+  /** Reports that the decoded chunks are in the shared memory, or that the zstd frame is invalid. */
   decoded(isValid: boolean): Promise<void>
 }
 

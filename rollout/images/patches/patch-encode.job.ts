@@ -30,7 +30,7 @@ export type EncodeCalls = {
   emit(window: PatchWindow): Promise<boolean>
 }
 
-/** Encodes the target chunks one window at a time, using the most similar chunks as each window's dictionary. */
+/** Compresses the chunks to send in batches (windows), using the most similar chunks as each batch's dictionary. */
 export async function run(input: EncodeInput, daemon: EncodeCalls, signal: AbortSignal): Promise<void> {
   const { lengths } = input
   const zstd = await loadZstd()

@@ -63,15 +63,16 @@ export async function makePatch(store: Reader, pair: PatchPair, options: MakePat
 export interface ApplyPatchOptions {
   readonly signal: AbortSignal
   /**
-   * Stores a window's chunks, which later windows may read as sources. The chunks' buffer is reused once the call
-   * resolves.
+   * Stores the chunks rebuilt from one window (segment) of the patch. Later windows may be decoded against them. The
+   * chunks' buffer is reused once the call resolves.
    */
   keep(chunks: readonly VerifiedChunk[], positions: readonly number[]): Promise<void>
 }
 
 /**
- * Rebuilds chunks from untrusted windows, off the event loop, and verifies each chunk against the image's index. Throws
- * `corrupt` if a window is invalid, and `not-found` if a source chunk is not in the store.
+ * Rebuilds chunks from an untrusted patch, one batch (window) at a time and off the event loop. Verifies each chunk
+ * against the image's index. Throws `corrupt` if a window is invalid, and `not-found` if a chunk that it refers to is
+ * not in the store.
  */
 export async function applyImagePatch(
   store: Reader,

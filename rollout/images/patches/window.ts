@@ -10,7 +10,9 @@ export const MAX_ENCODED_WINDOW_BYTES = WINDOW_BYTES.targets + CHUNK.max
  */
 export interface PatchWindow {
   readonly targets: readonly number[]
-  /** Chunks of the base image, or targets of earlier windows. */
+  /**
+   * The chunks that form the compression dictionary. Each is in the base image or was produced by an earlier window.
+   */
   readonly sources: readonly number[]
   /** A Zstandard frame. */
   readonly frame: Uint8Array

@@ -6,7 +6,9 @@ import type { ContentReader } from './reader.ts'
 /** An existing slot whose unchanged files can be reused when a new slot is unpacked. */
 export interface Donor {
   readonly directory: string
-  /** `link` hard-links the files, which stay read-only. `move` renames them, for a donor about to be deleted. */
+  /**
+   * `link` hard-links the files, which stay read-only. `move` renames them, for when their slot is about to be deleted.
+   */
   readonly how: 'link' | 'move'
   /** Paths whose files must not be reused, including everything below them. */
   readonly except: readonly string[]
@@ -28,7 +30,9 @@ export class DonorFiles {
     private readonly reader: ContentReader,
   ) {}
 
-  /** Links or moves the donor's file to `target` if that file matches `entry`. `target` must not exist. */
+  /**
+   * Reuses the existing slot's file if it matches `entry`, by linking or moving it to `target`, which must not exist.
+   */
   async take(entry: FileEntry, target: string): Promise<boolean> {
     const source = `${this.donor.directory}/${entry.path}`
     try {

@@ -9,7 +9,10 @@ import { TimeSlices } from './small-work.ts'
 /** How a path in a slot differs from its image. */
 export interface Difference {
   readonly path: string
-  /** `mode`: the path's permissions are wrong for a sealed slot. `unreadable`: the path could not be compared. */
+  /**
+   * `mode`: the path's permissions differ from those set when the slot was made read-only. `unreadable`: the path could
+   * not be compared.
+   */
   readonly what: 'missing' | 'extra' | 'content' | 'type' | 'link' | 'mode' | 'unreadable'
 }
 

@@ -60,8 +60,8 @@ async function list(reader: ContentReader, { entries }: ImageLayout): Promise<To
 }
 
 /**
- * Writes an entry to its target and closes the target. Closing a device drops its cached pages, so a later comparison
- * reads from the disk.
+ * Writes one of an image's files to the file or device `target`, then closes it. Closing a device drops its cached
+ * pages, so a later comparison reads from the disk.
  */
 async function write(
   reader: ContentReader,

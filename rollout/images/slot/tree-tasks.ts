@@ -101,8 +101,8 @@ const isUnreadable = ({ mode }: fs.Stats): boolean => (mode & 0o004) === 0
 const isOurs = ({ uid }: fs.Stats): boolean => uid === process.geteuid?.()
 
 /**
- * Whether a file is hard-linked with another slot. Returns false for a private file. Slots never share those, so the
- * app must have planted the link, and copying the file would leak its content to the app.
+ * Whether a file is hard-linked with another slot. Returns false if the file is not world-readable. Slots never share
+ * such files, so the app must have planted the link, and copying the file would leak its content to the app.
  */
 const isShared = (info: fs.Stats): boolean =>
   info.isFile() && info.nlink > 1 && isOurs(info) && !isPrivate('file', info.mode)

@@ -55,7 +55,7 @@ function assertPlace(path: string, made: ReadonlyMap<string, Entry['type']>): vo
   throw refusedPath(path, isLink ? 'leads through a symbolic link' : 'has no parent directory in the image')
 }
 
-// Sets the mode with a separate chmod, so that the umask does not apply.
+// The functions below set modes with a separate chmod, so that the umask does not apply.
 
 function makeDirectory(path: string, mode: number): void {
   mkdirSync(path, 0o700)

@@ -60,7 +60,8 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
 
 function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): Permit | Refusal {
   const { token, kind, holder } = held
-  // Turn the recovery permit of a drained host back into a drain permit, so that rollouts skip the host again.
+  // A ledger recovery leaves a drained host with a placeholder permit of kind `recover`. Turn that back into a drain
+  // permit, so that rollouts skip the host again.
   if (kind === 'recover' && drain === true && renew === true) return { ...held, kind: 'drain', apps }
   const isSame = reboot !== undefined ? holder === reboot : drain === true ? kind === 'drain' : held.app === app
   if (isSame) return refuse('unchanged', 'the node already holds a permit')
@@ -96,7 +97,10 @@ function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): 
   return over ?? { ...kind, generation: ledger.generation, apps }
 }
 
-/** Applies the newest plan's budget to a host without apps, because the host may run services outside of fleetd. */
+/**
+ * Limits drains and reboots of a host without apps by the newest plan's unavailability budget, because the host may run
+ * services outside fleetd.
+ */
 function overBareBudget(ledger: AppLedger, request: Request): Refusal | undefined {
   const budget = ledger.apps.find(({ generation }) => generation === ledger.generation)?.budget
   return overBudget(ledger, undefined, request, budget?.hosts ?? 1, budget?.perZone ?? null)
@@ -120,7 +124,10 @@ function forApp(state: AppState, request: Request, plan: Plan | undefined): Gran
   )
 }
 
-/** Decides whether a member may converge or reinstall now. The host itself checks target, selector and windows. */
+/**
+ * Decides whether a member may now catch up with the app's image or reinstall it. The host itself checks which image to
+ * run, the plan's selector and the maintenance windows.
+ */
 function convergenceKind(app: AppState, { failing }: Request): 'renew' | Refusal {
   const { generation, phase } = settled(app)
   if (phase === 'paused') return refuse('phase', 'the rollout is paused')

@@ -7,24 +7,30 @@ import type { ActionOf, App, AppState, Job, JobRun, Refusal } from '../value.ts'
 import { advance, giveUpForGood, notInRoster, unstalled, wrongPhase } from './progress.ts'
 import { openRunOf, runOf } from './runs.ts'
 
-// The reducer's rules for jobs. A host starts a run only after its claim is committed, and each scheduled time can be
-// claimed only once (invariant J1).
+// The ledger's rules for jobs. A host starts a run only after it has reserved that run in the ledger, and each
+// scheduled time can be reserved only once (invariant J1).
 
 export const MAX_RUNS = 8
 /** The maximum number of jobs tracked per app: those of the current and the previous release, plus preDeploy. */
 export const MAX_JOBS = 2 * LIMITS.jobs + 1
 /**
- * The maximum number of ranges in a job's `used` list: one for past runs, and one for future times that were claimed
- * with a wrong clock.
+ * The maximum number of time ranges in a job's `used` list: one for past runs, and one for future runs that a host with
+ * a wrong clock has started early.
  */
 export const MAX_RANGES = 2
-/** The maximum difference between a claimed run's scheduled time and the proposer's clock. */
+/**
+ * When a host asks to start a job run, the run's scheduled time may differ from the proposer's clock by at most this
+ * much.
+ */
 const MAX_DISTANCE_MS = 2 * LIMITS.clockSkew
 
 export const isUsed = (job: Job | undefined, due: number): boolean =>
   job?.used.some(([from, to]) => from <= due && due <= to) === true
 
-/** Records `due` as claimed, and merges the two closest ranges if there are too many. */
+/**
+ * Adds `due` to the ranges of scheduled times that must not be run again. Merges the two closest ranges if there are
+ * too many.
+ */
 function withUsed(used: Job['used'], due: number): Job['used'] {
   const ranges = [...used, [due, due] as const].sort(([a], [b]) => a - b)
   if (ranges.length <= MAX_RANGES) return ranges
@@ -84,7 +90,10 @@ function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusa
   return Math.abs(due - now) > MAX_DISTANCE_MS ? refuse('expired', "the host's clock is wrong") : undefined
 }
 
-/** Records a run's result. A late result replaces `lost`, but a rollout that failed due to the loss stays failed. */
+/**
+ * Records a run's result, even if the run was already recorded as `lost`. A rollout that failed because its pre-deploy
+ * run was lost stays failed.
+ */
 export function finish(before: AppState, plan: Plan | undefined, action: ActionOf<'finish'>): AppState | Refusal {
   const { job: name, due, node, id, outcome, code, now } = action
   const run = runOf(before, name, due)
@@ -99,6 +108,7 @@ export function finish(before: AppState, plan: Plan | undefined, action: ActionO
   if (!decides || plan === undefined || !isForward(activePhase(before))) return recorded
   const app = { ...unstalled(recorded, plan), progressAt: now }
   if (hasSucceeded(action)) return advance(app, plan)
-  // End the rollout, but do not deny the image, which may be fine: a migration also fails if its database is down.
+  // End the rollout, but do not deny-list the image, which may be fine. For example, a pre-deploy migration also fails
+  // if its database is down.
   return giveUpForGood(app, plan, { code: 'pre-deploy-failed', node, detail: '', result: { outcome, code } })
 }

@@ -30,7 +30,8 @@ export function pause(app: AppState, reason: Reason): AppState | Refusal {
 
 export function resume(app: AppState, plan: Plan, reason: Reason): AppState | Refusal {
   const { generation, phase, resumeTo } = app
-  // If a stalled rollout has finished by itself, resume is a no-op, so that a repair-then-resume script does not fail.
+  // A rollout that paused for lack of progress can finish by itself once its hosts are repaired. Resuming it is then a
+  // no-op, so that a script that repairs the hosts and then resumes does not fail.
   const isTooLate = isOver(phase) && (phase === 'aborted' || app.hasStalled !== true)
   if (resumeTo === null)
     return refuse(isTooLate ? 'phase' : 'unchanged', `generation ${generation} is ${phase}, not paused`)

@@ -72,7 +72,10 @@ export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'place
   return { placement: plan.placement, assignment: plan.assignment ?? null }
 }
 
-/** Marks the roster's written-off nodes, so that the rollout does not wait for nodes that can get no permit. */
+/**
+ * Marks the plan's nodes that were written off (given up as lost). They can get no permit, so the rollout must not wait
+ * for them.
+ */
 export const withoutFenced = (app: AppState, { roster }: Plan): AppState => ({
   ...app,
   writtenOff: roster.reduce((bits, node, index) => (isFenced(app, node) ? setBit(bits, index) : bits), app.writtenOff),
@@ -97,8 +100,8 @@ export function giveUpForGood(app: AppState, plan: Plan, reason: Reason): AppSta
 }
 
 /**
- * Records a failed host, and gives up the rollout at the failure limit. An `inconclusive` failure does not add the
- * image to the deny list (invariant I12).
+ * Records a failed host, and gives up the rollout at the failure limit. If the host had lost its network
+ * (`inconclusive`), the image is not added to the deny list (invariant I12).
  */
 function fail(
   app: AppState,
@@ -108,7 +111,8 @@ function fail(
 ): AppState {
   const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(seatOf(host))) }
   if (!isForward(activePhase(failed)) || !hasFailed(failed, plan)) return advance(failed, plan)
-  // Do not deny the image if the plan only changes placement: the same image still serves on the old hosts.
+  // Keep the image off the deny list if the plan only moves the app to other hosts: the same image still serves on the
+  // old hosts.
   const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
   const denied =
     onlyMoves || inconclusive || isFenced(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
@@ -128,7 +132,8 @@ const isStepOf = (app: AppState, { kind, generation }: Permit): boolean =>
   (kind === 'replace' || kind === 'revert') && generation === app.generation
 
 /**
- * Records the outcome that a host reported when releasing its permit, unless the permit is of an earlier generation.
+ * Records the outcome that a host reported when releasing its permit, but only if the permit belongs to the app's
+ * current rollout.
  */
 export function released(before: AppState, plan: Plan, permit: Permit, action: ActionOf<'release'>): AppState {
   const { outcome } = action
@@ -140,7 +145,10 @@ export function released(before: AppState, plan: Plan, permit: Permit, action: A
   return advance({ ...app, ok: (isForwardStep ? setBit : clearBit)(app.ok, plan.roster.indexOf(seatOf(permit))) }, plan)
 }
 
-/** Updates a rollout after writing off a node that held `permits`. A canary lost during its update counts as failed. */
+/**
+ * Updates a rollout after a node is written off (declared lost). `permits` are those that the node held. A canary lost
+ * during its update counts as failed.
+ */
 export function writtenOff(
   app: AppState,
   plan: Plan,
@@ -184,7 +192,7 @@ export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<'unw
   if (!isForward(activePhase(app))) return wrongPhase(app)
   const index = plan.roster.indexOf(seatOf(action))
   if (index < 0) return notInRoster(plan)
-  // In a local rollout a node may report a failure without having reported `ok` first.
+  // With `coordination: local`, a node may report a failure without having reported a successful update first.
   if (!app.local && !hasBit(app.ok, index))
     return refuse('turn', 'this rollout has not updated the node, so its health does not count against the image')
   if (hasBit(app.failed, index)) return RECORDED

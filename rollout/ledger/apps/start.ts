@@ -51,7 +51,7 @@ export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppL
     incoming: body.placement === undefined ? [] : (body.assignment ?? null),
     history: trimmed([...app.history, { generation, plan: id, layer, image, version, since: now, end: null }]),
   }
-  // Advance at once, since the first stage is already complete if all canaries were written off.
+  // Advance at once: the first stage is already complete if the ledger has given up on (`fenced`) all canary hosts.
   return withState({ ...ledger, generation, plan: id }, advance(withoutFenced(begun, body), body))
 }
 

@@ -2,11 +2,11 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Millis, Plan, Selector, Statement } from '../../../protocol/index.ts'
 import type { App, Hold, Target, Terms } from '../state.ts'
 
-// How the end of a rollout changes its app's target.
+// Updates an app's target, the image that its hosts should run, when a rollout ends.
 
 /**
- * The maximum length of each list in a `Target`. When the oldest entry is dropped, the hosts that it applied to keep
- * their current image.
+ * The maximum length of each list of past rollouts in a `Target`, which says what image an app's hosts should run. When
+ * the oldest entry is dropped, the hosts that it applied to keep their current image.
  */
 export const MAX_TARGET_ENTRIES = 16
 
@@ -26,8 +26,8 @@ function lift(hold: Hold | null, { select }: Terms): Hold | null {
 }
 
 /**
- * Returns the app's target after a rollout completes. If the image is unchanged, the plan's hosts are added to the
- * existing target's scope.
+ * Returns the app's target (the image to run, and on which hosts) after a rollout completes. If the image is unchanged,
+ * the plan's hosts are added to those already covered.
  */
 export function completed(target: Target | null, terms: Terms): Target {
   const { image, select, isRestart } = terms
@@ -37,7 +37,10 @@ export function completed(target: Target | null, terms: Terms): Target {
   return { ...target, scopes, hold: lift(target.hold, terms) }
 }
 
-/** Returns the target after a rollback, given the target from before the rollout. */
+/**
+ * Records a rolled-back plan in `target`, which says what image the hosts should run. Pass the target from before the
+ * rollout.
+ */
 export function rolledBack(target: Target | null, terms: Terms): Target | null {
   if (target === null || terms.select === null) return target
   const { generation, plan, image } = terms

@@ -1,8 +1,8 @@
 import type { LedgerAction } from '../value.ts'
 
 /**
- * Whether the reducer of fleetd 0.1 would misread the action. Such an action is sent in a field that 0.1 ignores. A 0.1
- * voter then stores the result unchecked, as a rewrite of an existing value, and never proposes the action itself.
+ * Whether fleetd 0.1 would misread the action. Such an action is sent in a field that 0.1 ignores. A 0.1 voter then
+ * sees a write with no action, and stores the value unchecked. It never proposes the action itself.
  */
 export const isExtended = (action: LedgerAction): boolean =>
   action.type === 'skip' || (action.type === 'grant' && (action.converge !== undefined || action.failing === true))

@@ -148,8 +148,8 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
   const running = value.targets[body.layer] ?? null
   if (running !== body.previous)
     return refuse('conflict', `the plan was drafted when layer ${body.layer} ran a different image; draft it again`)
-  // Refuse a roster with a node whose write-off is recorded only in `overflow`. fleetd 0.1 ignores that field, so it
-  // would compute a different `writtenOff` below.
+  // Refuse a plan that lists a node written off so long ago that its entry has moved from `fenced` to `overflow`.
+  // fleetd 0.1 ignores `overflow`, so a 0.1 voter would compute a different `writtenOff` below.
   const longGone = body.roster.find(node => isFenced(value, node) && !value.fenced.includes(node))
   if (longGone !== undefined) return refuse('fenced', `node ${longGone} was written off; draft the plan again`)
   const count = body.roster.length
@@ -192,7 +192,7 @@ function release(
     permits: value.permits.filter(held => held !== permit),
     progressAt: action.now,
   }
-  // Without a plan, or for a permit from an older generation, free the permit without recording a result.
+  // Without a plan, or for a permit from an earlier rollout, free the permit without recording a result.
   if (plan === undefined) return freed
   if (permit.generation !== value.generation || !isOfRollout(permit)) return advance(freed, plan)
   const index = plan.roster.indexOf(seatOf(permit))
@@ -245,7 +245,8 @@ function recordUnhealthy(
     return refuse('phase', `generation ${value.generation} is ${value.phase}`)
   const index = plan.roster.indexOf(seat)
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
-  // In a local rollout a node may report a failure without having reported `ok` first.
+  // With `coordination: local`, hosts can update without the voters, so a node may report a failure without having
+  // reported `ok` first.
   if (generation !== value.generation || !(value.local || hasBit(value.ok, index)))
     return refuse('turn', 'this rollout has not updated the node, so its health does not count against the image')
   if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger has already recorded this result')

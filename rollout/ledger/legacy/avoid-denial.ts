@@ -8,14 +8,16 @@ import { isPerApp, type LedgerAction, type LedgerValue, type PlanLookup } from '
 const WRITTEN_OFF = ' failed: it was written off while it was being replaced: '
 
 /**
- * Keeps the legacy reducer from denying an image when a host was only partitioned or written off (invariant I12). That
- * reducer denies no image once a rollout has ended, so this function ends the rollout first by inserting an `abort` or
- * `undo`. Returns the action to commit next. After an inserted action, the caller must still commit `action`.
+ * Keeps the legacy reducer from putting an image on the deny list when a host was only partitioned or written off
+ * (invariant I12). That reducer adds no image to the list once a rollout has ended, so this function ends the rollout
+ * first with an `abort` or `undo`. Returns the action to commit next. After an inserted action, the caller must still
+ * commit `action`.
  */
 export function withoutDenial(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerAction {
   const isInconclusive = action.type === 'write-off' || ('inconclusive' in action && action.inconclusive)
   if (!isInconclusive || isPerApp(value) || value.plan === null) return action
-  // A write-off overwrites the stored reason, so pass along the existing one, which says why the rollout ended.
+  // Writing off a host overwrites the ledger's `reason`. Copy the existing text into the action, because it says why
+  // the rollout ended.
   if (action.type === 'write-off' && value.reason.includes(WRITTEN_OFF))
     return { ...action, reason: value.reason.slice(0, LIMITS.reason) }
   const plan = plans(value.plan)?.body

@@ -45,7 +45,7 @@ export function refuseIfFull(before: LegacyValue, action: LedgerAction, after: L
 
 function sizeLimitOf(before: LegacyValue, { type }: LedgerAction, after: LegacyValue): number | undefined {
   if (type === 'grant') return after.permits.length > before.permits.length ? MAX_BYTES_TO_GRANT : undefined
-  // Always allow writing off a permit holder, because removing its permit shrinks the value.
+  // No size limit applies to declaring a permit holder lost, because removing its permit shrinks the ledger value.
   if (type === 'write-off') return after.permits.length < before.permits.length ? undefined : MAX_BYTES_TO_ADD
   return type === 'start' ? MAX_BYTES_TO_ADD : undefined
 }

@@ -57,7 +57,10 @@ export function convert(value: LegacyValue, summaries: readonly PlanSummary[]): 
   return { ...register, format: 3, permits, apps, removed: [], recovery: plan === null ? reason : '' }
 }
 
-/** Rebuilds a layer's target by replaying its generations since the last successful rollout of another image. */
+/**
+ * Rebuilds the record of which hosts should run `image`, by replaying the layer's rollouts since the last successful
+ * rollout of another image.
+ */
 function targetOf(image: Digest | null, generations: readonly Generation[], summaries: Summaries): Target | null {
   if (image === null) return null
   const since = generations.slice(generations.findLastIndex(past => past.phase === 'done' && past.image !== image) + 1)

@@ -22,8 +22,8 @@ export function grantPermit(
   const { node, seat = node, zone, now } = action
   const held = value.permits.find(permit => permit.node === node)
   const whole = hostPermitOf(action)
-  // The host was drained when the ledger was recovered. Turn its `recover` permit back into a `drain` permit, so that
-  // rollouts skip the host.
+  // A ledger recovery gives a placeholder `recover` permit to each host that may be out of service. This host was
+  // drained, so turn its placeholder back into a `drain` permit, which makes rollouts skip the host.
   if (held?.kind === 'recover' && whole?.kind === 'drain' && action.renew === true) {
     const known: LegacyValue = {
       ...value,
@@ -91,9 +91,9 @@ function grantHost(
 }
 
 /**
- * Grants any member a permit to converge or to reinstall. A host that is still serving must wait while this layer is
- * being rolled out, or another layer is being rolled back. The host itself checks the target, the selector and the
- * maintenance windows.
+ * Grants any member a permit to catch up with the group's image or to reinstall. A host that is still serving must wait
+ * while this layer is being rolled out, or another layer is being rolled back. The host itself checks which image to
+ * run, the plan's selector and the maintenance windows.
  */
 function grantConvergence(
   value: LegacyValue,

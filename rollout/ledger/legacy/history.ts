@@ -8,7 +8,10 @@ export const MAX_HISTORY = 16
 /** The maximum length of a finished generation's reason in the history, in characters. */
 const MAX_REASON = 200
 
-/** How many generations `older` keeps, over all layers. The oldest is dropped first. */
+/**
+ * The size limit of `older`, which lists rollouts that have left `history` but still decide which image a layer should
+ * run. All layers share the limit, and the oldest entry is dropped first.
+ */
 export const MAX_OLDER = 48
 
 /** The history after `plan` starts: closes the previous generation's entry and appends a new one. */
@@ -35,8 +38,8 @@ export const generationsOf = ({ older = [], history, phase }: LegacyValue): Gene
 ]
 
 /**
- * Selects the generations that determine each layer's target: the layer's latest generation, and the first and last
- * successful rollouts of the target image. Successful rollouts in between only repeat that image.
+ * Selects the rollouts that determine which image each layer should run: the layer's latest rollout, and the first and
+ * last successful rollouts of its target image. Successful rollouts in between only repeat that image.
  */
 function decisive(value: LegacyValue): Generation[] {
   const all = generationsOf(value)

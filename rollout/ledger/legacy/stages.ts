@@ -59,8 +59,9 @@ function backward(value: LegacyValue, plan: Plan): LegacyValue {
 }
 
 /**
- * Marks the running local rollout, if any, as done, so that the next plan can start. A local rollout does not wait for
- * offline nodes: its image becomes the group's target, and those nodes catch up when they return.
+ * Marks a running rollout with `coordination: local` as done, so that the next plan can start. Such a rollout does not
+ * wait for offline nodes. Its image becomes the one that the group should run, and those nodes install it when they
+ * return.
  */
 export function settled(value: LegacyValue): LegacyValue {
   const newest = value.history.at(-1)

@@ -10,8 +10,8 @@ export interface LegacyValue extends Register, Progress {
   /** Recent generations of all layers, oldest first. */
   readonly history: readonly HistoryEntry<string>[]
   /**
-   * Generations that have left `history` but still determine a layer's target, oldest first. A write by fleetd 0.1
-   * drops this field, after which hosts keep their current image of the affected layers until the next plan.
+   * Rollouts that have left `history` but still determine which image a layer should run, oldest first. A write by
+   * fleetd 0.1 drops this field. The affected layers then keep their current images until the next plan.
    */
   readonly older?: readonly Generation[] | undefined
 }

@@ -14,9 +14,9 @@ import { singleNodePlan } from './single-node-plan.ts'
  */
 export interface LocalLedger {
   readonly value: LegacyValue
-  /** The whole plan that `value` names. */
+  /** The signed plan whose digest is `value.plan`. */
   readonly plan: Statement<Plan> | null
-  /** How many times the plan was retried after an inconclusive attempt, and the time of the last retry. */
+  /** How many times the plan was retried because the host lost its network during an attempt, and when it last was. */
   readonly retries?: { readonly count: number; readonly at: Millis } | undefined
 }
 
@@ -42,7 +42,7 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
   if (action.type === 'resume' && isPostponed(value)) return beginAgain(ledger, action.now, node)
   if (action.type === 'reconfigure' || action.type === 'close-epoch' || action.type === 'readmit')
     return refuse('phase', 'this action does not apply to a local ledger, which has no other hosts')
-  // The local ledger ignores which other members are down.
+  // A local ledger covers only this node, so other members that are down must not block a permit.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
   const result = applyLegacy(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)
   if (isRefusal(result)) return result
@@ -60,7 +60,10 @@ const CUT_OFF = 'it became unhealthy while it was cut off from its peers, and wi
  */
 export const isPostponed = ({ phase, failed }: LegacyValue): boolean => phase === 'rolled-back' && !hasBit(failed, 0)
 
-/** Releases the permit of an inconclusive attempt, then undoes the plan, or pauses it if it cannot be undone. */
+/**
+ * Handles an update whose result says nothing about the image, because the host lost its network. Releases the permit,
+ * then undoes the plan, or pauses the plan if it cannot be undone.
+ */
 function releaseWithoutVerdict(
   ledger: LocalLedger,
   { inconclusive: _, ...release }: Extract<LedgerAction, { type: 'release' }>,
@@ -78,7 +81,10 @@ function releaseWithoutVerdict(
   return ended.find(result => !isRefusal(result)) ?? freed
 }
 
-/** Restarts the current plan. The reducer starts a generation only once, so the earlier attempt is erased first. */
+/**
+ * Restarts the current plan. The reducer refuses a generation number that it has already started, so first erase the
+ * earlier attempt from the ledger value.
+ */
 function beginAgain({ value, plan, retries }: LocalLedger, now: Millis, node: NodeId): LocalLedger | Refusal {
   const before = { ...value, plan: null, generation: value.generation - 1, history: value.history.slice(0, -1) }
   const begun = begin({ value: before, plan: null }, { type: 'start', plan: plan!, now }, node)

@@ -21,9 +21,9 @@ export interface LocalView {
 }
 
 /**
- * Whether a plan applies to this node; undefined while the plan's selector is being compiled. An intermittent device
- * only has to match the selector, since rosters omit devices that were never online or were reaped. Any other host must
- * be in the roster; otherwise it updates later, with a permit from the group's ledger.
+ * Whether a plan applies to this node; undefined while its host selector is being compiled. A host must normally be
+ * listed in `roster`, or else it updates later with a permit from the group's ledger. An intermittent device need only
+ * match the selector, since `roster` omits devices that were never online or have dropped off the member list.
  */
 export const binds = ({ roster, select }: Plan, { node, isIntermittent, matches }: LocalView): boolean | undefined =>
   roster.includes(node) || (isIntermittent && select !== undefined && matches(select))
@@ -42,7 +42,10 @@ export function phaseIn(group: LedgerValue | undefined, { id, body }: Statement<
 
 const isUndone = (phase: RolloutPhase | undefined): boolean => phase === 'reversing' || phase === 'rolled-back'
 
-/** The later plans for the same app that may apply to this node and are not known to be undone, newest first. */
+/**
+ * Returns the later plans for the same app that may apply to this node, newest first. Omits those known to be rolled
+ * back.
+ */
 export const laterPlans = ({ body: { generation, layer } }: Statement<Plan>, view: LocalView): Plan[] =>
   view.plans
     .filter(({ body }) => body.generation > generation && body.layer === layer && binds(body, view) !== false)
@@ -63,10 +66,11 @@ function isTakenOver({ body }: Statement<Plan>, { group, plans }: LocalView): bo
 }
 
 /**
- * Whether this node has finished a local plan and must now follow the group's ledger. That is the case if:
+ * Whether this node has finished a plan with `coordination: local` and must now follow the group's ledger. That is the
+ * case if:
  * - the app's latest plan does not apply to the node, or
  * - the latest plan superseded this plan and was then undone, or
- * - this plan was undone and the node is not in its roster. Such a node may have no earlier image to roll back to.
+ * - this plan was undone and does not list the node. Such a node may have no earlier image to roll back to.
  */
 function isLeftBehind(plan: Statement<Plan>, view: LocalView): boolean {
   const { node, state, group, plans } = view
@@ -96,8 +100,8 @@ export const followedLedgers = (view: LocalView): LocalLedger[] =>
 export function localKeyOf(view: LocalView, layer: string): string | undefined {
   const apps = followedLedgers(view).map(({ plan }) => plan!.body.layer)
   if (apps.includes(layer)) return layer
-  // Fall back to another app's local ledger: a device that never reaches its group still needs permits to reinstall
-  // this layer.
+  // This layer has no local ledger, so try to use another app's. A device that never reaches its group's voters still
+  // needs a ledger to grant it permits to reinstall the layer.
   const isFree = (plan: Statement<Plan>): boolean =>
     plan.body.layer !== layer || (plan.body.coordination === 'local' && !isDismissed(plan, view))
   return view.group === undefined && view.plans.every(isFree) ? apps.at(-1) : undefined
@@ -106,8 +110,9 @@ export function localKeyOf(view: LocalView, layer: string): string | undefined {
 const isWithdrawn = (phase: RolloutPhase | undefined): boolean => isUndone(phase) || phase === 'aborted'
 
 /**
- * Returns the updated `dismissed` list, or undefined if there is nothing to add. A withdrawn plan that has already
- * started on this node is not dismissed: the group's abort or undo is applied to the local ledger instead.
+ * Returns the new `dismissed` list (local plans that the group withdrew or superseded), or undefined if there is
+ * nothing to add. An aborted or undone plan that has already started on this node is left out: the abort or undo is
+ * applied to the local ledger instead.
  */
 export function plansToDismiss(view: LocalView): Digest[] | undefined {
   const { state, group, plans } = view

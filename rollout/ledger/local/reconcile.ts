@@ -19,7 +19,7 @@ export interface ReconcileInput extends LocalView {
   readonly now: Millis
 }
 
-/** The next step that brings an app's two ledgers in sync. */
+/** The next step in syncing this node's local ledger for an app with the group's ledger. */
 export type ReconcileStep =
   | { readonly type: 'begin'; readonly plan: Statement<Plan> }
   /** Start the plan in the group's ledger, which has not seen it yet. */
@@ -70,7 +70,8 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
   const own = localLedgerOf(state, layer)
   if (own.value.plan === plan.id) return refuse('unchanged', `generation ${generation} is ${own.value.phase} here`)
   if (group != null && isFenced(group, node)) return refuse('fenced', WRITTEN_OFF)
-  // Also count later plans that the ledger lists but that have not arrived, since they may apply to this node.
+  // Refuse this plan if a newer one is known. That includes plans that the group's ledger lists but this node has not
+  // received, since they may apply to this node.
   const history = group === undefined ? [] : appState(group, layer).history
   const unseen = history.findLast(past => past.generation > generation && !plans.some(({ id }) => id === past.plan))
   const known = Math.max(own.value.generation, laterPlans(plan, input)[0]?.generation ?? 0, unseen?.generation ?? 0)
@@ -90,12 +91,14 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
 }
 
 /**
- * The backoff for retrying an inconclusive update. Without it, a device that never stays online until the health
- * deadline would go out of service for another attempt every time it connects.
+ * The backoff for retrying an update that could not be verified because the host went offline. Without it, a host that
+ * never stays online until the health deadline would go out of service for another attempt every time it connects.
  */
 const RETRIES = { atOnce: 2, firstDelayMs: 10 * 60_000, maxDelayMs: 24 * 3_600_000 }
 
-/** Whether a plan that was postponed may be started again now. */
+/**
+ * Whether it is time to retry a plan that this host rolled back because it could not verify the update while offline.
+ */
 function mayRetry({ plan, retries }: LocalLedger, input: ReconcileInput): boolean {
   const { count = 0, at = 0 } = retries ?? {}
   const delayMs = Math.min(RETRIES.maxDelayMs, RETRIES.firstDelayMs * 4 ** (count - RETRIES.atOnce))

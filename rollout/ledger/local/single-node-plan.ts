@@ -1,6 +1,9 @@
 import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
 
-/** A hundred years. A local rollout must never pause as stalled, because there might be no operator to resume it. */
+/**
+ * A hundred years. A rollout that a host runs alone must never pause for lack of progress, because there might be no
+ * operator to resume it.
+ */
 const NEVER_MS = 100 * 365 * 86_400_000
 
 /**

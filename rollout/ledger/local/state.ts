@@ -13,9 +13,14 @@ import { decodeValue, encodeValue } from '../messages.ts'
 import { isPerApp, type LedgerValue } from '../value.ts'
 import { type LocalLedger, localGenesis } from './ledger.ts'
 
-/** All that a node stores about the local plans of one group. */
+/**
+ * Everything that a node stores about one group's plans with `coordination: local`, which it runs without the voters.
+ */
 export interface LocalState {
-  /** The starting state for each app's local ledger. A plan is refused unless its generation is above this state's. */
+  /**
+   * The starting value of each app's local ledger, which this node keeps by itself. A plan is refused unless its
+   * generation (rollout number) is higher than this value's.
+   */
   readonly initial: LocalLedger
   /** One local ledger per app, in ascending order of generation. */
   readonly ledgers: readonly LocalLedger[]
@@ -32,7 +37,10 @@ export const emptyLocalState = (group: string, node: NodeId): LocalState => ({
   dismissed: [],
 })
 
-/** Updates `own` with the token counter and the denied images, which all of a node's local ledgers share. */
+/**
+ * Updates `own` with the state that all of a node's local ledgers share: the next permit token, and the images that are
+ * denied because they failed.
+ */
 function withShared(own: LocalLedger, { ledgers }: LocalState): LocalLedger {
   const values = ledgers.map(({ value }) => value)
   const nextToken = Math.max(own.value.nextToken, ...values.map(value => value.nextToken))

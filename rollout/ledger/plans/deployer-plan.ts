@@ -21,14 +21,17 @@ export function overDeployerLimits({ coordination, deadline, minHealthy, soak, a
   return Math.max(soak, analysis) > MAX_SOAK_MS ? 'set a soak or analysis of more than 24h' : undefined
 }
 
-/** Describes how a deployer's plan differs from what fleetd would draft. `value` must be freshly read from a quorum. */
+/**
+ * Checks a deployer's plan for a generation, host or earlier image that fleetd would not have put in it, and describes
+ * the first one found. `value` must be freshly read from a quorum.
+ */
 export function unlikeDraft(plan: Plan, value: LedgerValue, members: readonly NodeId[]): string | undefined {
   if (plan.generation !== value.generation + 1) return `skip generations: the next is ${value.generation + 1}`
   const known = new Set(members)
   const stranger = plan.roster.find(node => !known.has(node))
   if (stranger !== undefined) return `name ${stranger}, which is not a member of the group`
-  // Allow the lineage to list only images from the layer's history, because outdated hosts install any of them that is
-  // marked as a required intermediate step (a barrier).
+  // The plan's list of earlier images (`lineage`) may name only images from the layer's history. Otherwise a deployer
+  // could make outdated hosts install any image, by marking it as a required intermediate step.
   const past = appState(value, plan.layer).history
   const foreign = plan.lineage.find(({ image }) => !past.some(each => each.image === image))
   return foreign && `list ${foreign.image.slice(0, 12)} as an earlier image of layer ${plan.layer}`

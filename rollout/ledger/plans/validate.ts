@@ -22,7 +22,7 @@ export interface PlanRejection {
     | 'wrong-group' // it names members of another group
     | 'over-budget' // takes more nodes down at once than the policy allows
     | 'unsigned' // the policy has changed and requires other signatures
-    | 'not-granted' // a deployer signed it, and it needs operators
+    | 'not-granted' // signed by a deployer key, but does something that only operators may do
   /** Names the plan's generation, the cause and the remedy. */
   readonly reason: string
 }

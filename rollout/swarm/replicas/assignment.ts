@@ -46,8 +46,8 @@ export function createAssignment(
   }
 }
 
-// A health report can list only a few images, but a member may hold thousands. Every node can compute the member's
-// assignment, so the report contains only a digest of the assignment, plus a list of the images still missing.
+// A health report can list only a few images, but a member may store thousands of replicas. Every node can compute
+// which images the member should store, so the report contains only a hash of that list, plus the images still missing.
 
 const digestOf = (assigned: readonly Digest[]): Digest => sha256(Buffer.from(assigned.toSorted().join('')))
 
@@ -57,7 +57,10 @@ export function inventoryOf(assigned: readonly Digest[], isWhole: (image: Digest
   return lacking.length > LIMITS.lackingCopies ? undefined : { of: digestOf(assigned), lacking }
 }
 
-/** Returns the assigned images that a holder reports as complete, or none if the holder computed another assignment. */
+/**
+ * Returns the images in `assigned` that a node's inventory reports as fully stored. Returns none if the node computed a
+ * different list of images to store.
+ */
 export const vouchedFor = (assigned: readonly Digest[], inventory: Inventory | null): readonly Digest[] =>
   inventory !== null && inventory.of === digestOf(assigned)
     ? assigned.filter(image => !inventory.lacking.includes(image))

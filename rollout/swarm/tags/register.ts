@@ -14,14 +14,14 @@ export interface PushMergeResult {
  * map's content does not depend on arrival order or on duplicates.
  */
 export interface TagRegister {
-  /** Whether a push is newer than the one known for its reference. */
+  /** Whether this registry push is newer than the one stored for the same `repository:reference`. */
   isNews(push: PushStatement): boolean
   take(push: PushStatement): PushMergeResult
-  /** The newest push of a reference, which may be a deletion. */
+  /** The newest push for a tag or digest. The result may record that the tag or digest was deleted. */
   newest(repository: string, reference: string): PushStatement | undefined
-  /** The newest pushes of all references of a repository. */
+  /** The newest push record of each tag and digest in a repository. */
   of(repository: string): readonly PushStatement[]
-  /** The pushes that point to this image. */
+  /** The registry pushes whose tag or digest currently resolves to this image. */
   naming(image: Digest): readonly PushStatement[]
   get(id: Digest): PushStatement | undefined
   all(): readonly PushStatement[]

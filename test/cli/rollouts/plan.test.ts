@@ -161,7 +161,7 @@ test('a surge plan requires hosts that can launch their replacements', () => {
 test.each([
   [10, 3, undefined, 3],
   [10, '25%', undefined, 2], // rounded down
-  [3, '25%', undefined, 1], // but never to zero
+  [3, '25%', undefined, 1], // never rounded down to zero
   [10, 5, 2, 2], // the policy's budget wins
   [10, '50%', '20%', 2],
   [10, 1, '90%', 1],

@@ -174,7 +174,7 @@ describe('non-member peers', () => {
     await closed(connection)
     for (const outcome of await asked)
       expect(String(outcome.status === 'rejected' ? outcome.reason : '')).not.toContain('an answer')
-    expect(raw.received().includes('/multistream/1.0.0')).toBe(true) // the recording works
+    expect(raw.received().includes('/multistream/1.0.0')).toBe(true) // proves that traffic was captured
     expect(learned(raw, telling(b))).toEqual([])
     expect(learned(raw, telling())).toEqual([])
     expect([a.network.links(), b.network.links()]).toEqual([[b.id], [a.id]])

@@ -16,7 +16,7 @@ test.each([
   ['a rollout under a group-wide cap is not marked as stalled', {}, { maxUnavailable: 1 }, false],
 ])('while other rollouts progress, %s', async (_, layer, policy, stalls) => {
   const { value } = group().start('v1', { deadline: MINUTE, progressDeadline: 2 * MINUTE })
-  // The first host of the roster is gone.
+  // `find` omits the plan's first host, as if it had been removed from the member list.
   const member = { name: 'n1', group: 'web', status: 'alive', layers: [{ layer: 'app', ...layer }] }
   const find = (id: string) => (id === NODES[0] ? undefined : member)
   const node = {

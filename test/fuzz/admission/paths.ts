@@ -104,8 +104,8 @@ const tls: Path = async ({ victim, random }) => {
     member.write(wire.yamuxHeader(wire.YAMUX.window, wire.YAMUX.fin, streamId, 0))
     return decodeOffer(decodeResponse(response))
   }
-  // Build ClientHellos, using the first offer's name as a PSK identity because an eavesdropper could learn that name.
-  // Request a second offer and leave it unused, so that the daemon keeps accepting TLS.
+  // Each offer from the daemon holds a pre-shared key for one TLS connection. Build ClientHellos with the first key's
+  // identity, which an eavesdropper could learn. Leave a second offer unused, so that the daemon keeps accepting TLS.
   const renew = async () => {
     const { name } = await askForOffer()
     await askForOffer()

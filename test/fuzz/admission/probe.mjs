@@ -23,8 +23,8 @@ function tick() {
 }
 setInterval(tick, TICK_MS).unref()
 
-// The daemon's scheduled collection (periodic-gc.ts) runs whatever the input, so it is reported apart from stalls. It
-// lies between these two flags.
+// The daemon's periodic garbage collection (periodic-gc.ts) does not depend on the input, so it is not counted as a
+// stall. It is timed separately, using the V8 flags that the daemon sets just before and after it.
 let scheduledGcMs = 0
 const { setFlagsFromString } = v8
 v8.setFlagsFromString = flags => {
@@ -42,7 +42,7 @@ process.on('SIGUSR2', async () => {
   const longest = { stallMs, scheduledGcMs }
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc')
-  // Finalizers run between collections, and release more.
+  // Collect twice, because finalizers run after the first collection and make more memory collectable.
   for (let round = 0; round < 2; round++) {
     collect()
     await new Promise(resolve => setTimeout(resolve, 50))

@@ -98,7 +98,7 @@ export const gossip: Target = {
 
 const DELTA_BASE = Uint8Array.from({ length: 4_000 }, (_, at) => at % 251)
 
-/** Fuzzes the delta encoding used for health reports and ledger notices. */
+/** Fuzzes the delta encoding used to gossip health reports and ledger values. */
 export const byteDelta: Target = {
   name: 'byte-delta',
   maxBytes: 2 * LIMITS.vitals + 64,

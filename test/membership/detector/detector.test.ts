@@ -371,7 +371,7 @@ describe('TCP probes', () => {
     detector.tcpProbed(millis(world.now), SUBJECT, answer)
     world.said.length = 0
   }
-  /** Keeps the subject silent until the next TCP probe. */
+  /** Advances time, with no traffic from the monitored member, until the detector starts a TCP probe. */
   const silent = (): void => {
     while (of('knock').length === 0) {
       world.now = detector.nextAt()
@@ -463,8 +463,8 @@ describe('TCP probes', () => {
   test("forgets a subject's usual TCP probe result when its addresses change", () => {
     usually('open')
     detector.moved(SUBJECT)
-    // The detector sends an early TCP probe to learn the usual result at the new addresses. Wait until a direct probe
-    // has timed out, and then report that TCP probe as unanswered.
+    // The address change triggers a TCP probe, to learn whether the new addresses normally answer. Report it as
+    // unanswered, but only after an ordinary probe has timed out, which shows as a `relay` request.
     while (of('relay').length === 0) pass(100)
     detector.tcpProbed(millis(world.now), SUBJECT, 'none')
     pass(profile.probeTimeout)

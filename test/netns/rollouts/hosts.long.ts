@@ -46,7 +46,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     // Write off the lost host even if the rollout is done, so that the host does not use up later rollouts' budget.
     await fleet.writeOff(0, initiator!)
     await fleet.done(0)
-    // Expect only one update at a time, because the lost host uses half of the budget.
+    // Expect only one update at a time: two hosts may be down at once, and the lost host counts as one.
     judged(here.length, 1)
   }, 240_000)
 

@@ -60,7 +60,8 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a 
     victim.host.drop('iifname eth0')
     live.push(...live.splice(live.indexOf(victim), 1))
     await expect.poll(() => victim.log(), POLL).toContain('not healthy within 1.5 s')
-    // Pause to prevent a retry, whose failing check would count against the release.
+    // Pause the rollout so that the host does not retry the update. A health check that failed then would be blamed on
+    // the release.
     expect(await live[0].ctl('rollout', 'pause')).toMatchObject({ code: 0 })
     victim.host.hearAll()
     await expect.poll(ledger, POLL).toMatchObject({ permits: [] })

@@ -96,7 +96,7 @@ async function expectNoAlarm(daemons: readonly Daemon[]): Promise<void> {
   }
 }
 
-/** Waits until `daemon` knows that every host at a site can be reached through every public host. */
+/** Waits until `daemon` knows that every host behind NAT can be reached through every public host. */
 async function seesRelays(daemon: Daemon, publicCount: number): Promise<void> {
   let members: { name: string; addrs: string[] }[] = []
   const relays = Array.from({ length: publicCount }, (_, at) => `/ip4/${addressOf(at)}/`)

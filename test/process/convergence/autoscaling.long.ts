@@ -38,8 +38,8 @@ test('handles a release, a broken release and a rollback while every host is rep
   expectExit(await newest().ctl('deploy', project('v1', '100ms'), '--version', 'v1'), 0)
 
   /**
-   * Waits until a host holds no permit, and kills it. Without `reclaimAfter`, a host killed while holding a permit
-   * would have to be written off.
+   * Waits until a host holds no permit, and kills it. Without `reclaimAfter`, a dead host would keep its permit until
+   * an operator declared the host lost.
    */
   async function kill(host: Daemon): Promise<void> {
     const holdsNone = async () => (await status()).permits.every(({ name }) => name !== host.name)

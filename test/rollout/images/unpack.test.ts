@@ -184,7 +184,7 @@ test('no archive can create, change or remove a file outside the slot', async ()
   const before = await outside()
   await fc.assert(
     fc.asyncProperty(fc.array(entry, { minLength: 1, maxLength: 6 }), async entries => {
-      const bytes = await archive(...entries).catch(() => undefined) // tar-stream itself refuses some
+      const bytes = await archive(...entries).catch(() => undefined) // tar-stream rejects some entries
       if (bytes === undefined) return
       await unpack(bytes).catch(error => expect(error).toMatchObject({ code: 'refused' }))
       expect(await outside()).toEqual(before)

@@ -154,8 +154,8 @@ describe('transition validation', () => {
       type: 'illegal',
       reason: expect.stringContaining("this voter's clock"),
     })
-    // A voter skips plan validation for an accept request with `change: null`, because other voters may already have
-    // accepted the same value under an earlier policy.
+    // An accept request with `change: null` only rewrites an existing value. The voter then skips plan validation,
+    // because other voters may already have accepted that value under an earlier policy.
     const again = { ...begin, change: null, plan: p } as VoterRequest
     expect(vote(one.state(), again, strict).reply).toEqual({ type: 'accepted' })
   })

@@ -52,7 +52,10 @@ interface Host {
   /** The nodes that this host knows to be revoked. */
   readonly revoked: Set<NodeId>
   readonly begun: Set<string>
-  /** Whether the host has been a member long enough to know every real handover, and so can dispute forged ones. */
+  /**
+   * Whether the host has been a member long enough to know every real transfer of the initial-voter role, and so can
+   * dispute forged ones.
+   */
   isUpToDate: boolean
 }
 

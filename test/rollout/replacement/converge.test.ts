@@ -8,7 +8,7 @@ import { group } from '../ledger/group.ts'
 const node = NODES[6]!
 const MINUTE = 60_000
 
-/** Creates a host outside every roster that runs `version` while the group's target is v2. v2 fails on this host. */
+/** Creates a host that no plan lists. It runs `version` although the group has rolled out v2, and v2 fails on it. */
 function straggler(version: string | null = 'v1') {
   const current = version === null ? null : image(version)
   const ledger = group().roll('v1').roll('v2')

@@ -216,7 +216,7 @@ test('a host that is unhealthy after an undo releases its permit when a new plan
 })
 
 test('after a restart, a new image is verified and rolled back even if no voter answers', () => {
-  // The machine never receives a ledger value.
+  // Wakes the state machine, fails any ledger read as if no voter had answered, and returns the resulting stage.
   const stages = (machine: ReturnType<typeof restarted>): string => {
     const asks = machine.step(NOW, { type: 'wake' }).some(({ type }) => type === 'reread')
     if (asks) machine.step(NOW, { type: 'reread', asked: NOW, value: null })

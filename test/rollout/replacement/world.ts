@@ -64,7 +64,7 @@ export interface Faults {
   readonly noQuorum: number
   /** The probability that the daemon is killed just before each effect. */
   readonly crash: number
-  /** Chance that a flip fails. */
+  /** The probability that switching to another image fails. */
   readonly flipFails: number
 }
 
@@ -77,7 +77,10 @@ export interface World {
   now: Millis
   submit(plan: Statement<Plan>): void
   mark(host: Host, mark: Mark): void
-  /** Marks the host as protected and sets the operator's consent. Both are reset when the daemon is killed. */
+  /**
+   * Makes the host require an operator's consent to update, and sets that consent. Both are reset when the daemon is
+   * killed.
+   */
   consent(host: Host, consent: Consent): void
   /** Sets the image that another layer of the host runs. */
   beside(host: Host, layer: string, image: Digest): void

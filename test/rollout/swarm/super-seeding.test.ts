@@ -18,8 +18,8 @@ test('super-seeding gives each chunk to only one downloader, but always serves o
         expect(granted).toEqual(real.filter(index => !firstCopy || first.get(index) === by))
         expect([...granted, ...given]).toEqual(expect.arrayContaining(real))
         for (const index of given) expect(first.get(index) ?? by).not.toBe(by)
-        // A request without `firstCopy` must get no `given` reply, because that reply makes an older daemon close the
-        // channel.
+        // `given` lists chunks withheld because another downloader already got them. It must be empty unless the
+        // request set `firstCopy`, because an older daemon closes the channel on a `given` reply.
         if (!firstCopy) expect(given).toEqual([])
       }
     }),

@@ -24,7 +24,7 @@ interface Outcome {
   /** Each downloader's completion time, or undefined if it never finished. */
   readonly doneAt: readonly (number | undefined)[]
   readonly banned: ReadonlySet<string>
-  /** The number of chunks uploaded by the seed and the liar, divided by the number of chunks in the image. */
+  /** The number of chunks uploaded by the seed and the malicious peer, divided by the number of chunks in the image. */
   readonly uploaded: number
 }
 

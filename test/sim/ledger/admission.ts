@@ -26,7 +26,8 @@ export function whyForbidden(world: World, from: Host, voter: Host, action: Ledg
   return forbidden('web', action, {
     node: from.node,
     isInGroup: true,
-    // Require signed orders, as if the compromised member had never run fleetd 0.1 or the policy set `signedOrders`.
+    // Require an operator's signature on forwarded commands. Real voters do so if the sender has never run fleetd 0.1,
+    // or if the policy sets `signedOrders`.
     mayOmitSignature: false,
     openOrder: openOnce,
     isAbsent: node => broken === 'seats-unchecked' || !isListedAlive(world, voter, node),

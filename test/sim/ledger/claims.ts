@@ -15,7 +15,7 @@ export function adopt(world: World, host: Host, value: LedgerValue): void {
 
 /**
  * Asks some neighbours and the compromised member for the current voter set. May run at any time, because a forged
- * notice can trigger discovery.
+ * ledger value in gossip can make a real daemon ask.
  */
 export function discover(world: World, host: Host): void {
   const { random, broken } = world
@@ -26,8 +26,8 @@ export function discover(world: World, host: Host): void {
     .filter(other => other !== host && isAlive(other.node) && random.int(3) > 0)
     .map(({ node, heard, first }): Claim => ({ from: node, value: heard ?? first }))
     .filter(({ value }) => host.heard === undefined || isNewer(value, host.heard))
-  // Do not mislead a new host that may be unable to reach the voters. That attack is outside the scope of
-  // docs/internals/threat-model.md.
+  // Do not send a forged later epoch to a new host that may be unable to reach the voters. That attack is outside the
+  // scope of docs/internals/threat-model.md.
   const isBeyondLimits = isNew && !world.all.every(({ node }) => isAlive(node))
   const lie = forge(world)
   if (!isBeyondLimits || lie.epoch === world.watch.newest().epoch) {

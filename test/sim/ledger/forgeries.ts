@@ -41,7 +41,10 @@ export function rogueAction(world: World): LedgerAction {
 const anyRollout = ({ random, watch }: World): Pick<Rollout, 'layer' | 'generation' | 'plan' | 'wave'> =>
   random.pick(rolloutsOf(watch.newest())) ?? { layer: 'app', generation: 0, plan: null, wave: 0 }
 
-/** Builds a request to start the newest plan, with forged conversion data that omits all earlier plans. */
+/**
+ * Builds a request that starts the newest plan and converts the ledger to the per-app format, with a forged empty list
+ * of earlier plans.
+ */
 function converting(world: World): LedgerAction {
   world.tally['rogue-convert'] += 1
   return { type: 'start', plan: [...world.plans.values()].at(-1)!, convert: [], now: millis(0) }

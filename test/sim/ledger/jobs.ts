@@ -81,7 +81,8 @@ function perform(world: World, host: Host, layer: Layer, effect: JobEffect): voi
     return world.at(host, 1, () =>
       input(world, host, layer, { type: 'answered', action, app: appState(own, layer.name) }),
     )
-  // Sometimes crash at the worst moment: the claim may be committed, but the host has no record of it on disk.
+  // Sometimes crash at the worst moment: the ledger may give this host the job run, but the host has no record of it on
+  // disk.
   if (world.faulty && action.type === 'claim' && world.random.int(30) === 0)
     world.at(host, world.random.int(60), host.kill)
   propose(world, host, action, outcome => {

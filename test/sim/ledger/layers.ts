@@ -28,7 +28,7 @@ const EXEC_SYSTEM = { isRestorable: false, hasTrial: false, isOnTrial: false, re
 const isHealthy = (world: World, host: Host, { current, faulty, repaired }: Layer): boolean =>
   current === null || (!faulty && (repaired || world.schedule.isHealthy(current, world.all.indexOf(host))))
 
-/** Reports the layer's health to its replacement machine, unless the layer has no image. */
+/** Reports the layer's health to the state machine that updates the layer, unless the layer has no image. */
 export function reportHealth(world: World, host: Host, layer: Layer): void {
   if (layer.current === null) return
   const works = isHealthy(world, host, layer)
@@ -51,8 +51,8 @@ function checkDuringOutage(world: World, host: Host): void {
 }
 
 /**
- * Simulates an operator repairing an unhealthy layer. A layer is repaired if it still holds its permit after a revert,
- * or if it is idle in a schedule with churn.
+ * Simulates an operator repairing an unhealthy layer that has reverted but still holds its permit. If the simulation
+ * has churn, idle unhealthy layers are repaired too.
  */
 export function repair(world: World, host: Host, layer: Layer): void {
   const { intent } = layer
@@ -111,8 +111,8 @@ function tallyFlip({ tally }: World, { current, intent }: Layer): void {
 }
 
 /**
- * Builds the input for a failed permit request. Without churn, every refusal is reported as a missing quorum, so that
- * hosts retry sooner and race more often.
+ * Builds the state machine input for a failed permit request. In runs where no host joins or leaves, every refusal is
+ * reported as a missing quorum, so that hosts retry sooner and race more often.
  */
 const notGranted = ({ schedule }: World, refusal: Refusal | undefined): ReplacementInput =>
   refusal === undefined || schedule.churn === undefined
@@ -219,8 +219,8 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       const { token, outcome, inconclusive } = effect
       if (outcome === 'rolledback') layer.hasFailedOnce = true
       if (inconclusive) tally.inconclusive += 1
-      // Mark the layer as back in service, except after an ordinary skipped update. In that case, the undrain must
-      // already have cleared `disrupted`.
+      // Mark the layer as back in service. An ordinary skipped update is the exception: there, the state machine must
+      // already have undrained the layer, which clears `disrupted`.
       if (outcome !== 'skipped' || inconclusive || layer.wasEmpty) layer.disrupted = false
       world.onTurn?.(host, 'up')
       // Sometimes crash at the worst moment: the request to release the permit has been sent, and any proposer may
@@ -318,8 +318,8 @@ function permitOf({ node, heard, clock }: Host, { intent }: Layer, token: number
 }
 
 /**
- * Proposes a layer's report to the ledger. With churn, a report is dropped if another is in flight. Dropping is safe,
- * because the replacement machine resends an unrecorded report whenever it receives a ledger value.
+ * Reports to the ledger that a layer already runs the image or has become unhealthy. With churn, a report is dropped if
+ * another is in flight. This is safe, because the layer resends it on each ledger value until it is recorded.
  */
 function report(world: World, host: Host, layer: Layer, effect: Report): void {
   if (layer.reporting && world.schedule.churn !== undefined) return

@@ -20,8 +20,8 @@ import type { World } from './types.ts'
 // Simulates operators, who submit plans, give orders, write off absent hosts, and end stuck rollouts after the faults.
 
 /**
- * How long a host must be absent before it is written off. Exceeds PERMIT_READ_VALID_MS, so that the host can no longer
- * use its permit without rereading the ledger.
+ * How long a host must be absent before the operator declares it lost. Exceeds PERMIT_READ_VALID_MS, so that the host
+ * can no longer use its permit without rereading the ledger.
  */
 const AWAY = PERMIT_READ_VALID_MS + 1_000
 
@@ -156,7 +156,7 @@ export function writeOffs(world: World): void {
   for (const host of world.all) {
     if (fenced.includes(host.node) || world.now - host.absentSince < AWAY) continue
     const holds = permits.some(({ node }) => node === host.node)
-    // With churn, a lost host needs a write-off only if it still holds a permit.
+    // In runs where hosts join and leave, a lost host needs a write-off only if it still holds a permit.
     const isLost = host.gone && (holds || world.schedule.churn === undefined)
     if (isLost || (holds && host.pausedUntil > world.now))
       at(world, {

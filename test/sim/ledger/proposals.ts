@@ -37,8 +37,8 @@ type Done = (outcome: ProposerOutcome) => void
 
 /**
  * Runs one proposal, or a read if `action` is null, as daemon/ledger/quorum.ts does. Proposals are forwarded to a
- * voter. A read runs on this host and is forwarded only on failure, except that a host that would have to dial the
- * voters tries forwarding first. If `inTurn` is false, the request bypasses the host's proposal queue.
+ * voter. A read normally runs on this host, and is forwarded only on failure. A host with no connections to the voters
+ * tries forwarding first. If `inTurn` is false, the request bypasses the host's proposal queue.
  */
 export function propose(
   world: World,
@@ -230,7 +230,10 @@ function writeNext(world: World, host: Host): void {
   })
 }
 
-/** Runs the real proposer on this host. Only a queued proposal (`inTurn`) may reuse the prepared ballot. */
+/**
+ * Runs the real proposer on this host. Only a proposal from the host's queue (`inTurn`) may skip the prepare phase by
+ * using the ballot that the voters promised during the previous write.
+ */
 function runProposer(
   world: World,
   host: Host,
@@ -258,7 +261,8 @@ function runProposer(
   let wake = 0
   const ask = (voter: Host, serial: number, request: VoterRequest): void => {
     const hear = (reply: VoterReply) => (): void => {
-      // Ignore a redirect to a recovered ledger until this host has the operator's signed recovery.
+      // A voter may redirect the host to a ledger that an operator restarted after a loss of quorum. Ignore that reply
+      // until the host has the operator's signed recovery statement.
       if (reply.type === 'moved' && !isOfEra(host, reply.first)) return
       input({ type: 'reply', from: voter.node, serial, reply })
     }
@@ -303,7 +307,7 @@ function runProposer(
         case 'done':
           if (!effect.isUnverified) useVotersOf(host, effect.first)
           if (effect.first.epoch === host.first.epoch) host.round = Math.max(host.round, effect.round)
-          // A refusal carries a committed value too.
+          // Even a refused proposal returns a committed ledger value.
           if (effect.outcome.type !== 'no-quorum') world.learn(effect.outcome.value)
           if (inTurn) host.prepared = effect.prepared
           end(effect.outcomes)

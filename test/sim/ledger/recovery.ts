@@ -34,7 +34,7 @@ export function loseMajority(world: World): void {
 /** An operator collects the survivors' state and signs a recovery, which eventually reaches every host. */
 function recover(world: World, lost: ReadonlySet<Host['node']>): void {
   const { random, all, watch, tally } = world
-  // Keep lost non-voters in `left`, because they are still in the member list, with the status failed.
+  // `lost` holds only voters. Other dead hosts stay in `left`, because the member list still shows them, as failed.
   const left = all.filter(host => !lost.has(host.node))
   const asked = left.filter(host => !host.gone && host.alive && host.pausedUntil <= world.now)
   if (asked.length === 0) return world.agenda.add(world.now + 500, () => recover(world, lost))

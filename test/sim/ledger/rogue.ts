@@ -44,7 +44,10 @@ function accept(world: World): void {
   send(world, { type: 'accept', group, epoch: value.epoch, ballot: ballotOf(world), value, change: null, plan: null })
 }
 
-/** Sends an accept that passes the acceptor's validation, by applying the reducer to a real or forged value. */
+/**
+ * Sends a Paxos `accept` that passes the voters' validation. Its value is the result of applying a legal action to a
+ * real or forged ledger value.
+ */
 function change(world: World): void {
   const from = world.random.int(3) === 0 ? forge(world) : world.watch.newest()
   const action = rogueAction(world)

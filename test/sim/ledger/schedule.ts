@@ -120,7 +120,10 @@ export function drawSchedule(random: Random, wanted: number | undefined, apart: 
   }
 }
 
-/** Adds membership churn. Voters then change automatically, and hosts are lost only by termination. */
+/**
+ * Makes hosts join and leave during the run. Voters are then replaced automatically. Churn terminates hosts itself, so
+ * the other faults that destroy hosts are turned off.
+ */
 export function withChurn(schedule: Schedule, random: Random): Schedule {
   const hosts = Math.max(schedule.voters, 2 + random.int(3))
   const names = random.pick(APPS_WITH_CHURN)!
@@ -147,8 +150,8 @@ export function withRogue(schedule: Schedule, wanted: number | undefined, random
 }
 
 /**
- * Sometimes marks one layer as the system layer. In that case operators leave no app unrepaired, because a system
- * update needs room in every app's budget.
+ * Sometimes marks one layer as the system layer. The simulated operators then never leave an app broken on purpose
+ * (`neglected`), because a system update needs room in every app's disruption budget.
  */
 export function withSystem(schedule: Schedule, random: Random): Schedule {
   const { apps, churn } = schedule

@@ -54,7 +54,7 @@ export interface Layer {
   /** A permit request is in flight. */
   asking: boolean
   reporting: boolean
-  /** The roster host for which this layer's host substitutes, if any. */
+  /** `seat` is set if this host takes another host's place in the plan, and is that other host's id. */
   position: { readonly seat?: NodeId }
   wakes: number
   lastInputAt: number
@@ -100,7 +100,8 @@ export interface Recall {
   /** The newest epoch for which the voter knows that its stored state was lost, or 0 if there is none. */
   lostUpTo: number
   /**
-   * The state that a snapshot restore overwrote, kept until the voter catches up. The simulated daemon cannot see it.
+   * The voter's state before its disk was restored from a snapshot, kept until it catches up with the other voters. The
+   * simulated daemon cannot see this field.
    */
   forgotten: VoterState | undefined
   /** The epoch in which the voter has caught up with the other voters since its daemon started. */
@@ -139,7 +140,7 @@ export interface Host {
   /** Whether an operator has drained the host. Survives a restart. */
   drained: boolean
   lock: HostLock
-  /** The time at which the host's queued writes to its intent files will have finished. */
+  /** When the host's queued writes to its intent files (its records of operations in progress) will have finished. */
   intentFreeAt: number
   /** The voter's state in memory and on disk. */
   memory: VoterState | null
@@ -239,7 +240,7 @@ export interface Watch {
   newest(): LedgerValue
   /** Records a plan that the operators submitted. Starting any unrecorded plan is a violation. */
   meant(plan: Statement<Plan>): void
-  /** Records an operator's order for a generation. */
+  /** Records that an operator gave the command `verb` for the rollout numbered `generation`. */
   ordered(verb: string, generation: number): void
   wasOrdered(verb: string, generation: number): boolean
   /** Records a recovery that an operator signed. */
@@ -275,14 +276,20 @@ export interface Checks {
   readonly jobs: JobCheck
   /** Runs the checks on a committed value. `value` must be newer than every value passed before. */
   committed(before: LedgerValue, value: LedgerValue): void
-  /** Returns a violation if an app other than `neglected` has not settled yet. Used in schedules with churn. */
+  /**
+   * Returns a violation if an app is still rolling out, or has a wrong image or placement. Skips `world.neglected`, the
+   * app that is left unrepaired on purpose. Used in runs where hosts join and leave.
+   */
   unsettled(): string | undefined
 }
 
 /** Checks invariant I1: the number of disrupted hosts never exceeds an app's budget or the group's cap. */
 export interface DisruptionCheck {
   isDown(layer: Layer): boolean
-  /** Records a proposal to reclaim these permits. Like a write-off, a reclaim exempts the host from the budget. */
+  /**
+   * Records a proposal to take these permits back from an absent host. Like a written-off host, that host then no
+   * longer counts against the disruption budget.
+   */
   reclaiming(node: NodeId, tokens: readonly number[]): void
   committed(before: LedgerValue, value: LedgerValue): void
   /** Checks the number of disrupted hosts. Called after every simulator event. */
@@ -295,7 +302,10 @@ export interface DisruptionCheck {
  */
 export interface TargetCheck {
   committed(value: LedgerValue): void
-  /** Checks that a layer that is starting a flip converges only to an allowed image. */
+  /**
+   * Called when a layer starts to switch images. If it is catching up outside a rollout, checks that a plan calls for
+   * the new image.
+   */
   flips(host: Host, layer: Layer): void
   /** Returns a violation if a host is not on the app's target image and gives no valid reason. */
   straggler(app: string): string | undefined
@@ -304,9 +314,12 @@ export interface TargetCheck {
   hadCompleted(plan: Plan): boolean
   /** Whether any committed value in the per-app format has shown the plan as done. */
   wasDonePerApp(plan: Plan): boolean
-  /** Records that a substitute reported a result on behalf of the roster host `seat`. Such a report needs no permit. */
+  /**
+   * Records that a host reported a result on behalf of `seat`, the host whose place in the plan it has taken. Such a
+   * report needs no permit.
+   */
   reportsFor(seat: NodeId, generation: number): void
-  /** Whether another host has substituted for `host` in the rollout. */
+  /** Whether another host has taken the place of `host` in the rollout's plan. */
   wasStoodInFor(host: Host, rollout: Rollout): boolean
 }
 
@@ -373,7 +386,7 @@ export interface DenialCheck {
  */
 export interface JobCheck {
   started(host: Host, layer: Layer, task: Task): void
-  /** Checks that the plan's pre-deploy command succeeded before this layer starts its flip. */
+  /** Checks that the plan's pre-deploy command succeeded before this layer starts to switch to the new image. */
   flips(layer: Layer): void
   /** Returns a violation if a job run has not ended yet. */
   unsettled(): string | undefined

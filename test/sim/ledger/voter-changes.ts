@@ -74,8 +74,8 @@ function takeOffer(world: World, host: Host, epoch: number): boolean {
 }
 
 /**
- * Makes one attempt to withdraw a leaving member's agreement to become a voter, by asking a current voter to close the
- * epoch.
+ * Makes one attempt to withdraw a leaving member's agreement to become a voter. It asks a voter to end the current
+ * epoch, after which a pending voter change can no longer commit.
  */
 export function withdraw(world: World, host: Host, { epoch, voters }: LedgerValue, done: () => void): void {
   const close = (voter: Host, reply: (agrees: boolean) => void): void => {

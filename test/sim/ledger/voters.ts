@@ -4,7 +4,7 @@ import { AUTHORITY } from './fleet.ts'
 import { asJudged, withoutExpired } from './planted.ts'
 import type { Host, World } from './types.ts'
 
-/** Caches signature checks, since every schedule uses the same plan objects. */
+/** Caches signature checks, since every simulation run uses the same plan objects. */
 const believed = new WeakSet<Statement<Plan>>()
 function isSigned(plan: Statement<Plan>): boolean {
   if (believed.has(plan)) return true

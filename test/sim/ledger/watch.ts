@@ -45,7 +45,7 @@ export function createWatch(begin: LedgerValue): Watch {
   /** Checks the change from `before` to `value`, which may be several writes apart. */
   const compare = (before: LedgerValue, value: LedgerValue): void => {
     if (value.generation < before.generation) found(`I4: generation ${value.generation} after ${before.generation}`)
-    // A recovery may start from an old value, but generations and tokens must still grow.
+    // A ledger recovery may start from an old value, but plan generations and permit tokens must still increase.
     if (eraOf(value.epoch) !== eraOf(before.epoch)) {
       if (value.nextToken <= before.nextToken) found('I2: a recovery gives tokens again')
       if (value.generation <= before.generation) found(`I4: a recovery goes on from ${value.generation}`)
@@ -117,8 +117,8 @@ export function createWatch(begin: LedgerValue): Watch {
       const isNewest = (value: LedgerValue): boolean => rolloutOf(value, plan.body.layer)?.plan === plan.id
       const hasFailed = (value: LedgerValue): boolean =>
         isNewest(value) && isPastFailureLimit(rolloutOf(value, plan.body.layer)!, plan.body)
-      // A converging host may follow an older or expired plan. checks/targets.ts verifies that the plan is the right
-      // one.
+      // A host that is catching up outside a rollout may follow an older or expired plan. checks/targets.ts verifies
+      // that the plan is the right one.
       if (intent.converges === true) {
         const { image, force } = plan.body
         if (intent.kind !== 'replace') return
@@ -179,8 +179,8 @@ function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]
   const { watch, schedule } = world
   const { layer, generation, phase, ok, failed } = rollout
   const plan = world.plan(rollout.plan)!.body
-  // Skip a rollback that follows an abort or a recovery, because a plan without `select` does not revert the images
-  // that an aborted rollout left on hosts.
+  // Do not check a rollback that follows an abort or a ledger recovery. Hosts may still run the aborted rollout's
+  // image, which a plan without a tag selector (`select`) does not revert.
   const aborted =
     world.recovery !== undefined || historyOf(watch.newest(), layer).some(past => past.phase === 'aborted')
   if (phase === 'aborted' || (phase === 'rolled-back' && aborted)) return

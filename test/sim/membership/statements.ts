@@ -64,8 +64,8 @@ export function createStatements(
       return statement
     }
   /**
-   * Records that a force-leave has pruned a stopped host. Does nothing if the host has signed a newer record, because
-   * that record overrides the force-leave.
+   * Records that `force-leave --prune` has removed a stopped host from the member list. Does nothing if the host has
+   * signed a newer member record, because that record overrides the force-leave.
    */
   const notePruning = ({ subject, epoch, seq, presence, prune }: Dismissal): void => {
     const host = byId.get(subject)!

@@ -53,8 +53,8 @@ export interface Host {
   revoked: boolean
   left: boolean
   /**
-   * Whether the host was pruned at its latest incarnation and has not restarted since. Once a node has removed such a
-   * host from its member list, the host must not reappear there.
+   * Whether `force-leave --prune` was issued for the host's latest incarnation, and the host has not restarted since.
+   * Once a node has removed such a host from its member list, the host must not reappear there.
    */
   pruned: boolean
   /** The newest node record that the host has signed. */

@@ -101,7 +101,10 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
   return told
 }
 
-/** Under packet loss, one in this many false failures may last longer than `refutationTime` allows. */
+/**
+ * Under packet loss, a live member may be wrongly listed as failed. One in this many such mistakes may last longer than
+ * `refutationTime` allows.
+ */
 const ONE_IN = 1_000_000
 /**
  * Returns how long a responsive member may be listed as failed (invariant M2), in milliseconds. Without loss, gossip or

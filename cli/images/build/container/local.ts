@@ -53,7 +53,7 @@ export async function openLocal(
   return {
     root: await addJson(store, { schemaVersion: 2, mediaType: MEDIA_TYPE.index, manifests }),
     has: ({ digest }) => store.get(digest) !== undefined,
-    // Any origin's `fetch` works, because all origins share the same blob store.
+    // The first image's `fetch` works for all of them, because they were all saved to the same blob store.
     fetch: origins[0]!.fetch,
   }
 }

@@ -54,7 +54,7 @@ class Pull {
     context: Context,
   ) {
     const signal = AbortSignal.any([context.signal, this.closed.signal])
-    setMaxListeners(0, signal) // every connection listens
+    setMaxListeners(0, signal) // every connection adds an abort listener
     this.session = new Session(reference, context.terminal.env, signal)
     this.cache = new BlobCache(store, context.terminal.env)
     this.meter = createMeter(context, 'downloading')

@@ -17,7 +17,10 @@ export interface EarlierChoice<T> {
   configOf(offer: T): Promise<Digest>
 }
 
-/** Returns the images that 0.2 would choose, if they differ from `chosen` and match the app's current release. */
+/**
+ * Returns the per-platform images that fleetd 0.2 would choose, if they differ from `chosen` and match the app's
+ * current release.
+ */
 export async function deployedPlatforms<T extends Offer>(search: EarlierChoice<T>): Promise<T[] | undefined> {
   const earlier = chosenBy02(search.offered, search.wanted)
   const added = search.chosen.filter(offer => !earlier.includes(offer))

@@ -77,7 +77,7 @@ export function conditionOf({ status, health, drained, layers, isReplacing }: Li
 export interface Filter {
   /** Search text. It matches part of a name, version, tag or taint, or the beginning of an id. */
   readonly text: string
-  /** A condition, `TROUBLE`, or empty for all members. */
+  /** One of `CONDITIONS`, `TROUBLE` for all members that need attention, or empty for all members. */
   readonly condition: string
   readonly zone: string
   readonly group: string

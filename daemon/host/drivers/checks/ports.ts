@@ -66,7 +66,8 @@ export function sharedPort(a: PortUser, b: PortUser, isLocal: (host: string) => 
       const endpoint = endpointOf(check)
       return endpoint !== undefined && isLocal(endpoint.host) ? [{ ...endpoint, url: check.http }] : []
     })
-  // Treat PORT as bound only if a health check also uses that port, because several apps often get the same variables.
+  // Assume that an app listens on the port in its PORT variable only if one of its health checks uses that port too.
+  // The variable alone proves little, because several apps often get the same variables.
   const boundBy = (user: PortUser): Published[] => [
     ...publishedBy(user),
     ...checkedBy(user).flatMap(each => (binds(user, each) ? [{ ...each, first: each.port, last: each.port }] : [])),

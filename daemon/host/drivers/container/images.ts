@@ -8,7 +8,7 @@ import { type LayoutImage, readLayout, savedArchive } from './layout.ts'
 
 const LOAD_TIMEOUT_MS = 3_600_000
 
-/** One layer's images in the engine's store. */
+/** The images that one fleetd layer has loaded into the container engine. */
 export class EngineImages {
   /** `records` is a directory with one file per slot. Each file names the image that was loaded from that slot. */
   constructor(

@@ -58,8 +58,8 @@ const THROUGH_SYSTEMD = [
 const hasSystemd = (): boolean => existsSync('/run/systemd/system')
 
 /**
- * Whether this daemon can create mounts that the engine sees. The answer is inferred without a test mount, because an
- * app could make that mount fail and so disable the protection.
+ * Whether this daemon can create bind mounts that the container engine sees. It does not try a test mount, because an
+ * app could make the test fail and so disable the protection against symlink races.
  */
 export function canPinVolumes(): boolean {
   const own = (file: string): string => readFileSync(`/proc/self/${file}`, 'latin1')

@@ -43,7 +43,7 @@ export class LogView {
     this.at = Math.max(current.at, rotated?.at ?? 0)
   }
 
-  /** Returns the first position at or after `position` that still exists and is safe to show. */
+  /** Returns the first position at or after `position` that still exists. Skips a line whose start was deleted. */
   async seek(position: number): Promise<number> {
     const segment = this.segments.find(({ end }) => position < end) ?? this.current
     if (position > segment.base) return Math.min(position, this.end)
@@ -83,7 +83,8 @@ export class LogView {
     if (count === 0) return to
     let left = count
     for (const { base, end } of this.segments.toReversed()) {
-      // Do not search the last byte of a contiguous range: that byte ends a line whether or not it is a newline.
+      // Skip the last byte before `to` or before a gap in the log: that byte ends a line whether or not it is a
+      // newline.
       let high = Math.min(end, to - 1, this.stretchAt(base).to - 1)
       for (; high > base; high -= BLOCK_BYTES) {
         const low = Math.max(base, high - BLOCK_BYTES)

@@ -78,8 +78,8 @@ export async function openBootControl(
     } catch (error) {
       log.error({ err: error, step: step.type }, 'cannot record which slot this machine has booted')
       if (step.type !== 'save') break
-      // Mark any trial failure as unproven, so that the image is not blamed: on a full disk, the new system's fleetd
-      // may have started without being able to record its start.
+      // The boot state could not be saved, so do not blame the image for a failed trial boot. On a full disk, the new
+      // system's fleetd may have started without being able to record its start.
       const { trial } = step.state
       state = {
         ...step.state,

@@ -4,7 +4,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 
 /** Creating this file disarms the trial boot's reset timer. /run is empty after every boot. */
 const COMMITTED = '/run/fleetd-committed'
-/** How long a clean reboot may take before the timer resets the machine. */
+/** How long a trial boot's reset timer waits for a clean reboot before it forces a reset. */
 const SHUTDOWN_SECONDS = 180
 /** A kernel option that keeps systemd from marking a trial boot as good as soon as the system is up. */
 const NO_BLESSING = 'systemd.mask=systemd-bless-boot.service'
@@ -35,7 +35,8 @@ export const timerScript = (seconds: number, init = '/sbin/init'): string =>
  * Returns the kernel options for a trial boot. They reset the machine unless the trial is committed within `seconds`.
  */
 export function trialOptions(words: readonly string[], seconds: number): string[] {
-  // Put the timer's arguments last, because the kernel passes to init only the arguments that follow `init=`.
+  // Put the shell script that runs the reset timer last, because the kernel passes to init only the arguments that
+  // follow `init=`.
   const end = words.includes('--') ? words.indexOf('--') : words.length
   const init = [optionOf(words, 'init') ?? '/sbin/init', ...words.slice(end + 1)].join(' ')
   const timer = ['init=/bin/sh', '--', '-c', `"${timerScript(seconds, init)}"`]

@@ -166,7 +166,7 @@ async function flip(
   throw new FleetError('unavailable', 'the host did not reboot in time after the reboot request')
 }
 
-/** Returns the committed image if the machine unexpectedly booted the other slot instead. */
+/** If the machine unexpectedly booted the wrong one of its two slots, returns the image that it should have booted. */
 function fellBackFrom({ before, state }: BootControl): Digest | undefined {
   const isPlanned = before?.trial != null && before.trial.stage !== 'committed'
   return isPlanned || before?.good === state().booted ? undefined : imageIn(before, before?.good)
@@ -176,7 +176,10 @@ function slotsOf(
   control: () => BootControl,
   inTurn: (signal: undefined, step: () => Promise<void>) => Promise<void>,
 ): Pick<Driver, 'current' | 'slots' | 'holds' | 'mark' | 'open'> {
-  /** Returns the idle slot as the rollback target, but only if its image was once committed. */
+  /**
+   * Returns the slot to roll back to: the one that is not booted, provided that its image was once made the boot
+   * default.
+   */
   const previousSlot = (state: BootState): SlotName | undefined =>
     [otherSlot(state.booted)].find(slot => state.slots[slot]?.since !== undefined)
   return {

@@ -71,8 +71,8 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       if (account !== undefined) await assertReachable(dirname(dirname(data)), account)
     },
     async isConfined(workload) {
-      // Only releases count as confined, because a layer in the host's configuration can change its user or writable
-      // paths while it keeps the same slot.
+      // Only a release can be relied on not to modify its slot. A layer in the host's configuration can change its user
+      // or writable paths while it keeps the same slot.
       const account = workload.fromRelease ? await accountOf(workload).catch(() => undefined) : undefined
       return account !== undefined && account.uid !== 0
     },

@@ -45,7 +45,7 @@ function openMarker(path: string): number | undefined {
 
 const targetOf = (pid: number, fd: number): Promise<string> => readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')
 
-/** Whether a process carries a marker of the run. */
+/** Whether a process inherited the marker descriptor, FLEET_RUN value or output file of this run of the program. */
 export async function isMarked(
   pid: number,
   run: { readonly name: string; readonly directory: string },

@@ -36,7 +36,10 @@ export class RunProcesses {
   /** The processes found by the last scan. They still count as part of the run after their parent exits. */
   private known: readonly ProcessInfo[] = []
   private killAt = Number.POSITIVE_INFINITY
-  /** The leader's ancestors, once known. Of the processes older than the run, only these can inherit its orphans. */
+  /**
+   * The ancestors of the program's first process, once known. Of the processes that predate the program, only these can
+   * become the parent of its orphaned children.
+   */
   private ancestors: ReadonlySet<number> | undefined
 
   constructor(private readonly run: ProgramRun) {}
@@ -147,8 +150,8 @@ export class RunProcesses {
   private mayBelong(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>, helpers: ReadonlySet<number>): boolean {
     if (this.isOlder(info) || info.pid === process.pid || info.session === 0) return false
     if (info.group === this.run.leader?.pid) return true
-    // Exclude a process whose session is older than the run. A process cannot join an existing session, so such a
-    // process is not descended from the run, even if it has copied the run's marker.
+    // Exclude a process whose Unix session began before the program started. A process cannot join an existing session,
+    // so it is not the program's descendant, even if it has copied a marker such as FLEET_RUN.
     const sessionLeader = all.get(info.session)
     if (sessionLeader !== undefined && this.isOlder(sessionLeader)) return false
     let above: ProcessInfo | undefined = info
@@ -157,7 +160,10 @@ export class RunProcesses {
     return true
   }
 
-  /** Whether a process's parent shows that it cannot belong to the run. If so, its markers need not be read. */
+  /**
+   * Whether a process's parent is older than the supervised program and is not one of the program's ancestors. Such a
+   * parent cannot have spawned or adopted any of the program's processes, so the child needs no further checks.
+   */
   private isStrangersChild(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>): boolean {
     const parent = all.get(info.parent)
     return parent !== undefined && this.isOlder(parent) && this.ancestors?.has(parent.pid) === false

@@ -12,8 +12,8 @@ const ADOPTED_POLL_MS = 250
 const CLIENT_EXIT_MS = 20_000
 const STOP_RETRY_MS = 1_000
 /**
- * The delays between process scans of a new run. These scans must find any child without run markers before its parent
- * exits, because such a child can be traced only through its parent.
+ * The delays between scans for the processes of a newly started program. A child that has dropped its inherited markers
+ * (see run-markers.ts) can be traced only through its parent, so a scan must find it before the parent exits.
  */
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 

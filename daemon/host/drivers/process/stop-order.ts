@@ -25,7 +25,7 @@ export interface Member extends ProcessInfo {
 
 export interface Round {
   readonly signalled: readonly Member[]
-  /** The next round begins when these have exited. */
+  /** The processes that must exit before the next set of processes is signalled. */
   readonly awaited: readonly Member[]
 }
 
@@ -41,7 +41,8 @@ export function nextRound(members: readonly Member[], main: number | undefined):
   for (const { pid, isShell } of round)
     for (const child of members) if (isShell && child.parent === pid) round.add(child)
   const signalled = [...round]
-  // If a signalled process other than a shell obeys the signal, do not wait for the helpers that ignore it.
+  // Do not wait for processes that ignore the signal, provided that at least one signalled process obeys it and is not
+  // a shell.
   const isObeyed = signalled.some(({ isShell, ignoresSignal }) => !isShell && !ignoresSignal)
   return { signalled, awaited: signalled.filter(({ ignoresSignal }) => !isObeyed || !ignoresSignal) }
 }

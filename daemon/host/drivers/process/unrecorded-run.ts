@@ -1,5 +1,5 @@
-// Finds a program whose record could not be saved because the disk was full or read-only. To let a restarted daemon
-// recognise such a process, the run name in its environment starts with a hash of the layer's directory.
+// Finds a running program whose state file could not be saved because the disk was full or read-only. A restarted
+// daemon recognises the process by its FLEET_RUN variable, which starts with a hash of the layer's directory.
 import { randomUUID } from 'node:crypto'
 import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'

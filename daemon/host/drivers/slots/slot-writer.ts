@@ -22,13 +22,14 @@ export interface SlotWriter {
    */
   sweep(): Promise<readonly string[]>
   /**
-   * Unpacks the image into a slot and seals the slot, unless the image is already staged. Without `sharing`, unchanged
-   * files are reused from the slot's previous contents. The caller must serialize calls.
+   * Unpacks the image into a slot and makes the slot read-only, unless the image is already staged. Without `sharing`,
+   * unchanged files are reused from the slot's previous contents. The caller must serialize calls.
    */
   fill(image: Digest, unpack: Unpack, signal: AbortSignal, sharing?: Sharing): Promise<void>
   /**
    * Unpacks the image again if its slot is not current and has been modified, as happens when root edits a file that is
-   * hard-linked with the current slot. If the slot was ever current, its `scratch` paths count as modified.
+   * hard-linked with the current slot. If the slot was ever current, the paths that its program may write to
+   * (`scratch`) count as modified.
    */
   repair(image: Digest, unpack: Unpack, signal: AbortSignal, scratch?: readonly string[]): Promise<void>
   /**
@@ -123,8 +124,8 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
       if (slot === undefined || slot === table.state.current || !table.isClean(slot)) return
       const { sharedAt, since } = table.state.slots[slot]!
       const hasRun = since !== undefined || slot === table.state.previous
-      // If the program has run with scratch paths, unpack again without checking for edits. Those paths always look
-      // edited, and unpacking verifies every file anyway.
+      // If the program has run in this slot and has writable (`scratch`) paths, unpack again without checking for
+      // edits. Those paths always look edited, and unpacking verifies every file anyway.
       const donor: Donor | undefined =
         hasRun && scratch.length > 0 ? { directory: path(slot), how: 'link', except: scratch } : undefined
       if (donor === undefined && (sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt)))) return
@@ -157,7 +158,7 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
   }
 }
 
-/** File operations on slot directories. None of them updates the slot table. */
+/** File operations on slot directories. None of them updates `SlotTable`, the record of which image each slot holds. */
 function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
   /** The slots in which all files were world-readable when this process sealed them. */
   const sealedPublic = new Set<string>()

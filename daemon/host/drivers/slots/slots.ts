@@ -15,8 +15,8 @@ export interface Slots extends SlotWriter {
   /** Makes the slot that holds this image current. Throws `not-found` if there is no such slot. */
   use(image: Digest): Promise<void>
   /**
-   * Records that `slot` became current without a call to `use`, or with null, that no slot is current. Throws `corrupt`
-   * if the slot is empty.
+   * Corrects the record of which slot is current, for a change not made through `use`. Null means that no slot is
+   * current. Throws `corrupt` if the slot is empty.
    */
   correct(slot: string | null): Promise<void>
   current(): {
@@ -29,7 +29,7 @@ export interface Slots extends SlotWriter {
   }
   /** The slot that holds the image, preferring an untainted one. */
   find(image: Digest): string | undefined
-  /** The directory of the slot that `find` gives. */
+  /** The directory of the slot that holds the image, preferring an untainted slot. */
   directoryOf(image: Digest): string | undefined
   /** Sets the taints of the current slot. Resolves once they are on disk. */
   mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>

@@ -1,8 +1,8 @@
 /** How long a newly acquired address, such as a DHCP lease, must persist before a program is moved to it. */
 export const NEW_ADDRESS_MS = 5_000
 /**
- * How long an address change that NEW_ADDRESS_MS does not cover must persist to take effect. Shorter changes are
- * treated as a flapping link.
+ * How long an address change must persist before a program is moved. Shorter changes are treated as a flapping link.
+ * NEW_ADDRESS_MS applies instead if the program's address is gone and a newly acquired one replaces it.
  */
 export const OUTAGE_MS = 30_000
 
@@ -24,8 +24,8 @@ export type AddressVerdict = 'stay' | 'hold' | 'unreachable' | 'outdated'
 /** Decides when a program must be moved from the host address that it was started with to another address. */
 export class AddressTracker {
   /**
-   * The addresses that were usable when the host last preferred the program's address. Undefined if the host has not
-   * preferred that address since this daemon adopted the program.
+   * The host's usable addresses at the last check in which the program's address was also the host's best one.
+   * Undefined if there has been no such check since this daemon adopted the program.
    */
   private known: readonly string[] | undefined
   private change: { readonly key: string; readonly since: number } | undefined

@@ -13,7 +13,8 @@ const filter = publicView('not for you')
 function sampleOf(schema: Schema): unknown {
   const choice = (schema.anyOf ?? schema.oneOf ?? schema.allOf)?.[0]
   if (choice !== undefined) return sampleOf(choice)
-  // Use the last enum value, which gives a taint its most sensitive cause: `promise`, a broken host promise.
+  // Use the last enum value. For the cause of a tainted slot this is `promise` (a failed host check), the most
+  // sensitive case.
   if (schema.enum !== undefined) return schema.enum.at(-1)
   if ([schema.type].flat().includes('string')) return schema.pattern === undefined ? TEXT : 'name'
   if (schema.type === 'array') return [sampleOf(schema.items ?? {})]

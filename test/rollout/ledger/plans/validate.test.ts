@@ -65,9 +65,10 @@ describe('signed plan validation', () => {
 })
 
 test('computes a percentage budget from the known members, or the roster if that is larger', () => {
-  expect(judge(plan({ maxUnavailable: 3 }), fresh, '50%')).toBeUndefined() // of six
+  expect(judge(plan({ maxUnavailable: 3 }), fresh, '50%')).toBeUndefined() // 50% of six members
   expect(judge(plan({ maxUnavailable: 4 }), fresh, '50%')).toBe('over-budget')
-  expect(overPolicy(plan({ maxUnavailable: 2 }).body, { policy: policy('50%'), members: [] })).toBeUndefined() // of five
+  // With no known members, the budget is 50% of the five hosts in the roster.
+  expect(overPolicy(plan({ maxUnavailable: 2 }).body, { policy: policy('50%'), members: [] })).toBeUndefined()
   expect(overPolicy(plan({ maxUnavailable: 3 }).body, { policy: policy('50%'), members: [] })?.refused).toBe(
     'over-budget',
   )

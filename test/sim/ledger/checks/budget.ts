@@ -4,8 +4,8 @@ import type { BudgetCheck, Host, Layer, World } from '../types.ts'
 import { appOf, hasApps, includes } from './read.ts'
 
 /**
- * The hosts that a permit's requester knew to be unavailable. The budget check applies only if the requester itself was
- * serving, so there is no list for a group or app that the requester was not serving.
+ * The hosts that a permit's requester knew to be unavailable. There is no list for a group or app that the requester
+ * itself was not serving, because the budget is not checked in that case.
  */
 interface Known {
   /** The unavailable hosts of the whole group. Used with the legacy format, where all layers share one budget. */
@@ -29,9 +29,9 @@ function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
     others.filter(
       other => layerOf(other, name).current !== null && isKnownNotToServe(world, other, [layerOf(other, name)]),
     )
-  // A drain or a system update counts against every layer of the host. There are two exceptions for a system update: a
-  // host whose system is already failing does not count as serving, and the legacy ledger format cannot identify the
-  // system layer.
+  // A drain or an operating system update counts against the budget of every layer on the host. The update does not if:
+  // - the system is already failing, since the host then does not count as serving, or
+  // - the ledger has the legacy format, which cannot identify the system layer.
   const isWholeHost = asker === undefined || (asker.isSystem && !isFailing(asker) && hasApps(world.watch.newest()))
   const serving = (isWholeHost ? host.layers : [asker]).filter(each => each.current !== null && !isFailing(each))
   const inGroup = others.filter(other =>
@@ -71,7 +71,8 @@ export function createBudgetCheck(world: () => World): BudgetCheck {
     requested(host, at, layer) {
       if (world().schedule.churn === undefined) return
       const known = knownTo(world(), host, layer)
-      // Also record the request without an app, because legacy-format permits have none.
+      // Also store the request under a key with no app name, because permits in a legacy-format ledger do not name an
+      // app.
       for (const app of [layer?.name, undefined]) requests.set(`${host.node} ${at} ${app}`, known)
     },
     committed(before, value) {

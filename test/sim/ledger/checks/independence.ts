@@ -14,7 +14,10 @@ export function isInTrouble({ watch, all }: World, name: string): boolean {
   )
 }
 
-/** Reports a late rollout as a violation of app independence (I11) if the unrepaired app is still stuck or failing. */
+/**
+ * Relabels a late rollout as a violation of app independence (I11) if the app that the simulation deliberately leaves
+ * broken is still stuck or failing.
+ */
 export function lateViolation(world: World, violation: string): string {
   const { neglected } = world
   return neglected !== undefined && isInTrouble(world, neglected)

@@ -18,7 +18,7 @@ export function misplaced(world: World, name: string): string | undefined {
     ({ gone, layers }) => !gone && layers.some(each => each.name === name && each.current !== null),
   )
   if (!running.every(host => fits(placement, host))) return `P1: ${name} runs on a host that does not match`
-  // A pinned replica on a lost host is not replaced until an operator deploys or scales the app.
+  // With failover off, a replica on a lost host is not replaced until an operator deploys or scales the app.
   const lost = placement.failover === null ? all.filter(host => isLost(host) && assignment!.includes(host.node)) : []
   const isUsable = (host: Host): boolean =>
     !isLost(host) && fits(placement, host) && (assignment!.includes(host.node) || hasRoom(world, value, name, host))

@@ -32,8 +32,8 @@ function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   let image = storedTarget(world.begin, layer.name) ?? undefined
   let plans: Plan[] = []
   for (const { plan, phase } of rollouts) {
-    // If the undo of a completed plan is aborted, the plan's image remains the target. In that case, only the per-app
-    // format still records which hosts the plan applies to.
+    // If the undo of a completed plan is aborted, hosts should still run the plan's image. A per-app ledger then still
+    // records which hosts the plan applies to, but a legacy ledger does not.
     const isBinding = phase === 'done' || (phase === 'aborted' && world.checks.targets.wasDonePerApp(plan))
     if (!isBinding && phase === 'aborted' && world.checks.targets.hadCompleted(plan)) [image, plans] = [plan.image, []]
     if (!isBinding) continue
@@ -52,7 +52,10 @@ function runsUndoneImage(rollouts: readonly Rollout[], { current }: Layer): bool
   return since.some(({ plan, phase }) => phase === 'rolled-back' && plan.image === current && plan.select !== undefined)
 }
 
-/** Whether an aborted rollout blocks the host from converging. The block lasts until a later plan selects the host. */
+/**
+ * Whether an aborted rollout keeps the host from catching up with the app's desired image. The block lasts until a
+ * later plan selects the host.
+ */
 function isHeldByAbort(rollouts: readonly Rollout[], host: Host, layer: Layer): boolean {
   const last = rollouts.findLast(
     ({ plan, phase }) => phase === 'aborted' || (phase === 'done' ? binds(plan, host, layer) : selects(plan, host)),
@@ -112,8 +115,8 @@ function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: 
   const rollouts = rolloutsOf(world, value, layer)
   const last = rollouts.at(-1)
   if (last === undefined || (hasApps(value) ? last : value).phase === 'paused') return false
-  // A rollback overrides an earlier abort for every host that runs the rolled-back image, even if the rolled-back plan
-  // did not select the host.
+  // An aborted rollout normally keeps hosts on their current image. But if a later rollout of that image is rolled
+  // back, every host that runs the image may leave it, even a host that the later plan did not select.
   const isUndone = rollouts
     .slice(rollouts.findLastIndex(past => past.phase === 'aborted') + 1)
     .some(past => ['reversing', 'rolled-back'].includes(past.phase) && past.plan.image === layer.current)

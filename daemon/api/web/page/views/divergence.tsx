@@ -193,7 +193,7 @@ function HotfixTable({ hotfixes, silent }: Hotfixes) {
   )
 }
 
-/** The number of members that are tainted by a manual change or by age. */
+/** Shows how many members are tainted: marked for replacement because of a manual change or their age. */
 export function Tainted({ fleet }: { fleet: Fleet }) {
   let count = 0
   for (const { taint } of fleet.members.values()) if (taint.length > 0) count += 1
