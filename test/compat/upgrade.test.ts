@@ -164,7 +164,7 @@ test('the upgrade does not make unpacked images readable by other users', () => 
   expect(readAsNobody(inSlot)).toMatchObject({ status: 1, stdout: '' })
 })
 
-test('honours bundles, plans and image failures from 0.1', async () => {
+test('accepts bundles and plans from 0.1, and still refuses an image that failed under 0.1', async () => {
   // Add a 0.1 member, in any group, to keep the ledger in the old format. The downgrade test below needs that format.
   const { token } = await oldCtl.json<{ token: string }>('invite')
   const old = await box.start({ name: 'old', group: 'spare', join: [token], program: OLD_FLEETD })

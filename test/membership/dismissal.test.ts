@@ -74,7 +74,7 @@ test('a member that left can be pruned and rejoins with a new epoch', () => {
   expect(at.status(a)).toBe('alive')
 })
 
-test('an overdue intermittent member can be force-left and rejoins with a newer record', () => {
+test('force-leave works on an overdue intermittent member, which can rejoin with a newer record', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a, { class: 'intermittent', contactDeadline: 600_000 }) })
   at.pass(1_200_000)

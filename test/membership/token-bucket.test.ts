@@ -7,7 +7,7 @@ import { bench, nodeNumber, record, T0 } from './support.ts'
 
 const A = nodeNumber(1)
 
-test('never grants more than burst plus refill, and take agrees with readyAt', () => {
+test('never grants more than burst plus refill, and take() succeeds exactly when readyAt() predicts', () => {
   fc.assert(
     fc.property(
       fc.array(fc.record({ wait: fc.nat(400), amount: fc.integer({ min: 1, max: 4 }) }), {

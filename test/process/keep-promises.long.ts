@@ -93,7 +93,7 @@ test('suspends host promises and their repairs while the host is drained', async
   expect(repairs.map(({ detail }) => detail.state)).toEqual(['begun', 'ok'])
 }, 60_000)
 
-test("fleetctl report sets a TTL promise's state, which survives a daemon kill", async () => {
+test('fleetctl report sets the state of a TTL host promise, and the state survives a daemon kill', async () => {
   expect((await promise(host, 'backup'))?.state).toBe('unknown')
   expect((await host.ctl('report', 'backup')).code).toBe(0)
   await reaches(host, 'backup', 'kept')

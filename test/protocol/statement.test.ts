@@ -76,7 +76,7 @@ describe('a signed statement', () => {
     expect(alone.id).toBe(sha256(signed) as Digest)
   })
 
-  it('an opened statement is unaffected by later changes to the input buffer', () => {
+  it('a decoded statement is unaffected by later changes to the input buffer', () => {
     const buffer = Uint8Array.from(sign(NOTE, FLEET, NOW, note(), keys(1)).bytes)
     const before = Uint8Array.from(buffer)
     const opened = open(NOTE, FLEET, buffer)

@@ -618,7 +618,7 @@ test('distinguishes members with the same name by node ID', () => {
   ])
 })
 
-test("warns that a host's old identity in another group counts against the limits", () => {
+test("warns that a host's old identity in another group counts against max-unavailable limits", () => {
   const report = (group: string) =>
     found(facts({ members: [ALPHA, BETA, GAMMA, DELTA, { ...member('beta'), status: 'failed', group }] })).join()
   expect(report(BETA.group)).not.toContain('counts against')

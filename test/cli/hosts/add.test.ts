@@ -177,7 +177,7 @@ test("connects through another member when the context's host is down", async ()
   expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
 })
 
-test("rejoins the context's reinstalled host through another member", async () => {
+test('if the host that the context points to is reinstalled, it rejoins through another member', async () => {
   await world.host('gamma')
   await add(['alpha', 'beta', 'gamma'])
   alpha.fake.authority = undefined

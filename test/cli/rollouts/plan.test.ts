@@ -345,7 +345,7 @@ test('requires --force to revert an irreversible image even if no host runs it',
   expect(() => composePlan(drafted, { force: true }, CONTEXT)).not.toThrow()
 })
 
-test('warns about hosts that may skip a barrier', () => {
+test('warns about hosts that may skip an image built with --barrier', () => {
   const expiringBarriers = [true, false].map(expired => ({ version: 'shop:c', expired, hosts: ['n1'] }))
   expect(warnings(compose(9, {}), draft(9, { expiringBarriers }))).toEqual([
     expect.stringMatching(/^barrier shop:c .* is no longer in the history .*\(n1\)/),

@@ -87,7 +87,7 @@ describe('policy fields from a newer release', () => {
     ])
   })
 
-  test('rejects a deployer edit that makes the owner of unknown fields ambiguous', async () => {
+  test('rejects an edit if it is unclear which deployer entry should keep the unknown fields', async () => {
     expect(await apply({ deployers: [grant('store')] })).toMatchObject({
       code: 5,
       stderr: expect.stringContaining('change one grant at a time'),

@@ -199,7 +199,7 @@ test('adds, shows and removes a deployer, and preserves it across other changes'
 test.each([
   ['adding an entry under a protected *', { '*': { protected: true } }, { '*': { protected: true }, db: {} }],
   ['deleting a protected entry', { '*': {}, db: { protected: true } }, { '*': {} }],
-])('tells signers that %s unprotects the group', async (_, before, after) => {
+])("tells signers that %s removes the group's protection", async (_, before, after) => {
   await apply(await changed({ groups: before }))
   const { stdout } = await apply(await changed({ groups: after }), '--dry-run')
   expect(stdout).toContain('group db: hosts are replaced without consent')

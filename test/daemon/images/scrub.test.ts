@@ -126,7 +126,7 @@ test('retries a pending chunk repair after a restart', async () => {
   expect(scrub.stats().lacking).toBe(0)
 })
 
-test('counts a chunk that another transfer repaired without waiting for the next pass', async () => {
+test('counts a chunk as repaired as soon as a transfer replaces it, before the next scrub', async () => {
   const chunk = rot(2)
   await expect(store.get(chunk)).rejects.toMatchObject({ code: 'corrupt' })
   await store.put(peer.get(chunk)!)

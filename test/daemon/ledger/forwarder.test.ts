@@ -143,7 +143,7 @@ test('uses a recently read ledger value to refuse a permit without a quorum roun
   expect((await propose(3, grant))?.type).toBe('committed')
 })
 
-test('runs a quorum round instead of refusing from cache once a newer value is known', async () => {
+test('a cached refusal is not reused once a newer ledger value is known', async () => {
   await propose(1)
   expect((await propose(3, grant))?.type).toBe('refused')
   cached = { ...value, version: value.version + 1 }

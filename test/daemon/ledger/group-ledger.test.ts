@@ -5,7 +5,7 @@ import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
-test('gossips a committed value that was first seen in a refusal', async () => {
+test('gossips a committed value even if an earlier refused proposal already returned it', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
   const publish = vi.spyOn(NoticePublisher.prototype, 'publish').mockReturnValue()
   const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
@@ -78,7 +78,7 @@ test("does not read from the voters if gossip confirms a neighbour's value", asy
   expect(new Set(asked)).toEqual(new Set(['neighbour']))
 })
 
-test("reads from the voters if a neighbour's value stays unconfirmed", async () => {
+test('reads from the voters if a ledger value from a neighbour cannot be verified in time', async () => {
   const { asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await vi.advanceTimersByTimeAsync(10_000)
   expect(asked.at(-1)).toBe('voters')

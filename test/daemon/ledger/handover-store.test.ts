@@ -65,7 +65,7 @@ test('the founder creates no ledger if its handover file is unwritable or corrup
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
 })
 
-test('an existing ledger keeps its voters even if the handover omits that ledger', async () => {
+test("an existing ledger keeps its voters even if the founder's handover statement does not list it", async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.propose('web', { type: 'reconfigure', voters: [third.id] }, soon())
   await founder.handovers.handTo(heir.id, async () => [])

@@ -56,7 +56,7 @@ async function fleetOfTwo() {
   return { founder, second, join, joinAsThief, revoke, retire, passMinute }
 }
 
-test("new hosts accept a revoked founder's handover if the remaining member confirms it", async () => {
+test("new hosts trust a revoked founder's successor if the remaining member confirms the handover", async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const fresh = [await join(2), await join(3)]

@@ -122,7 +122,7 @@ test('a member rejects an offer to become a voter if it cannot persist the offer
     await expect(request(B, 'voter-offer', encode(['web', 2]))).rejects.toThrow('disk full')
 })
 
-test('a leaving member ignores a voter offer for a nonexistent epoch', async () => {
+test('a leaving member ignores an offer to become a voter in a nonexistent epoch', async () => {
   const { world, leave, request } = await delayedChange()
   await request(B, 'voter-offer', encode(['web', 999]))
   expect((await leave(B)).kept).toEqual([])

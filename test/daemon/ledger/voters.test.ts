@@ -20,7 +20,7 @@ function electorate(statuses: readonly Status[], { since = 0, startedAt = 0, fen
   return electorateOf({ directory, isRevoked: node => node === D, ...times }, { group: 'web', voters: [A], fenced })
 }
 
-test('counts left, written-off and revoked voters as gone, but not failed ones', () => {
+test('treats a voter as permanently gone if it left, was written off or was revoked, but not if it failed', () => {
   const { isGone } = electorate(['failed', 'left', 'alive', 'alive'], { fenced: [C] })
   expect([A, B, C, D].map(isGone)).toEqual([false, true, true, true])
 })

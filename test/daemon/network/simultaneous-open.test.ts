@@ -114,7 +114,7 @@ function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
 const schedules = fc.array(fc.nat({ max: 255 }), { maxLength: 60 })
 
 describe('simultaneous-open tie-breaking', () => {
-  test('both sides converge on the same link under any schedule', () => {
+  test('both sides converge on the same link for any order of events', () => {
     fc.assert(
       fc.property(schedules, choices => {
         const [a, b] = run(answerOpen, choices)

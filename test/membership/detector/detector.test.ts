@@ -227,7 +227,7 @@ test('probes indirectly at once when there is no link to the subject', () => {
   expect(of('relay')).toHaveLength(2)
 })
 
-test('a missed probe does not affect the local health score when there are no relays', () => {
+test('a missed probe does not affect the local health score if no peer can probe indirectly', () => {
   world.relays = []
   probed()
   pass(1_000)
@@ -235,7 +235,7 @@ test('a missed probe does not affect the local health score when there are no re
   expect(awareness.score).toBe(0)
 })
 
-test("measures a live subject's RTT every other round at first, and then every tenth round", () => {
+test("measures a live peer's RTT every other round at first, and then every tenth round", () => {
   const rounds = (measurements: number, count: number): number => {
     world.measurements = measurements
     world.said.length = 0
@@ -379,7 +379,7 @@ describe('TCP probes', () => {
     }
   }
 
-  test('reports a late subject as "unreachable" if a TCP probe gets no reply', () => {
+  test('reports a silent node as "unreachable" if a TCP probe gets no reply', () => {
     usually('open')
     silent()
     expect(of('probe')).toHaveLength(1)
@@ -441,7 +441,7 @@ describe('TCP probes', () => {
     expect(of('knock')).toHaveLength(1)
   })
 
-  test('suspects with only "silence" evidence when the TCP probe succeeds', () => {
+  test('reports a suspect as merely silent when its TCP probe succeeds', () => {
     usually('open')
     silent()
     detector.tcpProbed(millis(world.now), SUBJECT, 'open')
@@ -460,7 +460,7 @@ describe('TCP probes', () => {
     },
   )
 
-  test("forgets a subject's usual TCP probe result when its addresses change", () => {
+  test("forgets a peer's baseline TCP probe result when its addresses change", () => {
     usually('open')
     detector.moved(SUBJECT)
     // The address change triggers a TCP probe, to learn whether the new addresses normally answer. Report it as
@@ -472,7 +472,7 @@ describe('TCP probes', () => {
   })
 })
 
-test('probes a subject at most once per interval if only indirect probes reach it', () => {
+test('probes a peer at most once per interval if only indirect probes reach it', () => {
   const answer = (): void => {
     for (const [, relay, id] of of('relay').splice(0)) detector.relayed(id as number, relay as NodeId, true)
   }

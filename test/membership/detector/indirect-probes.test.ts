@@ -7,7 +7,7 @@ import { nodeNumber, T0 } from '../support.ts'
 const [ASKER, SUBJECT] = [nodeNumber(1), nodeNumber(2)]
 const now = millis(T0)
 
-test("routes an ack to the requester once, with the requester's serial", () => {
+test("routes an ack to the requester once, with the requester's sequence number", () => {
   const relays = createIndirectProbes(lan())
   const serial = relays.begin(now, ASKER, 7, SUBJECT)!
   expect(relays.answered(serial, SUBJECT)).toMatchObject({ asker: ASKER, serial: 7 })

@@ -98,7 +98,7 @@ describe('suspicions with "silence" evidence', () => {
     expect(failsAfter()).toBe(lasts(1))
   })
 
-  test('marks the subject as failed once, when the timeout expires', () => {
+  test('marks the member as failed once, when the timeout expires', () => {
     doubt(A, 0)
     doubt(B, 0)
     doubt(C, 0)
@@ -127,14 +127,14 @@ describe('suspicions with "silence" evidence', () => {
     expect(failsAfter()).toBeCloseTo(times * lasts(1), -1)
   })
 
-  test("starts a newly discovered member's timeout at the observer's timestamp", () => {
+  test("starts a newly discovered member's timeout when it was suspected, not when the report arrived", () => {
     doubt(A, 5_000, {}, true)
     expect(failsAfter()).toBe(lasts(1))
   })
 })
 
 describe('suspicions with "refused" evidence', () => {
-  test('marks the subject as failed after the fixed refutation grace period', () => {
+  test('marks the member as failed after the fixed refutation grace period', () => {
     doubt(A, 0, { evidence: 'refused' })
     expect(failsAfter()).toBe(profile.refusedGrace)
   })
@@ -145,7 +145,7 @@ describe('suspicions with "refused" evidence', () => {
     expect(failsAfter()).toBe(1_000 + profile.refusedGrace)
   })
 
-  test('uses the long timeout if a non-observer reports the refused connection', () => {
+  test('uses the long timeout if the reporting node is not assigned to monitor the member', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
     expect(timers.suspected(member)).toBe(false)
     expect(failsAfter()).toBe(Math.round(unassignedTimeout(profile, SIZE)))
@@ -171,7 +171,7 @@ describe('confirmation thresholds', () => {
     expect(timers.isConfirmed(millis(T0), member, evidence)).toBe(true)
   })
 
-  test('does not count unassigned observers or refuted suspicions', () => {
+  test('ignores refuted suspicions and those from nodes not assigned to monitor the member', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
     doubt(A, 0, { evidence: 'refused' })
     expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(false)
@@ -183,7 +183,7 @@ describe('confirmation thresholds', () => {
   })
 })
 
-test('a newer record restarts the timer even if the same observer suspects it again', () => {
+test('a newer member record restarts the suspicion timer even if the same node suspects the member again', () => {
   doubt(A, 0, { evidence: 'refused' })
   ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
   doubt(A, 500, { seq: 2 })
@@ -226,7 +226,7 @@ describe('suspicions with "unreachable" evidence', () => {
     expect(failsAfter()).toBe(profile.unreachableGrace)
   })
 
-  test('fails the subject at the third report if the grace period has already passed', () => {
+  test('marks a member as failed on the third suspicion if the grace period has already passed', () => {
     doubt(A, 0, UNREACHABLE)
     doubt(B, 0, UNREACHABLE)
     doubt(C, 2 * profile.unreachableGrace, UNREACHABLE)

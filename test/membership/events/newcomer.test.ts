@@ -82,7 +82,7 @@ test('a new node receives past events as history and new events as live', () => 
   expect(seen(delivered)).toEqual(['before false', 'after true'])
 })
 
-test("delivers events fired between link-up and a new node's first sync as live", () => {
+test('a new node treats events fired between connecting and its first sync as live, not as history', () => {
   const { meet, fire, run, delivered } = pair()
   meet(member, newcomer)
   for (let n = 0; n < 20; n++) fire(`event ${n}`)
@@ -91,7 +91,7 @@ test("delivers events fired between link-up and a new node's first sync as live"
   expect(seen(delivered)).toEqual(Array.from({ length: 20 }, (_, n) => `event ${n} true`))
 })
 
-test('a new node treats past events as history even if its first peer is also new', () => {
+test('a new node marks events from before it joined as old, even if its first peer is also new', () => {
   const { meet, fire, run, delivered, deliveredTo } = pair()
   for (let n = 0; n < 3; n++) fire(`old ${n}`)
   meet(newcomer, another)

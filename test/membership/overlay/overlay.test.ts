@@ -78,7 +78,7 @@ test('every node has an observer, and other nodes agree that this observer may m
     for (const subject of view.successors()) expect(views[0]!.mayObserve(all[index]!, subject)).toBe(true)
 })
 
-test('the observer check tolerates small differences between member lists', () => {
+test("accepts a node as a peer's failure observer even if member lists differ slightly", () => {
   const all = nodes(60)
   const observer = all[5]!
   const subject = overlayOf(observer, all).successors()[0]!
@@ -90,7 +90,7 @@ test('the observer check tolerates small differences between member lists', () =
   expect(more.mayObserve(observer, subject)).toBe(true)
 })
 
-test('only a bounded number of nodes may observe a given node in a large fleet', () => {
+test('only a bounded number of nodes may monitor a given node in a large fleet', () => {
   const all = nodes(400)
   const view = overlayOf(all[0]!, all)
   const may = all.filter(node => view.mayObserve(node, all[1]!))

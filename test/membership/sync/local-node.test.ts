@@ -45,7 +45,7 @@ test.each([
   expect(node.nextAt()).toBe(dueAt)
 })
 
-test('reports the return of a withdrawn service without delay', () => {
+test('reports without delay that a drained service is available again', () => {
   const profile = { vitalsInterval: 2_000 }
   const node = createLocalNode({ record: { class: 'cloud' }, now: 0, profile, sign: () => undefined } as never)
   const dueAfter = (now: number, weight: number, health: string): number => {

@@ -71,7 +71,7 @@ describe.skipIf(lacks('root'))('a root daemon with links that an app has planted
     expect(statSync(join(vault, 'linked')).uid).toBe(0)
   })
 
-  it("does not read a check's CA file through a link to root's file", async () => {
+  it("does not follow a symlink from a health check's CA path to a root-owned file", async () => {
     const run = {
       command: `ln -s ${vault}/key $FLEET_DATA/ca.pem; exec sleep 600`,
       checks: [{ http: 'https://127.0.0.1:1/', tls: { ca: '${FLEET_DATA}/ca.pem' }, interval: '100ms' }],

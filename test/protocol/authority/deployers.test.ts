@@ -142,7 +142,7 @@ describe('changing deployer grants while some members run a fleetd without deplo
   const change = (deployers: Deployer[]) => (): void =>
     assertDeployersUnderstood(authority.policy, { ...authority.policy, deployers }, members)
 
-  test('rejects a widened grant and names the members that are too old', () => {
+  test("refuses to extend a deployer's permissions, and names the members whose fleetd is too old", () => {
     expect(thrown(change([{ ...grant, secrets: ['TOKEN'] }]))).toEqual(refusal('refused', /fleetd on old is too old/))
   })
 

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { bundleJob } from '../../../build.mjs'
 import { inThread } from '../../../daemon/base/jobs/in-thread.ts'
 
-test('reports each percent of a write once from its worker thread', async () => {
+test('the worker thread reports write progress once per percent', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'fleetd-extract-'))
   onTestFinished(() => rm(directory, { recursive: true }))
   const bundle = join(directory, 'job.mjs')

@@ -19,7 +19,7 @@ test('clears an inherited setgid bit so that it is not reported as drift', async
   }
 })
 
-test('erases a sealed tree that contains a non-UTF-8 file name', async () => {
+test('deletes a read-only tree that contains a non-UTF-8 file name', async () => {
   const root = await mkdtemp(join(tmpdir(), 'fleetd-'))
   await writeFile(Buffer.from(`${root}/caf\u00e9`, 'latin1'), 'x')
   await seal(root, new AbortController().signal)

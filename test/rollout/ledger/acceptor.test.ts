@@ -189,7 +189,7 @@ describe('epochs', () => {
     expect(one.ask({ type: 'install', group: 'web', first })).toEqual({ type: 'moved', first: second })
   })
 
-  test('a repeated install does not overwrite later writes', () => {
+  test('installing an epoch again does not overwrite later writes', () => {
     const one = installed()
     one.ask(accept(ballot(1), first, start))
     const before = one.state()
@@ -202,7 +202,7 @@ describe('epochs', () => {
     expect(installed().ask({ type: 'install', group: 'web', first: elsewhere })).toMatchObject({ type: 'illegal' })
   })
 
-  test('rejects an install whose value exceeds the size limit', () => {
+  test('rejects a new epoch whose initial value exceeds the size limit', () => {
     const one = voter()
     expect(one.ask({ type: 'install', group: 'web', first: { ...huge, plan: null } })).toMatchObject({
       type: 'illegal',

@@ -132,7 +132,7 @@ describe('drain permits', () => {
     expect(refused(applied(value, release(a, 2)), unwell)).toBe('allowed')
   })
 
-  test('a failed catch-up is not retried and leaves the rollout done', () => {
+  test('a skipped host that fails to catch up does not retry, and the rollout stays completed', () => {
     const strict = plan({ roster, maxUnavailable: 2, maxFailed: 1, previous: image('v1') })
     const begun = applied(ledgerWith({ app: image('v1') }), start(strict))
     const one = applied(begun, drain(c), grant(a), release(a, 2), grant(b), release(b, 3), release(c, 1))
@@ -217,7 +217,7 @@ describe('reinstall permits', () => {
     }
   })
 
-  test('a rollout can start during a reinstall, but cannot complete', () => {
+  test('a rollout can start during a reinstall, but completes only after the reinstall ends', () => {
     const next = plan({ generation: 2, previous: p.body.image, image: image('v9') })
     let value = applied(applied(done, renew(a)), start(next))
     for (const node of NODES.slice(1, 5))
@@ -379,7 +379,7 @@ describe('operator commands', () => {
     expect(refused(promoted, meaning('promote'))).toBe('unchanged')
   })
 
-  test('undo reverts each updated node under a permit', () => {
+  test('undo reverts only the updated nodes, and each needs a permit', () => {
     const value = applied(rolling, grant(a), release(a, 1), grant(b), order('undo'))
     expect(view(value).phase).toBe('reversing')
     expect(refused(value, grant(c))).toBe('unchanged')

@@ -49,7 +49,7 @@ test("unavailable members do not block an unhealthy member's permit", () => {
   expect(ledger.attempt(grant(b, { failing: true }))).toMatchObject({ refused: 'budget' })
 })
 
-test('a host outside the roster catches up only after the rollout', () => {
+test('a host that the plan does not list updates only after the rollout ends', () => {
   const ledger = group().roll('v1').start('v2')
   expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
   expect(ledger.order('pause').attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'phase' })
@@ -61,7 +61,7 @@ test('a host outside the roster catches up only after the rollout', () => {
   expect(ledger.attempt(grant(a, { converge: 'app' }))).toMatchObject({ refused: 'budget' })
 })
 
-test('encodes a request to catch up in a field that fleetd 0.1 ignores', () => {
+test("encodes an outdated host's permit request in a field that fleetd 0.1 ignores", () => {
   const { value } = group().roll('v1')
   const action = { ...grant(outsider, { converge: 'app' }), unavailable: [], now: NOW }
   const ballot = { round: 1, node: a }

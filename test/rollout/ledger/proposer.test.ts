@@ -58,6 +58,6 @@ test.each([
   expect(await duringCanary(action, false)).toMatchObject({ ...ended, phase: 'aborted' })
 })
 
-test('a legacy ledger denies the image if the canary fails its health checks', async () => {
+test('a legacy ledger denylists the image if the canary fails its health checks', async () => {
   expect(await duringCanary({ type: 'release', outcome: 'rolledback' })).toMatchObject({ denied: [image('v2')] })
 })

@@ -131,7 +131,7 @@ test("refuses to install a recovered epoch without the operator's signed recover
   expect(vote(null, after, context(5, higher)).reply).toEqual({ type: 'moved', first: higher })
 })
 
-test('a node releases its recovery permit without updating', () => {
+test('a node that got its permit from a ledger recovery releases it without updating', () => {
   const next = plan({ roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const machine = createReplacement({
     ...{ node: NODES[3]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
@@ -150,7 +150,7 @@ test('a node releases its recovery permit without updating', () => {
   )
 })
 
-test('converts the recovery permit of an already drained host to a drain permit', () => {
+test('converts a permit issued by a ledger recovery to a drain permit if the host is already drained', () => {
   const [held] = first.permits as [(typeof first.permits)[number]]
   const asked = { type: 'grant', node: held.node, zone: 'z', unavailable: [], drain: true, now: NOW } as const
   expect(attempt(first, asked), 'it may only now be asked to').toMatchObject({ refused: 'turn' })

@@ -96,7 +96,7 @@ test('falls back to all voters if a preferred voter is slow, and then avoids tha
   expect(ledger.release(0)).toEqual({ asked: [0, 2, 3], tookMs: 0 })
 })
 
-test('writes to every voter once only three permits remain', () => {
+test('writes to every voter once only three permits are still held', () => {
   const ledger = busyLedger()
   expect(ledger.release(0).asked).toEqual([0, 1, 2])
   expect(ledger.release(1).asked).toEqual([0, 1, 2, 3, 4])

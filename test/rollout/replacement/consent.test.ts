@@ -37,7 +37,7 @@ test('a protected host waits for operator consent, and names the command that gi
   expect(world.run(() => world.rollout.phase === 'done', 300)).toBe(true)
 })
 
-test.runIf(FORMAT === 'per-app')('a host with an empty slot needs consent before it runs a migration', () => {
+test.runIf(FORMAT === 'per-app')("a host with no image needs an operator's consent before it runs preDeploy", () => {
   const world = guarded()
   const [host] = world.hosts as [World['hosts'][number]]
   host.current = null
@@ -77,7 +77,7 @@ test('cancels an update if consent ends during the drain, but rolls back without
   expect(ran(world)).toEqual([v1, v1, v1])
 })
 
-test("a reinstall needs consent for drift, but not for an operator's taint", () => {
+test('a reinstall needs operator consent if drift caused it, but not if an operator ordered it', () => {
   const world = guarded()
   for (const host of world.hosts) world.consent(host, until(world, 600))
   world.submit(planFor(world, { image: v2 }))

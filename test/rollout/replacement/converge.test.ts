@@ -87,7 +87,7 @@ test('a host that fails to converge rolls back and retries with increasing backo
 
 describe('a host that leaves', () => {
   test.each(['ask-permit', 'persist-intent', 'drain', 'reread', 'flip'] as const)(
-    'leaving during %s releases the permit once and stops the replacement',
+    'leaving during %s releases the permit once and stops the update',
     step => {
       const host = straggler()
       host.run(MINUTE, step)
@@ -184,7 +184,7 @@ describe('a permit that is granted after its request timed out', () => {
   })
 })
 
-test('a host does not converge to an image whose undo was aborted', () => {
+test('a host does not update to an image after an undo of its rollout is started and then aborted', () => {
   const host = straggler()
   host.ledger.order('undo').order('abort')
   host.input({ type: 'ledger', value: host.ledger.value, plans: knownPlans, host: labels })

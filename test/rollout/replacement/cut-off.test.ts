@@ -80,13 +80,13 @@ test.each([
   ['its checks need the network', [FAILING, CUT_OFF, DEADLINE_MS], 'cut off from its peers'],
   ['the network returns too late', [FAILING, CUT_OFF, DEADLINE_MS - 1, PASSING, 1], 'cut off from its peers'],
   ['it is cut off just before the deadline', [FAILING, DEADLINE_MS, { ...IN_CONTACT, isCutOff: true }], 'cut off'],
-])('a host rolls back without denying the image if %s', (_, inputs, reason) => {
+])('a host rolls back without denylisting the image if %s', (_, inputs, reason) => {
   const { ledger, attempt } = firstHost()
   expect(attempt(inputs)).toMatchObject({ outcome: 'skipped', reason: expect.stringContaining(reason) })
   expect(ledger.app()).toMatchObject({ phase: 'rolling', denied: [], permits: [] })
 })
 
-test('an earlier outage does not excuse an image that fails online', () => {
+test('denylists an image that fails while the host is online, despite an earlier network outage', () => {
   const { ledger, attempt } = firstHost()
   attempt([FAILING, CUT_OFF, DEADLINE_MS])
   expect(attempt([FAILING, DEADLINE_MS, IN_CONTACT]).reason).toBe('not healthy within 40 s: no database')
@@ -103,7 +103,7 @@ test('reports that checks did not pass for long enough if an image turns healthy
 test.each([
   ['ends its rollout on the third attempt if going back restores contact', 1_000, 'rolledback', 'rolled-back'],
   ['is tried again if the outages outlast it', 120_000, 'skipped', 'rolling'],
-])('an image whose health no peer confirms is not denied, and %s', (_, offlineMs, last, phase) => {
+])('an image whose health no peer confirms is not denylisted, and %s', (_, offlineMs, last, phase) => {
   const { attempt, ledger } = firstHost()
   expect([1, 2, 3].map(() => attempt([PASSING, DEADLINE_MS], offlineMs).outcome)).toEqual(['skipped', 'skipped', last])
   expect(ledger.app()).toMatchObject({ phase, denied: [] })
@@ -120,7 +120,7 @@ test('an updated host waits one health deadline after a partition before reporti
   expect(observe().map(({ type }) => type)).toContain('unwell')
 })
 
-test('a host that cannot roll back keeps its permit through an outage', () => {
+test('a host that cannot roll back keeps its permit during a network outage', () => {
   const { step, flip, release } = firstHost()
   flip(false)
   expect(step(FAILING, CUT_OFF, DEADLINE_MS).map(({ type }) => type)).not.toContain('persist-intent')
@@ -174,7 +174,7 @@ describe('crash loop detection', () => {
     return host
   }
 
-  test('fails the update and denies the image after five exits in ten seconds', () => {
+  test('fails the update and denylists the image after five program exits spanning ten seconds', () => {
     const { ledger, attempt } = firstHost()
     expect(attempt([...exits(5, 2_000), IN_CONTACT]).reason).toBe('5 exits in 10 s: the program ended (exit 1)')
     expect(ledger.value.denied).toEqual([image('v2')])
@@ -206,7 +206,7 @@ describe('crash loop detection', () => {
     expect(step(...exits(1, 2_000))).toContainEqual(CHECK)
   })
 
-  test('does not deny the image if the host was partitioned', () => {
+  test('does not denylist the image if the host was partitioned', () => {
     const { ledger, attempt } = firstHost()
     const inputs = [...exits(5, 2_000), { ...IN_CONTACT, isCutOff: true }, DEADLINE_MS]
     expect(attempt(inputs)).toMatchObject({ outcome: 'skipped' })

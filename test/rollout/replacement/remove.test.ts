@@ -52,7 +52,7 @@ test('keeps the app and retries the ledger read when there is no quorum', () => 
   expect(step(read(moved()), 60_000)).toEqual([])
 })
 
-test('keeps the app if the voters show that its removal is no longer wanted', () => {
+test("cancels an app's removal if a quorum read shows that it was moved back to this host", () => {
   const { machine, step, observe } = stepper()
   observe(moved())
   expect(step(read(movedBack()))).toEqual([])
@@ -88,7 +88,7 @@ test('a removal that has begun is retried and completed before the app is instal
   expect(step({ type: 'removed' }, 60_000)).toEqual(['stage'])
 })
 
-test('the destination host of an undone move stops the app and reports completion', () => {
+test('after a replica move is undone, the destination host stops the app and reports completion', () => {
   const ledger = group().roll('v1', placedOn(b)).start('v1', placedOn(a, b)).step(a).order('undo')
   const { step, observe } = stepper()
   observe(ledger)

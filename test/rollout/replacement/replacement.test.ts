@@ -135,7 +135,7 @@ test('tainted nodes reinstall their image within the budget when no rollout is a
   expect(world.violations).toEqual([])
 })
 
-test('a slot with a deferred taint is reinstalled by the next rollout, even if the image is unchanged', () => {
+test('a slot marked for a later reinstall is reinstalled by the next rollout, even of the same image', () => {
   const world = settled(12)
   world.mark(world.hosts[2]!, { reason: 'hotfix: by hand', due: false, ordered: true })
   expect(world.run(() => world.hosts[2]!.mark === null, 120)).toBe(false)

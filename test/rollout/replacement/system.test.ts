@@ -48,7 +48,7 @@ const NO_QUORUM = { type: 'reread', asked: NOW, value: null } as const
 const releaseIn = effects => effects.find(({ type }) => type === 'release')
 const stored = effects => effects.findLast(({ type }) => type === 'persist-intent').intent
 
-test('rolls back an unconfirmed system switch even without a quorum', () => {
+test('rolls back an OS update whose health no peer confirms, even without a quorum', () => {
   const { step } = hostWith('v1', { report: { token: 7, state: 'switching' } }, intentOf())
   expect(step(0, NO_QUORUM)).toContainEqual({ type: 'flip', image: image('v2'), actBy: null })
   step({ type: 'flipped', image: image('v2') }, PASSING, DEADLINE_MS)
@@ -121,7 +121,7 @@ test('undoing the first system rollout also reverts a host outside the roster', 
   expect(desiredImage({ ...input, current: INSTALLED_SYSTEM })).toMatchObject({ type: 'stay' })
 })
 
-test('an inconclusive failure on a device does not deny the image', () => {
+test('an inconclusive failure on a device does not denylist the image', () => {
   const ledger = group('per-app').roll('v1')
   const plan = ledger.draft('v2', { coordination: 'local', strategy: 'at-once', maxUnavailable: 3 })
   ledger.act({ type: 'start', plan })
@@ -180,7 +180,7 @@ test('undrains a previously updated host if the next trial boot cannot be set up
   expect(step(PERSISTED)).toContainEqual({ type: 'undrain' })
 })
 
-test('a trial boot without a permit does not count as already updated', () => {
+test('a host on a trial boot without a permit does not report itself as already updated', () => {
   const { observe, step } = hostWith('v2', { hasTrial: true, isOnTrial: true })
   step(PASSING)
   expect(observe(group('per-app').roll('v1').start('v2')).map(({ type }) => type)).not.toContain('already')

@@ -88,7 +88,7 @@ describe('a host that the plan does not list', () => {
 })
 
 describe('conditions that block convergence', () => {
-  test('an unselected host updates only if an earlier plan gave it the same image', () => {
+  test('a host that the plan does not select updates only if an earlier plan assigned it the same image', () => {
     expect(moveOf(group().roll('v1').roll('v2', RACK_B), 'v1')).toMatchObject(stays(/does not select this node/))
     expect(moveOf(group().roll('v1').roll('v2').roll('v2', RACK_B), 'v1')).toMatchObject(goesTo('v2'))
   })
@@ -105,7 +105,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(ledger.order('undo').finish(), 'v2')).toMatchObject(stays(/plan 1 applies only to/))
   })
 
-  test("an abort blocks convergence until the layer's next plan or an undo", () => {
+  test("after an abort, hosts keep their current image until the layer's next plan or an undo", () => {
     const aborted = () => group().roll('v1').start('v2').step(NODES[0]!).order('abort')
     for (const version of ['v0', 'v2']) expect(moveOf(aborted(), version)).toMatchObject(stays(/was aborted/))
     expect(moveOf(aborted().roll('os', { layer: 'base' }), 'v2')).toMatchObject(stays(/was aborted/))
@@ -138,13 +138,13 @@ describe('conditions that block convergence', () => {
     expect(moveOf(group().roll('v1').roll('v2'), 'v1', { consent })).toMatchObject(waits(/consent/))
   })
 
-  test('a host does not converge to a denied image unless the plan is forced', () => {
+  test('a host does not converge to a denylisted image unless the plan is forced', () => {
     const ledger = group().roll('v1').roll('v2').start('v2').step(NODES[0]!, 'rolledback')
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/has failed in this group/))
     expect(moveOf(ledger.roll('v2', { force: true }), 'v1')).toMatchObject(goesTo('v2'))
   })
 
-  test('a returning host keeps its image if its substitute failed to update', () => {
+  test('a returning host keeps its image if the host that took its place in the rollout failed to update', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(OUTSIDER, 'rolledback', NODES[0]).finish()
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or its substitute/))
   })

@@ -26,7 +26,7 @@ test('super-seeding gives each chunk to only one downloader, but always serves o
   )
 })
 
-test('a downloader falls back to ordinary requests if an unreachable peer got every chunk', () => {
+test('a downloader stops using super-seeding if the seed gave every chunk to an unreachable peer', () => {
   const chunks = someChunks(1, 2 ** 24)
   const superSeeder = createSuperSeeder(chunks.length)
   superSeeder.join().ask([...chunks.keys()], true)

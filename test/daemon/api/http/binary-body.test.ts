@@ -6,7 +6,7 @@ const MIB = 1024 * 1024
 const read = (fill: number): Promise<Buffer> =>
   readBinaryBody(Readable.from([Buffer.alloc(MIB, fill), Buffer.alloc(MIB, fill)]), String(2 * MIB), 4 * MIB)
 
-test('reuses a recycled request buffer only once', async () => {
+test('a request buffer that is returned to the pool twice is reused only once', async () => {
   const first = await read(1)
   await read(2)
   expect(first.equals(Buffer.alloc(2 * MIB, 1))).toBe(true)

@@ -32,7 +32,7 @@ test('at the connection limit, evicts idle connections first, then GET requests,
   expect(change.socket.closed).toBe(false)
 })
 
-test('refuses a connection over the limit when busy connections are protected', async () => {
+test('with sparesBusy, refuses a connection over the limit instead of evicting a busy one', async () => {
   const open = await serve(true)
   const busy = [await open('GET'), await open('GET'), await open('GET')]
   await (await open()).closed

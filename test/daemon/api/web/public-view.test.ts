@@ -69,7 +69,7 @@ test('refuses a route that has no public view', () => {
   expect(() => filter('GET /v1/manifests/:digest')).toThrow('not for you')
 })
 
-test("shows a rollout's reason, but withholds it once a host has failed", () => {
+test('shows why a rollout is paused, but withholds the reason once a host has failed', () => {
   const show = filter('GET /v1/rollouts/:group')
   expect(show({ failed: 0, reason: 'paused for lunch' })).toMatchObject({ reason: 'paused for lunch' })
   expect(show({ failed: 1, reason: 'n1 failed: exit 1: oops' })).toMatchObject({ reason: '(reason withheld)' })

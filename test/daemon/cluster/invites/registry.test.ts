@@ -33,7 +33,7 @@ test.each([
   expect(entries.reduce((sum, { uses }) => sum + uses.size, 0)).toBe(Math.min(4 * kept, LIMITS.inviteUses))
 })
 
-test('rejects a statement about a long-expired invite as stale', () => {
+test('rejects the revocation of a long-expired invite as stale', () => {
   expect(createInviteRegistry().add(fact('revocation', 0, NOW), at(31 * DAY))).toBe('stale')
 })
 

@@ -17,7 +17,7 @@ function signWith(room: number) {
   return { signed: signer(RECORD, recordOf(1_000 + LIMITS.record - bare - room)).body.addresses, trimmed }
 }
 
-test('a record that fits keeps all its addresses', () => {
+test('a node record within the size limit keeps all its addresses', () => {
   expect(signWith(1_000)).toEqual({ signed: addresses, trimmed: [] })
 })
 

@@ -34,7 +34,7 @@ test('suppresses the reap event of a member whose name was reused', () => {
   ])
 })
 
-test('reports a join for the older member when its namesake leaves', () => {
+test('reports a join for the older of two members with the same name when the newer one leaves', () => {
   expect(reported('join web1', 'join web2', 'leave web2')).toEqual(['join web1', 'join web2', 'join web1'])
 })
 
@@ -43,7 +43,7 @@ test('defers failure events at startup until the member list has settled', () =>
   expect(reported('failed web1', 'failed db1', ...others, 'join web2')).toEqual([...others, 'join web2', 'failed db1'])
 })
 
-test("reports a deferred failure before the member's leave event", () => {
+test('emits both events, in order, when a member fails and then leaves', () => {
   expect(reported('failed db1', 'leave db1')).toEqual(['failed db1', 'leave db1'])
 })
 

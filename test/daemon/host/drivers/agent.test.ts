@@ -74,7 +74,7 @@ test('keeps a fleetd upgrade revertible until it is confirmed', async () => {
   expect(third.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
 })
 
-test('rolling back an unconfirmed fleetd upgrade starts no new trial', async () => {
+test('rolling back an unconfirmed fleetd upgrade does not start a new trial period', async () => {
   const first = await replaced(await started(), 'v1')
   await first.settle()
   const back = await replaced(await replaced(first, 'v2'), 'v1')

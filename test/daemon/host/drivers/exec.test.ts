@@ -199,7 +199,7 @@ test('fails the switch when its command cannot be started', async () => {
   await expect(driver.flip(image('v1'), never)).rejects.toThrow(/failed to start in/)
 })
 
-test('tries to undo the first image up to 5 times, with an empty FLEET_IMAGE', async () => {
+test('tries up to 5 times to undo the first install, with an empty FLEET_IMAGE', async () => {
   await started({ switch: 'true', undo: `test -z "$FLEET_IMAGE$FLEET_DIRECTORY" && test -e version && . ${at('how')}` })
   await stage('v1')
   await driver.flip(image('v1'), never)

@@ -133,7 +133,7 @@ test('a launched host takes its current image from the launch token and becomes 
   await eventually('it to be well', () => driver.health().health === 'passing')
 })
 
-test('a first host without an image runs its drain and undrain hooks', async () => {
+test('a host that has no image yet runs its drain and undrain hooks', async () => {
   await started({ image: undefined, hooks: { drain: says('drain'), undrain: says('undrain') } })
   await driver.drainHost(never)
   await driver.undrainHost({ isRestarted: true }, never)

@@ -61,7 +61,7 @@ test('does not assume that a host has a copy of an image it has never heard of',
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test('counts no replicas on a host with too many missing images to report', async () => {
+test('counts no replicas on a host that lacks more images than it can report', async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })

@@ -52,7 +52,7 @@ describe('offline devices that block a rollout', () => {
     expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
   })
 
-  test('lists the only permit holder when it is away, but not when it is just unresponsive', () => {
+  test('lists the only permit holder if its status is "away", but not if it is just unresponsive', () => {
     expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
     expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
   })

@@ -18,7 +18,7 @@ test('rejects a replayed run order even after its id was evicted from the list o
   for (const clock of [1, 2, 3, 1_026]) await expect(use(order(clock))).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('rejects run orders that predate the loss of the used-order list', async () => {
+test('after losing its replay history, a host rejects run requests signed before the loss', async () => {
   const store = disk()
   await openUsedOrders({ ...store, damage: { hasLost: () => true } } as never, () => millis(100))
   const use = await openUsedOrders(store as never, () => millis(200))

@@ -8,7 +8,7 @@ function layer(name: string, state: 'running' | 'installing' | 'gone') {
 }
 const running = (count: number) => Array.from({ length: count }, (_, at) => layer(`app${at}`, 'running'))
 
-test('a full host can update its apps, but installs another only after one has left', () => {
+test('a host at the layer limit can update its apps, but installs another only after one is removed', () => {
   const apps = running(LIMITS.layers)
   const reserve = createLayerLimit([layer('new', 'installing'), ...apps])
   expect(() => reserve('app0')).not.toThrow()
@@ -28,7 +28,7 @@ test('only one of two apps that install at the same time gets the last free laye
   expect(() => reserve('a')).toThrow('maximum')
 })
 
-test('a waiting app or the agent layer never pushes a running app out of a report', () => {
+test('a pending app or the agent layer never displaces a running app from a full health report', () => {
   const apps = running(LIMITS.layers)
   expect(listedLayers([layer('agent', 'running'), layer('new', 'installing'), ...apps])).toEqual(apps)
 })

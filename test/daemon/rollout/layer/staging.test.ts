@@ -32,7 +32,7 @@ async function halfFetched(holds: Digest[], change: { authorize?: () => void; st
   return { stage, result, end, progress }
 }
 
-test('an empty layer unpacks an image while it downloads', async () => {
+test('a layer with nothing installed unpacks an image while it downloads', async () => {
   const { stage, result, end } = await halfFetched([])
   expect(stage).toHaveBeenCalledOnce()
   end()
@@ -74,7 +74,7 @@ test('a failed download cancels early unpacking and is reported as the cause', a
 test.each([
   [0.426, 'writing the partition, 42%'],
   [1, 'verifying the partition'],
-])('reports a written fraction of %s as "%s"', async (fraction, reason) => {
+])('reports partition write progress of %s as "%s"', async (fraction, reason) => {
   const { stage, result, end, progress } = await halfFetched([image('v1')])
   stage.mockImplementation(async (_image, _unpack, _signal, onProgress?) => onProgress(fraction))
   end()

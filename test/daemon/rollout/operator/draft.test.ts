@@ -21,7 +21,7 @@ test('detects a rollback past an aborted irreversible rollout', async () => {
   for (const version of ['v2', 'v3', 'v5', 'v6']) expect((await draftFor(ledger, version)).goesBackPast).toBeUndefined()
 })
 
-test('names the hosts that are behind a barrier, before and after it leaves the history', async () => {
+test('names hosts that have yet to install a --barrier image, even after it leaves the history', async () => {
   const ledger = group()
   const devices = ['v1', 'v2', 'v3', null].map((version, at) => ({
     ...{ id: NODES[at], name: `on-${version}`, group: ledger.value.group, status: 'away', features: [] },

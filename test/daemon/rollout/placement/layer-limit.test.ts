@@ -35,7 +35,7 @@ test('failover skips a host at the layer limit', () => {
   expect(reassignment(viewOf(LOST, FULL), ledger.app())).toBeUndefined()
 })
 
-test('a replica leaves a full host only if the host does not have it', () => {
+test('reassigns a replica away from a host at the layer limit only if it is not installed there', () => {
   const running = { layers: [...ONE_FREE.layers, { layer: 'app', digest: image('v1') }] }
   expect(reassignment(viewOf(running, {}), ledger.app())).toBeUndefined()
   expect(reassignment(viewOf(FULL, {}), ledger.app())).toEqual([NODES[1]])

@@ -69,7 +69,7 @@ describe('convergenceOf', () => {
     })
   })
 
-  test('reports a host that cannot catch up as held', () => {
+  test('reports the state "held" for a host that cannot catch up without an operator', () => {
     expect(convergence(groupOf('done', { image: v1 }, { image: v2 }), v1)).toMatchObject({
       state: 'held',
       remedy: `fleetctl rollout start --group web --layer app --image ${v2}`,

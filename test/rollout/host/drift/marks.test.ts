@@ -25,7 +25,7 @@ test('keeps one taint per kind, with the latest details and the first timestamp'
   )
 })
 
-test('a hotfix postpones a reinstall only for automatic taints', () => {
+test('a hotfix postpones automatic reinstalls, but not those that an operator requested', () => {
   fc.assert(
     fc.property(fc.array(mark, { maxLength: 6 }), fc.integer({ min: 0, max: 1_000 }).map(at), (given, now) => {
       const marks = given.reduce<SlotMark[]>(withMark, [])

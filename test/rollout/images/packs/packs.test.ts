@@ -89,7 +89,7 @@ test('deletes chunks from disk only after the promise passed to remove() has res
   await Promise.race([removing, Promise.resolve()])
 })
 
-test('a removal that had to wait still deletes its chunks from disk', async () => {
+test('a deferred removal still deletes its chunks from disk', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs)
   const full = bytesOn(disk)

@@ -170,7 +170,7 @@ describe('placement', () => {
     expect(refused(moving().value, grant(c, { unavailable: [{ node: b, zone: 'z', apps: ['app'] }] }))).toBe('allowed')
   })
 
-  test('keeps the old placement and does not deny the image if the new host fails', () => {
+  test('keeps the old placement and does not denylist the image if the new host fails', () => {
     const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b)).step(b, 'rolledback')
     expect(ledger.app()).toMatchObject({ phase: 'rolled-back', assignment: [a], denied: [] })
   })
@@ -246,7 +246,7 @@ describe('moving a replica to another host', () => {
     expect(ended().app()).toMatchObject({ phase: 'rolled-back', assignment: [a], reason: { code: 'no-host' } })
   })
 
-  test('aborts a failed move if its image is irreversible', () => {
+  test('aborts a failed replica move if the image is irreversible', () => {
     expect(moving({ maxFailed: 2, reversible: false }).step(b, 'rolledback').app()).toMatchObject({
       phase: 'aborted',
       assignment: [a],

@@ -32,7 +32,7 @@ test('remembers that an app was undeployed after its ledger entry is evicted', (
   expect(ledger.app('app-0')).toMatchObject({ isRemoved: false, phase: 'done' })
 })
 
-test("remembers an undeployed app's pinned host despite app churn", () => {
+test("remembers an undeployed app's pinned host after many other apps are deployed and undeployed", () => {
   const placement = { ...placedOn(node).placement!, failover: null }
   const ledger = group()
     .roll('v1', { ...placedOn(node), placement })

@@ -72,7 +72,7 @@ describe('scheduled jobs', () => {
     expect(runAt(ledger, ahead[3]!)).toBe('unchanged')
   })
 
-  test('rejects a claim from a host without a replica, or for a time far in the future', () => {
+  test('refuses a job run on a host without a replica, or for a time far in the future', () => {
     const { value } = group().roll('v1', placedOn(a))
     expect(refused(value, claim(b, NOW))).toBe('turn')
     expect(refused(value, claim(a, NOW + 60 * MINUTE))).toBe('expired')
@@ -99,7 +99,7 @@ describe('scheduled jobs', () => {
     expect([NOW, NOW + 7 * MINUTE].map(due => runAt(ledger, due))).toEqual(['stale', 'ran'])
   })
 
-  test('a run on a failed host is lost only after a timeout or write-off', () => {
+  test('marks a run on a failed host as lost only after a timeout or after the host is written off', () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
     expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'failed' }, ms))).toEqual([0, 1])
     ledger.act({ type: 'write-off', node: b, reason: '' })
@@ -133,7 +133,7 @@ describe('pre-deploy commands', () => {
     expect(refused(ledger.value, claim(b, 2, PRE_DEPLOY))).toBe('unchanged')
   })
 
-  test('rejects a claim from outside the roster, while paused, or if the plan has no command', () => {
+  test('refuses to run the command on a host outside the roster, during a pause, or if the plan has none', () => {
     expect(refused(deploying().value, claim(outsider, 2, PRE_DEPLOY))).toBe('not-in-roster')
     expect(refused(deploying().order('pause').value, claim(a, 2, PRE_DEPLOY))).toBe('phase')
     expect(refused(group().roll('v1').start('v2').value, claim(a, 2, PRE_DEPLOY))).toBe('stale')
@@ -142,7 +142,7 @@ describe('pre-deploy commands', () => {
   test.each([
     ['rolled-back', {}],
     ['aborted', { reversible: false }],
-  ])('a failed command leaves the rollout %s without denying the image', (phase, rest) => {
+  ])('a failed command leaves the rollout %s without denylisting the image', (phase, rest) => {
     const ledger = deploying(rest)
       .act(claim(a, 2, PRE_DEPLOY))
       .act(finish(a, 2, PRE_DEPLOY, 1))
@@ -150,7 +150,7 @@ describe('pre-deploy commands', () => {
     expect(isDenied(ledger.value, image('v2'))).toBe(false)
   })
 
-  test('records the late result of a lost run, but the deploy stays failed', () => {
+  test('records a late result from a command that was presumed lost, but the deploy stays failed', () => {
     const ledger = deploying()
       .act(claim(a, 2, PRE_DEPLOY))
       .act(finish(a, 2, PRE_DEPLOY, null))

@@ -38,7 +38,7 @@ test.each([{ drain: true }, { reboot: 'zincati' }, { converge: 'app' }] as const
   },
 )
 
-test('an app that has dropped out of the shared history keeps its target and its budget', () => {
+test('conversion keeps the target image and budget of an app evicted from the legacy history', () => {
   const ledger = group('legacy').roll('v1', { maxUnavailable: 2 })
   for (let at = 0; at < 20; at++) ledger.roll(`os${at}`, { layer: 'base' })
   expect(converted(ledger).app()).toMatchObject({
@@ -63,7 +63,7 @@ test('a voter that is missing an earlier plan starts the rollout without convert
   expect(isPerApp(ledger.act(action).value)).toBe(false)
 })
 
-test("a voter overrides a proposal's conversion data and permit limit", () => {
+test('a voter computes the format conversion and permit limit itself, ignoring the proposed values', () => {
   const ledger = group('legacy').roll('v1')
   const start = { ...startDb(ledger), convert: [] }
   const none: GroupRules = { cap: () => undefined, mayConvert: () => false }

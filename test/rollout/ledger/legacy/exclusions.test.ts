@@ -60,7 +60,7 @@ function expectNothingForgotten(value: LedgerValue): void {
   expect(days.filter(day => isDenied(value, image(`good ${day}`)) || isFenced(value, host(DAYS + day)))).toEqual([])
 }
 
-test('ten years of daily failures and write-offs are all remembered', () => {
+test('retains every denylisted image and written-off host after ten years of daily failures', () => {
   expectNothingForgotten(aged)
   expect(countOverflow(aged)).toEqual({ denied: DAYS - 64, fenced: DAYS - 256 })
 })

@@ -33,7 +33,7 @@ const events = fc.oneof(
   fc.record({ do: fc.constant('pass'), ms: fc.nat(800) }),
 )
 
-test('a device never starts an older plan or reuses a token, and converges once connected', () => {
+test('a device never starts an older plan or reuses a permit token, and converges once connected', () => {
   fc.assert(
     fc.property(fc.array(events, { maxLength: 60, size: 'max' }), steps => {
       const world = deviceAndGroup()
@@ -131,7 +131,7 @@ test("another app's newer plan does not block a resumed plan", () => {
   expect(world.began()).toEqual([2, 1])
 })
 
-test('a non-local plan ends local coordination for its own app only', () => {
+test("a plan coordinated by the group stops a device's local coordination only for that plan's app", () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, 'v1', name)
   connected(world)
@@ -172,7 +172,7 @@ test('a device keeps following a plan imported offline when other apps get new p
   expect(world.followed()).toEqual(['app'])
 })
 
-test('a layer with no plan borrows a local ledger only while offline', () => {
+test("a layer with no plan uses another layer's local ledger only while offline", () => {
   const world = deviceAndGroup()
   world.start(true, 'v1', 'base')
   world.start(false, 'v1')
@@ -183,7 +183,7 @@ test('a layer with no plan borrows a local ledger only while offline', () => {
   expect(layers.map(world.keyOf)).toEqual(['base', undefined, 'base'])
 })
 
-test('the legacy copy of the local ledger covers every app', () => {
+test('the local ledger that an older fleetd reads has the denylist and token counter of all apps', () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, name, name)
   connected(world)

@@ -34,7 +34,7 @@ describe('health status', () => {
     expect(healthOf([])).toEqual({ health: 'passing', reason: 'the program is running' })
   })
 
-  it('the health status follows the most recently reached threshold', () => {
+  it('is passing or failing depending on whether the success or failure threshold was reached last', () => {
     const threshold = fc.integer({ min: 1, max: 5 })
     fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 40 }), threshold, threshold, (results, failures, successes) => {

@@ -81,7 +81,7 @@ test.each([
   expect(isMistaken({ ...user, isProven: false }, user.run.checks[0]!, finding)).toBe(expected)
 })
 
-test('another app cannot answer the health check of an unproven release', () => {
+test('rejects a health check answered by another app, unless the release has been healthy before', () => {
   const user = program(checkOf(8080))
   const finding = { holder: holder('node', { app: 'api' }), own: 'nothing' } as const
   expect([true, false].map(isProven => isMistaken({ ...user, isProven }, user.run.checks[0]!, finding))).toEqual([

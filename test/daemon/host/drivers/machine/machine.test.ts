@@ -190,7 +190,7 @@ test('refuses to stage an image while loader.conf pins a default entry', async (
   await install('v1')
 })
 
-test('refuses to start a trial if a default boot entry was set after staging', async () => {
+test('refuses to start a trial boot if a default boot entry was set after staging', async () => {
   await stage('v1')
   writeFileSync(join(disk.esp, 'loader/loader.conf'), 'default fleetd-*\n')
   await expect(flip('v1')).rejects.toThrow('chooses a default entry')
