@@ -30,7 +30,7 @@ const PACE: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
   },
   {
     flags: '--deadline <time>',
-    help: 'how long each host may take to pass --min-healthy (default: as last deployed)',
+    help: 'time limit for each host to become healthy and stay so for --min-healthy (default: as last deployed)',
     parse: duration,
   },
 ])

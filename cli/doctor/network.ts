@@ -69,7 +69,7 @@ const FLEET: Check = {
     return []
   },
   good: ({ info, members, checkup }) =>
-    `one of ${plural(members.length, 'member')} of ${info.fleet!.slice(0, 12)}, with ${plural(checkup.links, 'open link')}`,
+    `this node is one of ${plural(members.length, 'member')} of fleet ${info.fleet!.slice(0, 12)}, with ${plural(checkup.links, 'open link')}`,
 }
 
 const PORTS: Check = {
@@ -217,7 +217,7 @@ const MEMBERS: Check = {
   },
   good: ({ members }) => {
     const away = members.filter(({ status }) => status === 'away').length
-    return `${members.filter(isReachable).length} alive${away === 0 ? '' : `, ${away} away as agreed`}, none failed`
+    return `${members.filter(isReachable).length} alive${away === 0 ? '' : `, ${away} away as expected`}, none failed`
   },
 }
 

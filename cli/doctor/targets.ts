@@ -67,7 +67,7 @@ function ahead({ targets, members, rollouts }: Facts): OffTarget[] {
       .filter(member => member.group === group && isReachable(member))
       .filter(({ layers }) => layers.some(each => each.layer === layer && each.digest === image.digest))
       .map(({ name }) => name)
-    const reason = `generation ${generation}, which brings ${image.version}, is ${phase}`
+    const reason = `generation ${generation}, which rolls out ${image.version}, is ${phase}`
     return hosts.length === 0 ? [] : [{ state: 'rollout', reason, hosts, target: targetText(found) }]
   })
 }

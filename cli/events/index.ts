@@ -29,7 +29,7 @@ export async function event(
   const fired = await context.client.call('POST /v1/events', {
     body: { name, payload: bytes.toString('base64url'), coalesce: options.coalesce === true },
   })
-  context.show(fired, () => `sent event ${name}: this node's ${ordinal(fired.seq)}, cursor ${fired.cursor}`)
+  context.show(fired, () => `sent event ${name}: this node's ${ordinal(fired.seq)} event, cursor ${fired.cursor}`)
   return
 }
 

@@ -214,7 +214,7 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
     await host.install(deb, text => printStep(job, `${host.name}: ${text}`))
     info = undefined
   } else if (differs && deb.version !== undefined && info?.fleet === fleet)
-    printStep(job, `${host.name}: keeps fleetd ${host.installed}; "fleetctl upgrade" upgrades members`)
+    printStep(job, `${host.name}: keeps fleetd ${host.installed}; use "fleetctl upgrade" for existing members`)
   info ??= await host.start()
   // A new installation can already be in a fleet, if an earlier package was removed without purging its data.
   if (info.fleet !== null && fleet === undefined)

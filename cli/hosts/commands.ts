@@ -53,7 +53,7 @@ export const UPGRADE: Spec = {
     { flags: '--min-healthy <time>', help: 'how long each daemon must stay healthy (default: 10s)', parse: duration },
     {
       flags: '--deadline <time>',
-      help: 'how long each daemon may take to pass --min-healthy (default: 2m)',
+      help: 'time limit for each daemon to start and stay healthy for --min-healthy (default: 2m)',
       parse: duration,
     },
     { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },

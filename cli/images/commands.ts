@@ -102,7 +102,7 @@ export const IMAGE: Group = {
         },
       ],
       example: `fleetctl image export shop:v2 --since shop:v1 --with-plan -o /media/usb/shop-v2.bundle
-    the bundle includes the fleet's policies; the importing host needs a certificate of the same fleet`,
+    the bundle includes the fleet's policies; the importing host must belong to the same fleet`,
       load: async () => (await import('./bundles.ts')).imageExport,
     },
     {

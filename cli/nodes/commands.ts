@@ -47,7 +47,7 @@ export const NODE: Group = {
         { flags: REASON.flags, help: 'a note for the audit log', parse: reason },
       ],
       example: `fleetctl node consent gamma --ttl 2h
-    valid for one rollout: the one that gamma is waiting in, or else the next; the policy lists the protected groups`,
+    applies only to the rollout now waiting for consent, or else the next one; the policy lists the protected groups`,
       load: async () => (await import('./index.ts')).consent,
     },
     {
@@ -60,7 +60,7 @@ export const NODE: Group = {
     },
     {
       usage: 'readmit <node>',
-      summary: 'Undo the write-off of a node that has come back',
+      summary: 'Undo "node write-off" for a lost node that has come back',
       flags: [{ flags: REASON.flags, help: 'a note for the audit log', parse: reason }],
       example: `fleetctl node readmit gamma
     gamma catches up with its group, and receives traffic again`,
@@ -119,7 +119,7 @@ export const MEMBERS: readonly Spec[] = [
   },
   {
     usage: 'report <promise>',
-    summary: 'Report the state of a host promise that has a ttl',
+    summary: 'Report the result of a promise (host check) that has a ttl',
     flags: [{ flags: '--problem <text>', help: 'mark the promise as broken until the next report without --problem' }],
     example: `backup.sh && fleetctl report backup || fleetctl report backup --problem "backup.sh failed"
     with "promises: { backup: { ttl: 25h } }" the promise breaks after 25 hours without a report`,

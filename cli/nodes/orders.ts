@@ -68,7 +68,7 @@ export const hotfix = (act: 'hotfix' | 'extend' | 'clear') =>
     context.show(kept, () =>
       act === 'clear'
         ? `the hotfix of ${kept.name} has ended; the clean image will be reinstalled when the disruption budget allows`
-        : `layer ${layer} of ${kept.name} is open for changes until ${stamp(mark?.due ?? 0)}; then the clean image is reinstalled`,
+        : `layer ${layer} of ${kept.name} may be changed manually until ${stamp(mark?.due ?? 0)}; then the clean image is reinstalled`,
     )
     return
   }

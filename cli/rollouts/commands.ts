@@ -174,8 +174,8 @@ export const ROLLOUT: Group = {
     order('resume', 'Resume a paused rollout', 'continues in the phase in which it was paused'),
     order(
       'promote',
-      'Skip the wait for canaries, a wave or a soak',
-      'the next wave, or all remaining hosts, may start now, within the budget',
+      'Continue without waiting for the canaries, wave or soak time',
+      'the next wave, or all remaining hosts, may start now, within the disruption budget',
     ),
     order(
       'abort',

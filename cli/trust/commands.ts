@@ -103,7 +103,7 @@ export const TRUST: readonly Spec[] = [
     usage: 'init',
     summary: 'Create a fleet with this daemon as its first member',
     example: `fleetctl init
-    creates the operator key if there is none, and signs policy 1`,
+    creates the operator key if there is none, and signs the fleet's first policy`,
     load: async () => (await import('./index.ts')).init,
   },
   {

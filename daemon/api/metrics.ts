@@ -133,7 +133,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   )
   counterBy(
     'fleet_ledger_rounds_total',
-    'Rounds of requests to the voters of a group.',
+    'Rounds of Paxos requests that this node sent to ledger voters.',
     'phase',
     () => groups.stats.rounds,
   )
@@ -236,7 +236,9 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     'Fraction of the last 24 hours in which the host promise was kept, from 0 to 1.',
     ({ kept }) => (kept === undefined ? undefined : kept / 1000),
   )
-  counter('fleet_promise_repairs_total', 'Repairs of host promises started.', () => host.promises.repairs())
+  counter('fleet_promise_repairs_total', 'Repairs started for failing promises (host checks).', () =>
+    host.promises.repairs(),
+  )
   const handlers = host.handlers.stats
   counter('fleet_handlers_started_total', 'Event handler runs started.', () => handlers().started)
   counter('fleet_handlers_failed_total', 'Event handler runs that failed or timed out.', () => handlers().failed)

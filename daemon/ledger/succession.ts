@@ -89,7 +89,7 @@ export class Succession {
       if (!position.success)
         throw new FleetError(
           'corrupt',
-          'a peer requested an invalid position in the handover history for the role of initial voter',
+          'a peer sent an invalid index when asking which nodes have been the initial voter for new groups',
         )
       return encode(await this.#testify(position.data))
     })

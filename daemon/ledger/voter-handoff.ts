@@ -80,7 +80,7 @@ async function heirsOf(init: HandOffInit, value: LedgerValue, signal: AbortSigna
     if (voters !== undefined) return voters
     if (attempt === MAX_OFFERS || [...declined.values()].every(({ answered }) => answered)) {
       const why = [...declined].slice(0, 3).map(([node, { reason }]) => ` (${init.nameOf(node)}: ${reason})`)
-      throw new FleetError('refused', `no other member can vote for group ${value.group}${why.join('')}`)
+      throw new FleetError('refused', `no other member can become a voter of group ${value.group}${why.join('')}`)
     }
     await pause(RETRY_MS, signal)
   }

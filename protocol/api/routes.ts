@@ -209,7 +209,7 @@ export const ROUTES = {
     result: images.collectedSchema,
   },
   'GET /v1/images/:ref/peers': {
-    summary: 'List the peers that offer, sent or received an image',
+    summary: 'List the peers that can serve an image, or have sent or received it',
     params: image,
     result: images.imagePeersSchema,
   },
@@ -285,7 +285,7 @@ export const ROUTES = {
     result: evidence.evidenceListSchema,
   },
   'GET /v1/evidence/:digest': {
-    summary: 'Get one piece of evidence from a member that stores it',
+    summary: 'Get an evidence bundle (logs and changed files) from a member that stores it',
     params: evidence.evidenceRef,
     result: evidence.evidenceViewSchema,
   },

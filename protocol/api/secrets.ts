@@ -52,7 +52,7 @@ export const SECRET_ROUTES = {
     result: z.object({ secrets: list(secretViewSchema), unreachable: list(z.string()) }),
   },
   'GET /v1/secrets/:group/:name/draft': {
-    summary: 'Get the existing hosts and versions of a secret, which are needed to sign a change to it',
+    summary: 'Get the data needed to sign a change to a secret: its allowed hosts and the versions to keep',
     params: z.strictObject({ group: label, name: secretName }),
     result: secretDraftSchema,
   },

@@ -149,7 +149,7 @@ export function openPush(authority: Authority, bytes: Uint8Array, now: Millis): 
   assertSelfSigned(push, push.body.node)
   const { node } = checkCertificate(authority, push.body.certificate, now)
   if (node !== push.body.node)
-    throw new FleetError('unauthorized', "the registry push contains a different node's certificate")
+    throw new FleetError('unauthorized', "the registry push record contains a different node's certificate")
   assertMayPush(authority, node)
   assertNotFromTheFuture({ ...push, clock: push.body.at }, now)
   return push

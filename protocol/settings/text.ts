@@ -17,7 +17,7 @@ export const variableName = z.string().regex(/^[^=\0]+$/, 'expected the name of 
 
 const staysInside = (path: string): boolean =>
   path.split('/').every(part => part !== '' && part !== '.' && part !== '..')
-const NOT_INSIDE = 'expected a path within the slot, such as var/cache'
+const NOT_INSIDE = 'expected a relative path inside the image, such as var/cache'
 
 export const relativePath = text.min(1).max(1024).refine(staysInside, NOT_INSIDE)
 

@@ -224,7 +224,7 @@ export async function* readBundle(
       if (counts[kind] > MAX_STATEMENTS[kind])
         throw new FleetError(
           'too-large',
-          `the bundle holds more than ${MAX_STATEMENTS[kind]} statements of kind ${kind}`,
+          `the bundle holds more than ${MAX_STATEMENTS[kind]} signed documents of kind ${kind}`,
         )
       yield { type: 'statement', kind, bytes: await expect(letter, MAX_STATEMENT_BYTES[kind], frame) }
     }

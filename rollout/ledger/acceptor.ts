@@ -156,7 +156,8 @@ function accept(
         state,
         reply: {
           type: 'illegal',
-          reason: 'this voter computed a different value for the action; check that all daemons run the same version',
+          reason:
+            'this voter and the proposer computed different ledger values; check that all daemons run the same version',
         },
       }
   }

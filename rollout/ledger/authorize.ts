@@ -44,7 +44,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'already':
     case 'unwell':
       if (action.node !== asker.node) return 'a member may act only for itself, but the request names a different node'
-      if (!asker.isInGroup) return `the voter does not know this node as a member of group ${group}`
+      if (!asker.isInGroup) return `the voter does not recognise this node as a member of group ${group}`
       return action.seat === undefined || action.seat === asker.node || asker.isAbsent(action.seat)
         ? undefined
         : 'a member may not take the place of a live host in a rollout'
@@ -73,7 +73,7 @@ function unordered(group: string, action: Extract<LedgerAction, { type: Order['v
   if (action.order === undefined)
     return asker.mayOmitSignature && action.signedAt === undefined
       ? undefined
-      : `the order to ${action.type} came without its signature; submit it to a daemon of version 0.2 or later`
+      : `the ${action.type} command arrived without its signature; submit it to a daemon of version 0.2 or later`
   const order = asker.openOrder(action.order)
   if (typeof order === 'string') return order
   const { verb, generation, node, reason } = order.body

@@ -41,7 +41,7 @@ export function refuseIfStale({ generation, wave, phase }: Progress, action: Led
   if (meant.generation !== generation)
     return refuse(
       'stale',
-      `the command is for generation ${meant.generation}, but the latest is generation ${generation}`,
+      `the command is for rollout generation ${meant.generation}, but the latest is generation ${generation}`,
     )
   if (action.type === 'promote' && (wave > meant.wave || phase === 'done'))
     return refuse('unchanged', `wave ${meant.wave + 1} of generation ${generation} has already finished`)

@@ -18,7 +18,7 @@ export function permitKindFor(
     case 'canary':
     case 'rolling':
       if (hasBit(value.ok, index)) return refuse('unchanged', 'the node is already updated in this generation')
-      if (hasBit(value.failed, index)) return refuse('turn', 'the node failed in this generation')
+      if (hasBit(value.failed, index)) return refuse('turn', 'the node failed in this rollout')
       if (failing || index < stageEnd(value, plan)) return 'replace'
       return refuse(
         'turn',

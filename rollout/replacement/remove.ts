@@ -11,7 +11,7 @@ export function onRemovalRead(m: ReplacementState, now: Millis, asked: Millis, v
   if (move?.type !== 'remove') {
     reconcile(m, now)
     // Schedule a retry. The call does nothing if `reconcile` has just found that the app should keep running after all.
-    return onRemoveFailed(m, now, 'no ledger quorum has confirmed that the app should stop')
+    return onRemoveFailed(m, now, 'a majority of the voters has not confirmed that the app should stop')
   }
   m.stage = { ...m.stage, stops: true, again: null }
   setStatus(m, 'draining', `stopping: ${move.reason}`)

@@ -290,7 +290,7 @@ function replace(situation: Situation, change: Change, blocked: Gate | undefined
       opens: paused ? null : (blocked?.opens ?? null),
       before,
       behind,
-      waitingFor: passing ? `${waitingFor}; ${version} is a required step before ${plan.body.version}` : waitingFor,
+      waitingFor: passing ? `${waitingFor}; ${version} must be installed before ${plan.body.version}` : waitingFor,
     },
   }
 }

@@ -163,7 +163,7 @@ function unaligned(lines: readonly string[]): string[] {
 }
 
 /** Matches output that changes between runs, such as durations and sizes. */
-const PASSING = /\d (ms|[KMGT]iB)|for \d|within|\d+ms$|\d[sm]$|signed head|open link|last at|entries/
+const PASSING = /\d (ms|[KMGT]iB)|for \d|within|\d+ms$|\d[sm]$|signed checkpoint|open link|last at|entries/
 /**
  * Removes whitespace and lowercases the text for comparisons. Case is ignored because a narrow terminal prints the
  * names of wrapped columns in lowercase.

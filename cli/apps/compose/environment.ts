@@ -47,7 +47,7 @@ async function readEnvFiles(project: Project, service: Field): Promise<[string, 
       continue
     }
     for (const entry of project.variables.with(values).parse(file, decodeText(bytes), isRaw)) values.set(...entry)
-    item.review(`the values of ${file} are copied into run.env; make sure that none of those is a secret`)
+    item.review(`the variables in ${file} are copied into run.env; make sure that none of them is a secret`)
   }
   return [...values].map(([name, text]) => [name, list!.sibling(`env_file.${name}`, text)])
 }

@@ -107,7 +107,7 @@ function reviewDependencies({ dependsOn }: Service, services: readonly Service[]
     if (!field.isText) field.get('required')
     if (needed === undefined) field.drop(`there is no service ${other}`)
     if (needed === undefined || condition !== 'service_completed_successfully') continue
-    needed.leftOut = 'it runs once, and fleetd would restart it'
+    needed.leftOut = 'it is a one-off task, but fleetd would restart it whenever it exits'
     field.drop(`fleetd restarts an app that exits; put the command of ${other} into one app's preDeploy`)
   }
 }

@@ -109,7 +109,7 @@ async function workOf({ client }: Context, all: readonly Host[], target: Target,
   if (options.sign !== undefined && work.length > 1)
     throw new FleetError(
       'bad-input',
-      `--sign saves the plan of one group; set --group to one of: ${work.map(({ group }) => group).join(', ')}`,
+      `--sign can save a plan for only one group; set --group to one of: ${work.map(({ group }) => group).join(', ')}`,
     )
   return work
 }

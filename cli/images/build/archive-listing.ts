@@ -60,11 +60,11 @@ export class Listing {
   add(name: string, member: Unnamed<SourceEntry>): void {
     const path = pathOf(name)
     if (path === '' && member.type === 'directory') return
-    if (path === '') throw new MemberError(name, 'is not a name that a file can have')
+    if (path === '') throw new MemberError(name, 'is not a valid file name')
     if (member.type === 'symlink' && member.target.length > MAX_PATH_BYTES)
       throw new MemberError(name, 'links to a name that is too long')
     if (++this.#count > MAX_ENTRIES)
-      throw new MemberError(name, `takes the archive past the limit of ${MAX_ENTRIES} entries`)
+      throw new MemberError(name, `makes the archive exceed the limit of ${MAX_ENTRIES} entries`)
     this.#members.set(path, { ...member, path })
   }
 
@@ -94,7 +94,7 @@ export class Listing {
         kept.set(parent, directory)
       }
       if (kept.size > MAX_ENTRIES)
-        throw new MemberError(path, `takes the archive past the limit of ${MAX_ENTRIES} entries`)
+        throw new MemberError(path, `makes the archive exceed the limit of ${MAX_ENTRIES} entries`)
     }
     return [...kept.values()]
   }

@@ -18,7 +18,7 @@ const REASON: Flag = {
 
 export const EVIDENCE: Group = {
   name: 'evidence',
-  summary: 'Inspect the diagnostics saved before an install was replaced',
+  summary: 'Inspect diagnostics saved before a reinstall or rollback',
   commands: [
     {
       usage: 'list [node]',
@@ -29,7 +29,7 @@ export const EVIDENCE: Group = {
     },
     {
       usage: 'get <digest>',
-      summary: "Show a replaced slot's drift, and its program's exit state and last output",
+      summary: 'Show the drift, exit state and last output saved in a bundle',
       example: `fleetctl evidence get 1f0c9a
   fleetctl evidence get 1f0c9a --format json | jq -r '.evidence.drift.differences[0].content' | base64 -d`,
       load: async () => evidenceGet,

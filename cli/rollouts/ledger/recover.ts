@@ -79,7 +79,7 @@ function assertAsAsked({ recovery, silent }: RecoveryDraft, group: string): void
   const hidden = recovery.lost.find(node => node !== NO_NODE && !silent.some(each => each.node === node))
   if (recovery.group === group && hidden === undefined) return
   const fault =
-    hidden === undefined ? `is for group ${recovery.group}` : `writes off ${hidden}, which is still reachable`
+    hidden === undefined ? `is for group ${recovery.group}` : `marks ${hidden} as lost, but it is still reachable`
   throw new FleetError(
     'refused',
     `cannot recover the ledger of group ${group}: the recovery that the daemon proposed ${fault}; nothing was signed; select a different member with --api`,

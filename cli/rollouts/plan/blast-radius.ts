@@ -10,7 +10,7 @@ export function blastRadius(plan: Plan, draft: RolloutDraft, time: Estimate, war
   const wide = Math.max(...roster.map(entry => entry.name.length))
   const share = Math.round((plan.maxUnavailable * 100) / roster.length)
   return [
-    `generation ${plan.generation} of group ${plan.group} would bring layer ${plan.layer} to ${plan.version}`,
+    `generation ${plan.generation} of group ${plan.group} would update layer ${plan.layer} to ${plan.version}`,
     `  ${plural(roster.length, 'node')} in ${plural(zones, 'zone')}, ${already} already up to date; ${plan.strategy === 'surge' ? `at most ${plan.maxUnavailable} new hosts created at once, none down` : `at most ${plan.maxUnavailable} down at once (${share} %)`}${plan.zones === null ? '' : `, ${plan.zones.cap} in one zone`}`,
     `  ${strategyText(plan)}; rolls back after ${plural(plan.maxFailed, 'failure')}; each host must stay healthy for ${span(plan.minHealthy)}, with a deadline of ${span(plan.deadline)}`,
     `  about ${span(time.likely)} if nothing fails and a host takes ${span(ASSUMED_START_MS)} to come up, at most ${span(time.atMost)}`,
@@ -36,7 +36,7 @@ export function inOrder(plan: Plan, draft: RolloutDraft): RolloutDraft['roster']
 
 function strategyText(plan: Plan): string {
   const soak = plan.soak === 0 ? '' : `, then ${span(plan.soak)} of soak`
-  const after = plan.analysis === 0 ? '' : `; watched for ${span(plan.analysis)} after the last`
+  const after = plan.analysis === 0 ? '' : `; monitored for ${span(plan.analysis)} after the last host is updated`
   const stages =
     plan.canary > 0
       ? `, ${plan.canary} first${soak}`

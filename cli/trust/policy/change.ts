@@ -93,7 +93,7 @@ export function changes(before: Policy, after: Policy): string[] {
       const reclaimAfter = reclaimAfterOf(after, name)
       const needsConsent = isProtected(after, name)
       return [
-        ...(is === undefined ? [`group ${name} no longer has its own budget`] : []),
+        ...(is === undefined ? [`group ${name} no longer has its own disruption budget`] : []),
         ...(is === undefined || (was !== undefined && was.maxUnavailable === is.maxUnavailable)
           ? []
           : [`group ${name}: ${budget(is)}${was === undefined ? '' : ` instead of ${budget(was)}`}`]),

@@ -58,7 +58,7 @@ export function formatPolicyFile(policy: Policy): string {
     stringify({ threshold }),
     '# The keys that may sign images.',
     stringify({ publishers }),
-    '# Keys that may deploy some apps to some groups, and nothing else. They can read the secrets that are listed.',
+    '# Keys that may only deploy the listed apps to the listed groups. They can read the listed secrets.',
     deployers.length === 0
       ? '# deployers: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]\n'
       : `# To remove them all, write "deployers: []".\n${stringify({ deployers: deployers.map(({ key, apps, groups, secrets }) => ({ key, apps, groups, secrets })) })}`,
@@ -66,7 +66,7 @@ export function formatPolicyFile(policy: Policy): string {
     stringify({ pushes: pushes ?? 'members' }),
     '# With signedOrders: true, voters refuse unsigned orders, such as abort and undo. Set it once no host runs fleetd 0.1.',
     signedOrders === true ? stringify({ signedOrders }) : '# signedOrders: true\n',
-    '# How many hosts of a group may be down at once, whatever a plan asks: a count or a share such as 25%. "*" covers all other groups.',
+    '# How many hosts of a group may be down at once, in any rollout: a number or a percentage such as 25%. "*" covers all other groups.',
     '# With protected: true, a host is replaced only after "fleetctl node consent" for that host.',
     '# With reclaimAfter: 10m, a host that has been failed for that long loses its permits and no longer counts as down.',
     stringify({ groups: budgets }),

@@ -20,7 +20,7 @@ export function page<T>(
   maxItems = Number.MAX_SAFE_INTEGER,
 ): Page<T> {
   if (n !== undefined && !/^\d{1,9}$/.test(n))
-    throw new OciError(400, 'UNSUPPORTED', `n=${JSON.stringify(n.slice(0, 40))} is not a number of entries`)
+    throw new OciError(400, 'UNSUPPORTED', `n=${JSON.stringify(n.slice(0, 40))} is not a valid page size`)
   const count = Math.min(n === undefined ? maxItems : Number(n), maxItems)
   const rest = all
     .filter(item => last === undefined || lexically(nameOf(item), last) > 0)

@@ -18,7 +18,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/time/, "the time used for expiry checks is recomputed from the host's clock and the signed policies"],
   [/^state\/tags/, 'the configured tags apply; repeat any changes made with "fleetctl tags"'],
   [/^state\/pins/, 'all image pins were lost; restore them with "fleetctl image pin"'],
-  [/^state\/consent/, 'repeat any "fleetctl node consent"'],
+  [/^state\/consent/, 'any consent to update this host was lost; give it again with "fleetctl node consent"'],
   [
     /^state\/(mark|run)-orders/,
     'this node refuses commands (such as drain, taint and run) that were signed before the daemon started; repeat any that are refused',

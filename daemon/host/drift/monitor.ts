@@ -102,7 +102,9 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
     const timer = setTimeout(
       () =>
         runDueChecks(slot)
-          .catch(error => log.error({ err: error, layer: slot.name }, 'failed to check a slot for drift and age'))
+          .catch(error =>
+            log.error({ err: error, layer: slot.name }, 'failed to check a layer for drift or an exceeded age limit'),
+          )
           .finally(() => schedule(slot)),
       Math.min(MAX_DELAY_MS, Math.max(1_000, next - now())),
     )
@@ -146,7 +148,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
       const { body } = order
       const chosen =
         body.layer === null ? slots.filter(({ driver }) => driver.current().digest !== undefined) : [slotOf(body.layer)]
-      if (chosen.length === 0) throw new FleetError('refused', 'this node has no installed layer to replace')
+      if (chosen.length === 0) throw new FleetError('refused', 'this node has no installed layers')
       await tainter.apply(order, chosen)
     },
     report,

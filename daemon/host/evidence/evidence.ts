@@ -137,7 +137,7 @@ export async function createEvidence(init: {
         await ask(node, SERVICE.keep, bytes, stopping.signal)
         holders.add(node)
       } catch (error) {
-        log.debug({ node, reason: toFleetError(error).message }, 'failed to copy evidence to a peer')
+        log.debug({ node, reason: toFleetError(error).message }, 'failed to copy an evidence bundle to a peer')
       }
     }
     if (holders.size >= COPIES) lacking.delete(digest)

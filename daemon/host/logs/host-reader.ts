@@ -94,7 +94,7 @@ export class HostReader {
     try {
       await this.fetch(maxBytes)
       this.problem = undefined
-      this.init.notice(this.host.id, `${this.host.name} is sending its output now`)
+      this.init.notice(this.host.id, `the output of ${this.host.name} is now available`)
     } catch (error) {
       this.fail(reasonOf(error))
     } finally {

@@ -132,7 +132,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   const lateFailure = (error: unknown): void => {
     log.error(
       { err: error },
-      'failed to store a registry push from another node; it will be synced again after a restart',
+      "failed to store the record of a push to another node's registry; it will be synced again after a restart",
     )
   }
 
@@ -140,7 +140,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
     try {
       return openPush(trust.demand(), bytes, at)
     } catch (error) {
-      log.debug({ reason: toFleetError(error).message }, 'rejected an invalid registry push')
+      log.debug({ reason: toFleetError(error).message }, 'rejected an invalid record of a registry push')
       return undefined
     }
   }

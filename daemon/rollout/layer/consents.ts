@@ -80,7 +80,8 @@ export async function createConsents(init: {
     },
     report: () => (given === undefined || given.until <= now() ? null : given),
     async give(until, reason, by) {
-      if (until <= now()) throw new FleetError('refused', 'the consent has already expired; check the clocks')
+      if (until <= now())
+        throw new FleetError('refused', 'the consent to update this host has already expired; check the clocks')
       if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'a consent can be valid for 31 days at most')
       await inTurn(() => save({ until, plan: null, reason, by }))
       const text = `consent given: a rollout may replace this host until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`

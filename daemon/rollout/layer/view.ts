@@ -92,7 +92,7 @@ export function createLayerView(
     // system package then runs.
     health: () =>
       init.isBuiltIn === true && driver.current().digest === undefined
-        ? { health: 'passing', reason: 'the packaged fleetd is running' }
+        ? { health: 'passing', reason: 'fleetd is running from its installed package' }
         : driver.health(),
     warnings: async () => (await driver.warnings?.()) ?? [],
     idle: () => machine.view().needsNoPermit,

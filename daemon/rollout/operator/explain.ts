@@ -70,7 +70,7 @@ export function createExplanations(init: {
         const missingImage = layer.missingImage()
         return { layer: layer.name, text: layer.explain(), ...(missingImage && { missingImage }) }
       })
-    return parts.length === 0 ? [{ text: 'the host has no layers to replace' }] : parts
+    return parts.length === 0 ? [{ text: 'the host has no apps or layers to update' }] : parts
   }
   network.serve(SERVICE, (_from, body) => encode(body.byteLength > 0 ? explainSelf() : explanationText(explainSelf())))
 

@@ -110,16 +110,16 @@ export async function createNodeOrders(init: {
 
   /** Executes an order, after storing its id to prevent replay. */
   const executeOnce = async (order: Statement<MarkOrder>): Promise<DriftReport> => {
-    if (done.includes(order.id)) throw new FleetError('refused', 'this order has already been executed')
+    if (done.includes(order.id)) throw new FleetError('refused', 'this signed command has already been executed')
     if (order.clock < forgottenUntil)
       throw new FleetError(
         'refused',
-        'this node has lost its list of executed orders, so it cannot tell whether this order has already run; sign it again',
+        'this node has lost its list of executed commands, so it cannot tell whether this command has already run; sign it again',
       )
     if (now() - order.clock > ORDER_TTL_MS)
       throw new FleetError(
         'refused',
-        `this order has expired: it was signed at ${new Date(order.clock).toISOString()} and was valid for ten minutes; check the clocks, or sign it again`,
+        `this command has expired: it was signed at ${new Date(order.clock).toISOString()} and was valid for ten minutes; check the clocks, or sign it again`,
       )
     const next = [...done, order.id].slice(-MAX_REMEMBERED)
     await store.writeDurably(FILE, encode(next))
@@ -132,14 +132,14 @@ export async function createNodeOrders(init: {
       try {
         const order = openMarkOrder(trust.demand(), statement, now())
         if (order.body.node !== network.self)
-          throw new FleetError('refused', 'this order is addressed to a different node')
+          throw new FleetError('refused', 'this command is addressed to a different node')
         return await executeOnce(order)
       } catch (error) {
         const { code, message } = toFleetError(error)
         note({
           kind: 'order-refused',
           subject: 'mark',
-          text: `an order for this node was refused: ${message}`,
+          text: `a signed command for this node was refused: ${message}`,
           detail: { code },
           outsider: true,
         })

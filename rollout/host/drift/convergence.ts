@@ -141,7 +141,7 @@ function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined 
   const index = positionOf(input)
   if (value.phase === 'done' && index >= 0 && hasBit(value.failed, index))
     return held(
-      `the host failed in generation ${value.generation}; repair the host and roll out the target image again`,
+      `the host's update failed in generation ${value.generation}; repair the host and roll out the target image again`,
     )
   return member.features.includes('converge')
     ? undefined

@@ -81,7 +81,7 @@ function entryOf({ name, type, mode, mtimeSeconds, offset, size, target }: TarHe
 function pathOf(name: string): string {
   const parts = name.split('/').filter(part => part !== '' && part !== '.')
   if (name.startsWith('/') || name.includes('\0') || parts.includes('..') || parts.length === 0)
-    throw refusedPath(name, 'leads out of its directory')
+    throw refusedPath(name, 'is not a relative path inside the image')
   // Decoding replaces invalid UTF-8 with U+FFFD, which no path in a valid image contains.
   if (name.includes('\ufffd')) throw refusedPath(name, 'is not valid UTF-8')
   const bytes = Buffer.byteLength(name)

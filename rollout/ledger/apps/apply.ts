@@ -200,7 +200,7 @@ function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf
   const isUnfit = (node: (typeof to)[number]): boolean =>
     isFenced(ledger, node) || ledger.permits.some(permit => permit.node === node && coversHost(permit))
   if (new Set(to).size !== to.length || to.some(node => !from.includes(node) && isUnfit(node)))
-    return refuse('conflict', 'a newly assigned host is named twice, is out of service or was written off')
+    return refuse('conflict', 'a newly assigned host is listed twice, is out of service or was written off')
   return withState(ledger, { ...app, assignment: to })
 }
 

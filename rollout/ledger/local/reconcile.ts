@@ -66,7 +66,7 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
   const { generation, layer, coordination, notAfter } = plan.body
   if (coordination !== 'local') return refuse('phase', `plan ${generation} needs permits from the group's ledger`)
   if (binds(plan.body, input) !== true)
-    return refuse('not-in-roster', `plan ${generation} neither names nor selects this node`)
+    return refuse('not-in-roster', `plan ${generation} does not include this node, by name or selector`)
   const own = localLedgerOf(state, layer)
   if (own.value.plan === plan.id) return refuse('unchanged', `generation ${generation} is ${own.value.phase} here`)
   if (group != null && isFenced(group, node)) return refuse('fenced', WRITTEN_OFF)

@@ -115,7 +115,7 @@ test('reports all errors at once, each with its line number', async () => {
   ).toEqual([
     'deploy.yaml:1: source: it is required',
     'deploy.yaml:3: unknown key run.comand; did you mean command?',
-    'deploy.yaml:4: run.writable.0: expected a path within the slot, such as var/cache',
+    'deploy.yaml:4: run.writable.0: expected a relative path inside the image, such as var/cache',
     expect.stringMatching(/^deploy.yaml:6: rollout.minHealthy: expected a length of time/),
   ])
 })

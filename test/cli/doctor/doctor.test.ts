@@ -88,7 +88,7 @@ test('reports no findings and a summary of each check for a healthy fleet', () =
   const checked = diagnose(facts())
   expect(checked.flatMap(({ findings }) => findings)).toEqual([])
   expect(checked.map(({ check, good }) => `${check}: ${good}`)).toEqual([
-    `fleet: one of 4 members of abababababab, with 2 open links`,
+    `fleet: this node is one of 4 members of fleet abababababab, with 2 open links`,
     'identity: no two live members share a name or a key',
     'members: 4 alive, none failed',
     'ports: 3 other members reachable from this node',

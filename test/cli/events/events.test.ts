@@ -17,7 +17,7 @@ afterAll(() => ctl.close())
 test('event sends the event with its payload and prints its cursor', async () => {
   expect(await ctl.run(['event', 'deploy', 'v2 é', '--coalesce'])).toMatchObject({
     code: 0,
-    stdout: "sent event deploy: this node's 1st, cursor 1\n",
+    stdout: "sent event deploy: this node's 1st event, cursor 1\n",
   })
   expect(fake.events).toMatchObject([{ name: 'deploy', coalesce: true, payload: Uint8Array.from(Buffer.from('v2 é')) }])
   expect(await ctl.json('event', 'bare')).toMatchObject({ author: fake.id, seq: 2, ltime: 6, cursor: 2 })

@@ -66,7 +66,7 @@ test('a device that has never been online runs the plans that select it, and no 
   await isDone('radio')
   expect(await importPlan('sonar', 'v1')).toMatchObject({
     started: false,
-    reason: expect.stringContaining('neither names nor selects this node'),
+    reason: expect.stringContaining('does not include this node, by name or selector'),
   })
 })
 

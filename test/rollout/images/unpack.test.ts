@@ -66,7 +66,7 @@ test('round-trips a directory with long names, symlinks and empty files', async 
   expect(Buffer.compare(await bytesOf((await readDirectory(slot, signal)).bytes()), bytes)).toBe(0)
 })
 
-const OUT = 'leads out of its directory'
+const OUT = 'is not a relative path inside the image'
 test.each<[string, Entry[], string]>([
   ['a path that starts with ..', [{ name: '../outside/new', content: 'x' }], OUT],
   ['.. inside a path', [{ name: 'a/' }, { name: 'a/../../outside/precious', content: 'x' }], OUT],

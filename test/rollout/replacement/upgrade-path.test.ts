@@ -49,7 +49,7 @@ describe('nodes several versions behind', () => {
     world.act({ type: 'pause', reason: 'lunch', now: world.now })
     const waiting = (): string => world.hosts[3]!.machine.view().waitingFor
     expect(world.run(() => waiting().includes('lunch'), 60)).toBe(true)
-    expect(waiting()).toMatch(/^the rollout is paused: lunch; shop:\S+ is a required step before shop:x/)
+    expect(waiting()).toMatch(/^the rollout is paused: lunch; shop:\S+ must be installed before shop:x/)
   })
 
   it('reaches the target within the budget despite daemon crashes', () => {

@@ -38,7 +38,7 @@ export const isLoopback = ({ hostname }: URL): boolean => /^(localhost|127(\.\d+
 export function assertAllowed(url: URL, registry: URL): void {
   if (isLoopback(url) ? isLoopback(registry) && /^https?:$/.test(url.protocol) : url.protocol === 'https:') return
   const why = isLoopback(url) ? 'is on this machine' : 'is not HTTPS'
-  throw new FleetError('refused', `the registry points to ${url.protocol}//${url.host}, which ${why}`)
+  throw new FleetError('refused', `refused the registry's link to ${url.protocol}//${url.host}, which ${why}`)
 }
 
 /** Holds the connections to a registry and to its token and storage servers. Aborting `signal` closes them. */
@@ -143,7 +143,7 @@ export class HttpClient {
     if (refusal !== undefined && refusal !== '429') return final(`the proxy answered ${refusal}; ${remedy}`)
     if (isNotTls(code))
       return final('the server does not speak HTTPS, and plain HTTP is allowed for loopback addresses only')
-    if (/CERT|SIGNATURE|PRX_TLS/.test(code)) return final(`${cause.message}; name its CA's file in NODE_EXTRA_CA_CERTS`)
+    if (/CERT|SIGNATURE|PRX_TLS/.test(code)) return final(`${cause.message}; set NODE_EXTRA_CA_CERTS to the CA file`)
     if (code === 'ENOTFOUND') return final(`${cause.message}; ${remedy}`)
     const maxRetries = this.answered.has(url.host) ? undefined : RETRIES_FOR_STRANGERS
     return new TransientError(`${problem}: ${cause.message.trim() || code}`, { remedy, maxRetries, cause })
@@ -154,7 +154,7 @@ export const isNotTls = (code: string): boolean =>
   ['EPROTO', 'ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'].includes(code)
 
 export const brokeOff = ({ host }: URL, why: string): TransientError =>
-  new TransientError(`a download from ${host} broke off (${why})`, { remedy: 'check the network, and try again' })
+  new TransientError(`a download from ${host} was interrupted (${why})`, { remedy: 'check the network, and try again' })
 
 async function* bodyOf(url: URL, body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   try {

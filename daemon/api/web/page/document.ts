@@ -34,7 +34,7 @@ export function readDocument(text: string): SignedDocument | undefined {
 type Read<T> = (body: T) => Pick<SignedDocument, 'says' | 'reason'>
 
 const plan: Read<Plan> = ({ group, generation, layer, version, image, roster, strategy, reason }) => ({
-  says: `Generation ${generation} of group ${group}: bring layer ${layer} of ${plural(roster.length, 'member')} to ${version} (${short(image)}), ${strategy}`,
+  says: `Generation ${generation} of group ${group}: update layer ${layer} on ${plural(roster.length, 'member')} to ${version} (${short(image)}), ${strategy}`,
   reason,
 })
 const order: Read<Order> = ({ verb, group, generation, reason }) => ({

@@ -72,7 +72,7 @@ export class SystemdBoot implements BootLoader {
       if (existsSync(variablePath(name)))
         throw notReady(`a boot entry was chosen by hand; to let fleetd choose, run: bootctl ${verb} ""`)
     const first = (await this.list()).find(({ lines }) => valuesOf(lines, 'sort-key').some(key => key < SORT_KEY))
-    if (first !== undefined) throw notReady(`boot entry ${first.file} comes before fleetd's; change its sort-key`)
+    if (first !== undefined) throw notReady(`boot entry ${first.file} sorts before fleetd's entry; change its sort-key`)
     await this.linesFor(good)
   }
 

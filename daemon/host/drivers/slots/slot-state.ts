@@ -138,6 +138,6 @@ async function readState(file: string, root: string, files: SparedFiles): Promis
   const whole = stateSchema.refine(state =>
     [state.current, state.previous].every(slot => slot === null || slot in state.slots),
   )
-  const stored = await readRecord(files, file, whole, `check in ${root} what was running`)
+  const stored = await readRecord(files, file, whole, `look in ${root} to see which image was running`)
   return stored ?? { slots: {}, current: null, previous: null }
 }

@@ -109,6 +109,6 @@ describe('merged logs', () => {
     stop.abort()
     await done
     expect(times()).toEqual([1, 2, 3])
-    expect(seen.notices).toEqual([expect.stringContaining('a did not answer'), 'a is sending its output now'])
+    expect(seen.notices).toEqual([expect.stringContaining('a did not answer'), 'the output of a is now available'])
   })
 })

@@ -28,7 +28,7 @@ test('rejects old orders if the record of executed orders is lost', async () => 
   const body: MarkOrder = { node: self, layer: null, act: 'undrain', until: NOW, reason: '' }
   const give = (signedAt: Millis) =>
     orders.give(sign(MARK_ORDER, home.id, signedAt, body, [home.operator]).bytes, new AbortController().signal)
-  await expect(give(at(99))).rejects.toThrow('lost its list of executed orders')
+  await expect(give(at(99))).rejects.toThrow('lost its list of executed commands')
   await give(at(101))
   expect(undrain).toHaveBeenCalledOnce()
 })

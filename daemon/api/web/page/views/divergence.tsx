@@ -45,7 +45,7 @@ const countDiverged = (layers: readonly Layer[]): number =>
 
 function inOneSentence(layers: readonly Layer[]): string {
   const diverged = countDiverged(layers)
-  if (layers.length === 0) return 'No member has a layer to replace.'
+  if (layers.length === 0) return 'No member has any layers.'
   const hasUnselected = layers.some(({ unselected = 0 }) => unselected > 0)
   if (diverged === 0)
     return `Every member runs its target image${hasUnselected ? ', or was not selected for the rollout' : ''}.`

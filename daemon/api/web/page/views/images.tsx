@@ -49,7 +49,7 @@ function Held({ image }: { image: ImageView }) {
     <>
       <Progress
         part={image.chunks === 0 ? 1 : image.held / image.chunks}
-        label={`Chunks of ${image.name} that are here`}
+        label={`Chunks of ${image.name} stored on this host`}
       />
       <p class="quiet">
         {image.held} of {plural(image.chunks, 'chunk')} here

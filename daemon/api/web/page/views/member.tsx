@@ -40,7 +40,7 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
       </p>
       <Section title="Layers">
         {member.layers.length === 0 ? (
-          <p class="quiet">It has no layers to replace.</p>
+          <p class="quiet">It has no apps or layers to update.</p>
         ) : (
           <table class="plain">
             <thead>
