@@ -24,12 +24,12 @@ export function brokenInvariants({ self, leaving, table, tracker, overlay, revok
     if (revoked.has(id)) broken.push(`${id} is revoked but still a member`)
     if (overlay.has(id) !== steady) broken.push(`${id} is ${status} and ${overlay.has(id) ? 'on' : 'not on'} the rings`)
     if ((status === 'suspect' || status === 'failed') && !entry.suspected)
-      broken.push(`${id} is ${status} but has no current suspicion`)
+      broken.push(`${id} is ${status} but is not marked as suspected`)
     if (kind === 'intermittent' && (status === 'failed' || status === 'suspect'))
       broken.push(`${id} is ${status}, which is not a valid status for an intermittent member`)
     const dismissed = dismissalOf(entry.record, entry.dismissals) !== undefined
     if (presence === 'left' ? status !== 'left' : status === 'left' && !dismissed)
-      broken.push(`${id} is ${status} but its record has presence ${presence}`)
+      broken.push(`${id} is listed as ${status}, but the "presence" field of its record says ${presence}`)
   }
   const status = tracker.members.get(self)?.status
   if (status !== (leaving ? 'left' : 'alive'))

@@ -160,6 +160,6 @@ export function quorumRemedy({ voters, recover, mayBePartitioned, offline }: Gro
       : 'Start those voters again with their data directories. Only if they are'
   const advice = recover.includes(' --lost ')
     ? `${restart} permanently gone, recover the ledger:`
-    : 'Those voters are running, so a recovery will not take any host out of service. Recover the ledger:'
+    : 'Those voters cannot vote but are still running, so a recovery will not take their hosts out of service. Recover the ledger:'
   return { advice, command: recover }
 }

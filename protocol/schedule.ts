@@ -71,7 +71,7 @@ export function scheduleProblem(schedule: string): string | undefined {
   } catch (error) {
     return `${expected}: ${(error as Error).message.replace(/^Cron\w+: /, '').replace(/\.$/, '')}`
   }
-  if (times.length === 0) return 'the schedule never matches an existing date'
+  if (times.length === 0) return 'the schedule would never run: no calendar date matches it'
   return times.some((at, index) => at - (times[index - 1] ?? Number.NEGATIVE_INFINITY) < MIN_INTERVAL_MS)
     ? `expected scheduled runs that are at least ${MIN_INTERVAL_MS / 1000} s apart; in a schedule with six fields, the first field is seconds`
     : undefined

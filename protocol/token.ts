@@ -52,7 +52,10 @@ export function formatToken({
   const content = encode([packChain(chain), invite.bytes, key.seed, bootstrap])
   const isReadable = chainSchema.safeParse(chain).success && encode(chain).byteLength <= MAX_CHAIN_BYTES
   if (content.byteLength > MAX_TOKEN_BYTES || !isReadable)
-    throw new FleetError('too-large', `the ${chain.length} policy versions of this fleet do not fit in an invite token`)
+    throw new FleetError(
+      'too-large',
+      `an invite token must contain all ${chain.length} policy versions, but they do not fit`,
+    )
   return PREFIX + Buffer.from(content).toString('base64url')
 }
 

@@ -66,7 +66,7 @@ function assertBuiltFor(platform: string, { engine, architecture }: LocalImage, 
   throw new FleetError(
     'bad-input',
     `${file.placeOf('build', 'platform')}: ${engine} built an image for ${architecture}, not for ${platform}; ` +
-      `use a base image that supports ${platform}, or remove the images of earlier builds from ${engine}`,
+      `use a base image that supports ${platform}, or remove earlier builds' images from ${engine} so that it cannot reuse them`,
   )
 }
 

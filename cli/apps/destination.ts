@@ -21,7 +21,7 @@ export async function groupFor(context: Context, file: DeployFile, given: string
   if (given === undefined && file.inheritsDestination)
     warn(
       context,
-      `${file.placeOf()}: environment ${file.environment} does not set a group, so it replaces the app deployed without --env in group ${group}; add "group" to that environment in the file`,
+      `${file.placeOf()}: environment ${file.environment} does not set a group, so it replaces the app's default deployment (without --env) in group ${group}; add "group" to that environment in the file`,
     )
   return group
 }

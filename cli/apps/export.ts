@@ -38,7 +38,8 @@ export async function assertExportable(
   }
   await requireCurrentDaemon(context, '--export')
   assertOperator(authority, key.publicKey, context.keyFile)
-  if (sign !== undefined) refuse('the plan must be approved first; then deploy again with --export and without --sign')
+  if (sign !== undefined)
+    refuse('--export cannot be used with --sign; get the plan approved first, then deploy again with --export')
   if (file.placement !== undefined)
     refuse(
       `${file.path} has a placement, but replicas cannot be assigned to offline devices; remove "placement" and choose the devices with rollout.select`,
@@ -69,12 +70,12 @@ export function paceForExport(
   if (!hosts.some(({ intermittent }) => intermittent))
     throw new FleetError(
       'refused',
-      '--export is for hosts of class intermittent, but no host of this app has that class; for a host that is alone in its group, set rollout.coordination to local',
+      '--export is for hosts that are often offline (class intermittent), but this app has none; to export for the only host of a group, set rollout.coordination to local',
     )
   if (asked.detach === true && !isDeployed)
     throw new FleetError(
       'bad-input',
-      '--export cannot be used with --detach when the hosts share a max-unavailable budget, because the bundle is written after their rollout',
+      '--export cannot be used with --detach when the hosts share a max-unavailable budget: fleetctl must wait for the rollout to finish before it writes the bundle',
     )
   return asked
 }
@@ -126,7 +127,7 @@ async function startLocalPlan(
   if (pace.coordination !== 'local' && isUnderWay(app?.rollout ?? null) && waiting.length > 0)
     throw new FleetError(
       'conflict',
-      `no bundle was written: its plan would update ${listed(waiting.map(({ name }) => name))} without the max-unavailable limit; deploy with --export again once the rollout has reached them`,
+      `no bundle was written: a rollout is in progress, and exporting now would update ${listed(waiting.map(({ name }) => name))} without the max-unavailable limit; deploy with --export again once the rollout has updated them`,
     )
   const devices = hosts.filter(({ intermittent }) => intermittent).map(({ node }) => node)
   const isMixed = devices.length > 0 && !areDevices(hosts)

@@ -57,7 +57,7 @@ export const deployFileSchema = z
   })
   .refine(({ preDeploy, jobs, rollout }) => (preDeploy ?? jobs) === undefined || rollout.coordination !== 'local', {
     path: ['rollout', 'coordination'],
-    message: `local coordination cannot be used with preDeploy or jobs, because the group's voters coordinate their runs`,
+    message: `local coordination cannot be used with preDeploy or jobs, because they need the group's voters to decide which host runs them`,
   })
   // Run these checks even if other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
@@ -245,7 +245,7 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
     if (run.command === undefined)
       report(
         'command',
-        'this setting is required unless the source is a container image, as in "command: ./server --port 8080"',
+        'this setting is required unless the source is a container image; add a line such as "command: ./server --port 8080"',
       )
     for (const key of ['ports', 'volumes'] as const)
       if (run[key].length > 0)
@@ -255,7 +255,7 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
         )
     for (const [name, template] of Object.entries(run.envTemplates ?? {})) {
       const unset = unsetForProgram(template, run.secrets)
-      const message = `${unset} is not in run.env or run.secrets, and a program inherits only ${settings.INHERITED_VARIABLES.join(', ')}; write \${${unset}:-default}, or $$ for a dollar sign`
+      const message = `${unset} is not in run.env or run.secrets, and a program inherits only ${settings.INHERITED_VARIABLES.join(', ')} from fleetd; give it a default with \${${unset}:-default}, or write $$ for a literal dollar sign`
       if (unset !== undefined) context.addIssue({ code: 'custom', path: ['run', 'env', name], message })
     }
     if (run.healthcheck !== undefined)

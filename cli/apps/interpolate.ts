@@ -174,7 +174,7 @@ function withoutTemplate(parts: readonly Part[], path: Path, scope: Scope): stri
       `secret ${name} can only be used in run.env, because other settings show in process lists and messages`,
     )
   if (scope.defines(name) || settings.INHERITED_VARIABLES.includes(name))
-    throw new BadReference(`the inherited value of ${name} can only be used in run.env, or by a shell command line`)
+    throw new BadReference(`the host's value of ${name} can only be used in run.env or in a shell command`)
   const meant = scope.nearest(name)
   const remedy = meant === undefined ? 'add it to run.env, or write $$ for a dollar sign' : `did you mean ${meant}?`
   throw new BadReference(`run.env has no variable ${name}; ${remedy}`)

@@ -52,8 +52,7 @@ export function placementOf(section: z.output<typeof placementSection>, release:
 
 export function placementLine(placement: Placement | null, release: Release): string {
   if (placement?.replicas === null) return `placement: ${describePlacement(placement)} (no failover without replicas)`
-  const note =
-    placement !== null && keepsData(release) ? ' (the app keeps data, which does not move to another host)' : ''
+  const note = placement !== null && keepsData(release) ? ' (local app data is not moved between hosts)' : ''
   return `placement: ${describePlacement(placement)}${note}`
 }
 

@@ -50,7 +50,7 @@ export async function scale(
       .join('\n'),
   )
   if (signer === undefined) return 0
-  context.hint(`The next deploy applies deploy.yaml again; to keep ${amount}, set placement.replicas there.`)
+  context.hint(`The next deploy resets this change; to keep ${amount}, set placement.replicas in deploy.yaml.`)
   // Cap max-unavailable so that one replica keeps serving at the new host count. Later rollouts reuse this limit.
   const options = paceOf({ pace: app.pace, hosts }, flags)
   return rollOut(context, signer, {

@@ -70,7 +70,7 @@ const CLOCKS: Check = {
       found.push({
         severity: severity(drift),
         what: `plans expire ${span(drift)} early on this host: its clock was set back, or a plan or policy was signed with a clock that was ahead`,
-        mend: "Check that this host's clock is right. If it is, the problem clears when other members confirm the time, or when the clock reaches the later time that fleetd recorded.",
+        mend: "Check that this host's clock is right. If it is, the problem clears when other members confirm the time, or when the clock catches up with the latest timestamp that fleetd has seen.",
         on: info.name,
         run: 'timedatectl status',
       })
@@ -79,7 +79,7 @@ const CLOCKS: Check = {
     else
       found.push({
         severity: severity(drift),
-        what: `the daemon's clock is ${span(drift)} ahead of the host's: the host's clock was set back, and fleetd 0.1 does not follow such a change until it restarts`,
+        what: `the daemon's clock is ${span(drift)} ahead of the host's: the host's clock was set back, and fleetd 0.1 ignores that change until it restarts`,
         mend: 'Restart fleetd.',
         on: info.name,
         run: 'systemctl restart fleetd',
@@ -161,7 +161,7 @@ const LOAD: Check = {
           {
             severity: 'warning',
             what: `this daemon is slow to answer its neighbours (health score ${healthScore} of 8; 0 is best)`,
-            mend: 'Find what keeps this host busy; fleetd needs CPU time promptly to answer probes.',
+            mend: 'Find what is overloading this host; fleetd answers probes late when it has to wait for the CPU.',
             on: info.name,
             run: 'top -o %CPU',
           },

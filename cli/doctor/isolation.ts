@@ -72,7 +72,7 @@ function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>, { info }:
 }
 
 function daemonUser({ checkup: { user }, releasesError }: Facts): string {
-  if (user?.uid === 0) return 'fleetd is root, so releases run as another user'
+  if (user?.uid === 0) return 'fleetd runs as root, so apps run as another user'
   return releasesError !== undefined
     ? `a release would run as ${user?.name}, like fleetd itself`
     : `this host runs no apps outside containers; such an app would run as ${user?.name}, like fleetd itself`

@@ -61,7 +61,7 @@ const FLEET: Check = {
           what: `this daemon has no connection to any of ${plural(others.length, 'other member')}`,
           mend: others.some(({ id }) => isLostVoter(facts, id))
             ? `If the other members are down, ${SEE_QUORUM} Otherwise check this host's network, and join one of them.`
-            : "Check this host's network, then join a member that it can reach.",
+            : "Check this host's network, then rejoin the fleet through a reachable member.",
           on: info.name,
           run: `fleetctl join ${hostPort(others.find(({ addrs }) => addrs[0] !== undefined)?.addrs[0] ?? '192.0.2.10:7946')}`,
         },
@@ -217,7 +217,7 @@ const MEMBERS: Check = {
   },
   good: ({ members }) => {
     const away = members.filter(({ status }) => status === 'away').length
-    return `${members.filter(isReachable).length} alive${away === 0 ? '' : `, ${away} away as expected`}, none failed`
+    return `${members.filter(isReachable).length} alive${away === 0 ? '' : `, ${away} away (expected to be offline at times)`}, none failed`
   },
 }
 

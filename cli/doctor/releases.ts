@@ -11,7 +11,7 @@ function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Fin
     return {
       severity: 'problem',
       what: `${names(hosts)} ${hosts.length === 1 ? 'does' : 'do'} not run app ${app} of group ${group}: ${reason}`,
-      mend: 'Fix the cause. Each host starts the app automatically once it can accept the release.',
+      mend: 'Fix the cause. Each host then starts the app automatically.',
       on: info.name,
       run: `fleetctl status ${app} --group ${group}`,
     }

@@ -25,7 +25,7 @@ function stopped(status: RolloutStatusView, { rollouts, info }: Facts): Finding[
   const orders = phase === 'paused' ? alternativesOf({ ...status, app }) : []
   const why = reasonsOf(status)
   const lead = blocked
-    ? 'No other host is updated until these hosts serve again, or no longer count as unavailable.'
+    ? 'No other host is updated until these hosts are back in service or stop counting against the disruption budget.'
     : 'Fix the cause first.'
   const next = blocked ? blocked.hosts[0] : status.alternatives ? remedy : orders[0]
   return [
@@ -119,8 +119,8 @@ const PROMISES: Check = {
       .map(
         ({ promise, nodeName, reason }): Finding => ({
           severity: 'problem',
-          what: `promise ${promise} is broken on ${nodeName}: ${reason}`,
-          mend: 'Check which repairs were tried, and fix the cause.',
+          what: `promise (host check) ${promise} is failing on ${nodeName}: ${reason}`,
+          mend: 'Check which automatic repairs fleetd tried, and fix the cause.',
           on: info.name,
           run: `fleetctl why ${nodeName}`,
         }),

@@ -28,7 +28,7 @@ const writtenOff = ({ members, ledgers }: Facts): Facts['members'] =>
 const returnedAfterWriteOff = (facts: Facts): Finding[] =>
   writtenOff(facts).map(member => {
     const { name, problem, command } = diagnoseMember(facts, member)
-    const mend = 'Power off the written-off host, or readmit it.'
+    const mend = 'The host was declared lost, but is running. Power it off, or readmit it.'
     return { severity: 'problem', what: `${name} ${problem}`, mend, on: facts.info.name, run: command! }
   })
 
@@ -87,7 +87,7 @@ function findingOf(off: OffTarget, { info }: Facts): Finding {
     what: describe(off),
     mend: isStuck
       ? 'Fix the cause. The host then updates to its target image automatically.'
-      : 'The host stays on its image until an operator acts. A new rollout updates every host that it selects.',
+      : 'The host will not update until an operator acts, for example by starting a new rollout that includes it.',
     on: info.name,
     run: off.remedy ?? `fleetctl rollout explain ${off.hosts[0]}`,
   }

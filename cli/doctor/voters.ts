@@ -93,7 +93,7 @@ const orphaned = ({ voters = [], info }: Facts): Finding[] =>
     .map(({ group }) => ({
       severity: 'problem',
       what: `the ledger of group ${group} was recovered by an operator who has been removed, so new hosts cannot verify the recovery or use the ledger`,
-      mend: "Re-sign the recovery by applying the unchanged policy with a current operator's key.",
+      mend: "Apply the policy again, unchanged, with a current operator's key. This also re-signs the recovery.",
       on: info.name,
       run: RENEW_RECOVERIES,
     }))

@@ -214,13 +214,13 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
     await host.install(deb, text => printStep(job, `${host.name}: ${text}`))
     info = undefined
   } else if (differs && deb.version !== undefined && info?.fleet === fleet)
-    printStep(job, `${host.name}: keeps fleetd ${host.installed}; use "fleetctl upgrade" for existing members`)
+    printStep(job, `${host.name}: keeping fleetd ${host.installed}; to upgrade a member, use "fleetctl upgrade"`)
   info ??= await host.start()
   // A new installation can already be in a fleet, if an earlier package was removed without purging its data.
   if (info.fleet !== null && fleet === undefined)
     throw new FleetError(
       'refused',
-      `the host's existing data directory belongs to fleet ${short(info.fleet)}; run the command again to use that fleet`,
+      `no fleet was created because the host's existing data directory belongs to fleet ${short(info.fleet)}; if you run the command again, it will use that fleet`,
     )
   if (fleet !== undefined) assertFits(info, fleet, job.labels, name)
   // Enable the DNS resolver before the host joins, so that even the first containers on the host use the resolver.

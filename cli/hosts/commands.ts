@@ -15,14 +15,14 @@ export const HOST: Group = {
         { flags: '--tag <key=value>', help: 'set this tag on the added hosts (repeatable)', parse: pair },
         {
           flags: '--package <file>',
-          help: 'the Debian package to install; repeat for each architecture (default: fleetd_*_ARCH.deb in ., ./packages or the checkout)',
+          help: 'the Debian package to install; repeat for each architecture (default: fleetd_*_ARCH.deb in ., ./packages or the fleetd source tree)',
           parse: collect,
         },
         {
           flags: '--no-resolver',
           help: "do not configure the hosts' DNS resolver; they then cannot resolve names under .fleet",
         },
-        { flags: '--new-fleet <context>', help: 'create another fleet, and save it as this context' },
+        { flags: '--new-fleet <context>', help: 'create another fleet, and save it as a context with this name' },
       ],
       example: `fleetctl host add root@alpha root@beta admin@192.0.2.12:2222 --group web
     a user other than root needs sudo without a password; hosts that are members already are left as they are`,
@@ -43,7 +43,7 @@ export const UPGRADE: Spec = {
     },
     {
       flags: '--force',
-      help: 'allow a downgrade, a version that failed before, or a rebuild of the installed package version',
+      help: 'allow a downgrade, a version that failed before, or a different build of the installed version',
     },
     {
       flags: '--max-unavailable <n>',
@@ -53,7 +53,7 @@ export const UPGRADE: Spec = {
     { flags: '--min-healthy <time>', help: 'how long each daemon must stay healthy (default: 10s)', parse: duration },
     {
       flags: '--deadline <time>',
-      help: 'time limit for each daemon to start and stay healthy for --min-healthy (default: 2m)',
+      help: 'time limit for each daemon to start and then stay healthy for the --min-healthy period (default: 2m)',
       parse: duration,
     },
     { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },

@@ -59,7 +59,7 @@ export async function resumedFleet(
   if (fleet !== undefined) return fleet
   throw new FleetError(
     'conflict',
-    `context ${name} exists already, so no fleet was created; add to its fleet with --context ${name}, choose another name, or run "fleetctl context rm ${name}"`,
+    `context ${name} exists already, so no fleet was created; pass --context ${name} to add the hosts to that context's fleet, choose another name, or run "fleetctl context rm ${name}"`,
   )
 }
 

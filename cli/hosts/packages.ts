@@ -70,6 +70,6 @@ export function noPackage(architecture: string, given: readonly string[] | undef
       : `the host is ${architecture}, and no given package (${given.join(', ')}) is for that architecture`
   return new FleetError(
     'not-found',
-    `${cause}; build one in a checkout with "npm run package:deb -- --node FILE", where FILE is bin/node of a Node release for ${architecture}, and name it with --package`,
+    `${cause}; build a package in the fleetd source tree with "npm run package:deb -- --node FILE", where FILE is bin/node of a Node release for ${architecture}, and pass it with --package`,
   )
 }

@@ -89,7 +89,7 @@ export async function imageImport(context: Context, path: string): Promise<undef
   const { name, version, newChunks, chunks, policies, plans, problem } = result
   context.show(result, () =>
     [
-      `${name}:${version} is here and verified: ${size(result.size)} in ${plural(chunks, 'chunk')}, ${newChunks} of them new`,
+      `${name}:${version} imported and verified: ${size(result.size)} in ${plural(chunks, 'chunk')}, ${newChunks} of them new`,
       ...(policies > 0 ? [`imported ${plural(policies, 'newer policy version')}`] : []),
       ...plans.map(
         ({ group, generation, started, reason }) =>

@@ -14,7 +14,7 @@ import {
 
 export const IMAGE: Group = {
   name: 'image',
-  summary: 'Build and manage images, named by name:version or digest prefix',
+  summary: 'Build and manage images (specify name:version or digest prefix)',
   commands: [
     {
       usage: 'build <path>',
@@ -37,8 +37,8 @@ export const IMAGE: Group = {
           help: 'install this image only after the given layer of the host runs the given image (repeatable)',
           parse: pair,
         },
-        { flags: '--barrier', help: 'hosts may not skip this image when they upgrade past it' },
-        { flags: '--irreversible', help: 'hosts cannot go back from this image, so its rollout is never undone' },
+        { flags: '--barrier', help: 'make hosts on older images install this one before any later image' },
+        { flags: '--irreversible', help: 'never roll hosts back from this image, even if its rollout fails' },
       ],
       example: `fleetctl image build ./shop --name shop --version v1
     prints the digest; the same directory gives the same digest on any host`,
@@ -97,7 +97,7 @@ export const IMAGE: Group = {
         { flags: '--with-plan', help: 'include the newest signed plans that roll out the image' },
         {
           flags: '--bundle-format <1|2>',
-          help: '1 is uncompressed, 2 is compressed (default: 2, or 1 if the fleet has had a host too old for format 2)',
+          help: '1 is uncompressed, 2 is compressed (default: 2, or 1 if any host has run a fleetd too old for format 2)',
           parse: oneOf('1', '2'),
         },
       ],
@@ -155,7 +155,7 @@ export const IMAGE: Group = {
         { flags: '--dry-run', help: 'show what would be removed, and remove nothing' },
       ],
       example: `fleetctl image gc --all --dry-run
-    also runs automatically every ten minutes, and when --quota or --min-free is reached`,
+    fleetd also runs gc automatically every ten minutes, and when --quota or --min-free is reached`,
       load: async () => imageGc,
     },
     {

@@ -84,7 +84,7 @@ function summary({ name, version, copies }: ImageCopies, wanted: number, detache
   if (wanted === 0)
     return `${title} is still kept by ${names}: it was pushed to the registry, and is still tagged there`
   if (copies.keepers.length === 0)
-    return `no member can hold a replica of ${title} now: intermittent members and those with a full store are excluded`
+    return `no member can hold a replica of ${title} now: members of class "intermittent" (often offline) and those with a full image store are excluded`
   const few =
     copies.keepers.length < copies.wanted
       ? `; the rest of the ${copies.wanted} requested copies will be created when a member joins or has free space`

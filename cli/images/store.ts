@@ -93,8 +93,8 @@ export async function imageDiff(context: Context, from: string, to: string): Pro
 }
 
 function upgradeLines({ lacking, transfer }: ImageDiff): string[] {
-  if (lacking.chunks === 0) return ['A host that has the first image downloads nothing.']
-  const lacks = `A host that has the first image lacks ${size(lacking.bytes)} in ${plural(lacking.chunks, 'chunk')}.`
+  if (lacking.chunks === 0) return ['A host upgrading from the first image to the second downloads nothing.']
+  const lacks = `A host upgrading from the first image to the second lacks ${size(lacking.bytes)} in ${plural(lacking.chunks, 'chunk')}.`
   if (transfer == null) {
     const remedy = transfer === null ? 'repair both images with "fleetctl image verify --repair"' : 'upgrade the daemon'
     return [lacks, `Patches and compression can make the download much smaller. For an estimate, ${remedy}.`]
@@ -125,7 +125,7 @@ export async function imageFetch(context: Context, ref: string): Promise<undefin
   context.show(
     result,
     () =>
-      `${ref}: ${size(result.total)} here and verified, ${size(result.reused)} of it reused, ${seconds.toFixed(1)} s`,
+      `${ref}: ${size(result.total)} fetched and verified in ${seconds.toFixed(1)} s (${size(result.reused)} reused from local data)`,
   )
   return
 }

@@ -17,10 +17,11 @@ export const NODE: Group = {
   commands: [
     {
       usage: 'drain <node>',
-      summary: 'Take a host out of service for maintenance, until undrain',
+      summary: 'Take a host out of service for maintenance until you undrain it',
       flags: [REASON, DETACH],
       example: `fleetctl node drain gamma --reason "new disk"
-    stops traffic to gamma and runs its drain hooks; counts as down until undrain, so it is refused if the budget is used up`,
+    stops traffic to gamma and runs its drain hooks; gamma counts as down until it is undrained,
+    so the command is refused if the disruption budget allows no more hosts to be down`,
       load: async () => (await import('./index.ts')).drain,
     },
     {
@@ -47,7 +48,7 @@ export const NODE: Group = {
         { flags: REASON.flags, help: 'a note for the audit log', parse: reason },
       ],
       example: `fleetctl node consent gamma --ttl 2h
-    applies only to the rollout now waiting for consent, or else the next one; the policy lists the protected groups`,
+    lets one rollout update gamma: the one now waiting, or else the next; the policy lists the protected groups`,
       load: async () => (await import('./index.ts')).consent,
     },
     {
@@ -113,16 +114,16 @@ export const MEMBERS: readonly Spec[] = [
     usage: 'promises [node]',
     summary: 'Show the status of promises (checks that each host runs)',
     example: `fleetctl promises
-    KEPT is how much of the last 24 hours the check passed; exits with 1 if a promise is broken;
+    the KEPT column is the share of the last 24 hours in which the check passed; exits with 1 if a promise is broken;
     for the repairs that were tried, run: fleetctl why beta`,
     load: async () => promises,
   },
   {
     usage: 'report <promise>',
     summary: 'Report the result of a promise (host check) that has a ttl',
-    flags: [{ flags: '--problem <text>', help: 'mark the promise as broken until the next report without --problem' }],
+    flags: [{ flags: '--problem <text>', help: 'mark the check as failing until the next report without --problem' }],
     example: `backup.sh && fleetctl report backup || fleetctl report backup --problem "backup.sh failed"
-    with "promises: { backup: { ttl: 25h } }" the promise breaks after 25 hours without a report`,
+    with "promises: { backup: { ttl: 25h } }" the check fails after 25 hours without a report`,
     load: async () => report,
   },
   {
@@ -163,7 +164,7 @@ export const MEMBERS: readonly Spec[] = [
     usage: 'shutdown',
     summary: 'Drain this host, and stop its programs and daemon for a reboot',
     example: `fleetctl shutdown && reboot
-    needs no key and ignores the disruption budget; the host stays a member, and serves again when fleetd starts`,
+    needs no operator key and ignores the disruption budget; the host stays a member, and undrains when fleetd starts`,
     load: async () => shutdown,
   },
   {
@@ -181,7 +182,7 @@ export const MEMBERS: readonly Spec[] = [
     summary: 'Mark a failed node as left',
     flags: [{ flags: '--prune', help: 'also remove the node from the member list' }],
     example: `fleetctl force-leave gamma --prune
-    needs no key and has no effect on a live node; to remove a live node, run "leave" on it or use "revoke"`,
+    needs no operator key and has no effect on a live node; to remove a live node, run "leave" on it or use "revoke"`,
     load: async () => forceLeave,
   },
 ]

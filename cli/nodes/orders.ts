@@ -47,7 +47,7 @@ export async function taint(context: Context, node: string, { reason, layer }: T
   context.show(
     kept,
     () =>
-      `${kept.name} is tainted; it will be reinstalled when the disruption budget allows, and goes first in the next rollout`,
+      `${kept.name} is tainted; its image will be reinstalled when the disruption budget allows, and it will be updated first in the next rollout`,
   )
   return
 }
@@ -67,7 +67,7 @@ export const hotfix = (act: 'hotfix' | 'extend' | 'clear') =>
     const mark = kept.layers.find(each => each.layer === layer)?.marks.find(({ why }) => why === 'hotfix')
     context.show(kept, () =>
       act === 'clear'
-        ? `the hotfix of ${kept.name} has ended; the clean image will be reinstalled when the disruption budget allows`
+        ? `the hotfix on ${kept.name} has ended; the clean image will be reinstalled when the disruption budget allows`
         : `layer ${layer} of ${kept.name} may be changed manually until ${stamp(mark?.due ?? 0)}; then the clean image is reinstalled`,
     )
     return

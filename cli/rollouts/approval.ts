@@ -29,10 +29,10 @@ export function describe({ body, signers }: Statement<Plan>, names: readonly str
   const lines = [
     `plan ${body.generation} for group ${body.group}: layer ${body.layer} to ${body.version} (${body.image.slice(0, 12)})`,
     `  ${plural(body.roster.length, 'node')}, at most ${body.maxUnavailable} down at once; ${body.strategy}; rolls back after ${plural(body.maxFailed, 'failure')}`,
-    `  each host must stay healthy for ${span(body.minHealthy)}, with a deadline of ${span(body.deadline)}; expires on ${stamp(body.notAfter)}`,
+    `  each host has ${span(body.deadline)} to start and stay healthy for ${span(body.minHealthy)}; expires on ${stamp(body.notAfter)}`,
     ...effectsOf(body).map(effect => `  ${effect}`),
     ...(body.coordination === 'local'
-      ? ['  each host updates itself, and no budget applies (--coordination local)']
+      ? ['  each host updates itself, with no limit on how many are down at once (--coordination local)']
       : []),
     ...(body.force ? ['  proceeds even if this image failed before (--force)'] : []),
     ...(body.reason === '' ? [] : [`  reason: ${body.reason}`]),

@@ -60,7 +60,7 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--coordination <group|local>',
-            help: 'with "local", each host upgrades as soon as it has the plan, however many others are down (default: group)',
+            help: 'with "local", each host upgrades as soon as it has the plan, no matter how many hosts are down (default: group)',
             parse: coordination,
           },
           {
@@ -94,7 +94,7 @@ export const ROLLOUT: Group = {
           { flags: '--min-healthy <time>', help: 'how long a host must stay healthy (default: 30s)', parse: duration },
           {
             flags: '--deadline <time>',
-            help: 'how long a host may take to pass --min-healthy (default: 5m, or twice --min-healthy if that is longer)',
+            help: 'time limit for each host to become healthy and stay so for --min-healthy (default: 5m, or twice --min-healthy if that is longer)',
             parse: duration,
           },
           {
@@ -114,7 +114,7 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--progress-deadline <time>',
-            help: 'pause the rollout if it makes no progress for this time plus --deadline (default: 10m)',
+            help: 'how much longer than --deadline the rollout may make no progress before it pauses (default: 10m)',
             parse: duration,
           },
           { flags: '--force', help: 'roll out an image that failed before' },
@@ -190,14 +190,14 @@ export const ROLLOUT: Group = {
         APP_FLAG,
         {
           flags: '--to <generation>',
-          help: "go back to this generation's image (default: the previous one)",
+          help: 'roll back to the image of this rollout, as numbered in rollout history (default: the previous image)',
           parse: positive,
         },
         REASON,
         { flags: '--detach', help: 'return without waiting for the rollout to end (only with --to)' },
         {
           flags: '--force',
-          help: 'allow going back past an irreversible image, or to an image that failed in this group (with --to, or if the last rollout did not change the image)',
+          help: 'roll back even if that undoes an image marked irreversible, or restores one that failed in this group (applies only with --to, or if the last rollout did not change the image)',
         },
         SIGN_ORDER,
       ],
@@ -217,7 +217,7 @@ export const ROLLOUT: Group = {
 
 export const LEDGER: Group = {
   name: 'ledger',
-  summary: 'Inspect or recover the record of which hosts may be down',
+  summary: "Inspect or recover a group's shared rollout state",
   commands: [
     {
       usage: 'show [group]',
@@ -238,7 +238,7 @@ export const LEDGER: Group = {
         { flags: '--dry-run', help: 'show what would be signed, and change nothing' },
       ],
       example: `fleetctl ledger recover web --lost beta --lost gamma --reason "the rack burnt"
-    without --lost, lists the unreachable voters; after recovery each host holds a permit until it confirms that it is in service`,
+    without --lost, lists the unreachable voters; after recovery each host counts as down until it confirms that it is in service`,
       load: async () => (await import('./index.ts')).ledgerRecover,
     },
   ],

@@ -22,7 +22,7 @@ export async function ensureSpareCopy(context: Context, plan: Plan, options: Spa
   if (options.copy === false) return
   const warn = (why: string): void =>
     printWarnings(context, [
-      plain(`only one member has ${plan.version}, and the rollout stalls if that member fails: ${why}`),
+      plain(`only one member has ${plan.version}, so the rollout will stall if that member fails; ${why}`),
     ])
   const line = progressLine(context)
   const began = performance.now()

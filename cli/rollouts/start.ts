@@ -69,7 +69,7 @@ export async function rolloutStart(context: Context, flags: RolloutStartOptions)
 const risksOf = ({ policy }: Authority, { plan, draft }: Drafted): string[] => [
   ...warnings(plan, draft),
   ...(isProtected(policy, plan.group)
-    ? [`group ${plan.group} is protected: each host waits for "fleetctl node consent HOST"`]
+    ? [`group ${plan.group} is protected: a host is updated only after you run "fleetctl node consent HOST"`]
     : []),
 ]
 

@@ -15,7 +15,7 @@ const names = repeatable((text: string, before: readonly string[] = []): string[
 
 export const POLICY: Group = {
   name: 'policy',
-  summary: "Manage the fleet's trusted keys and group budgets",
+  summary: "Manage the fleet's trusted keys and disruption budgets",
   commands: [
     {
       usage: 'show',

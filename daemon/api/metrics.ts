@@ -103,7 +103,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     set.set(cluster.members()?.stats().alive ?? 0),
   )
   gauge('fleet_members_failed', 'Failed members.', set => set.set(cluster.members()?.stats().failed ?? 0))
-  gauge('fleet_links', 'Neighbours with an open link.', set => set.set(cluster.network.links().length))
+  gauge('fleet_links', 'Peers with an open gossip connection.', set => set.set(cluster.network.links().length))
   gauge('fleet_health_score', 'Local health score of the failure detector, from 0 (healthy) to 8 (worst).', set =>
     set.set(cluster.members()?.stats().healthScore ?? 0),
   )
@@ -228,7 +228,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
       },
       ['promise'],
     )
-  perPromise('fleet_promise_broken', "1 while this host's promise is broken, else 0.", ({ state }) =>
+  perPromise('fleet_promise_broken', '1 while the promise (host check) is failing, else 0.', ({ state }) =>
     state === 'broken' || state === 'repairing' ? 1 : 0,
   )
   perPromise(

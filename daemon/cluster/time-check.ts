@@ -60,7 +60,7 @@ export function createTimeCheck({ network, peers, latest, wall, log }: TimeCheck
     if (byMs < MIN_LEAD_MS) return
     log.info(
       { event: 'clock-corrected', byMs },
-      `the time used for expiry checks was ahead of this host's clock; moved that time back by ${Math.round(byMs / 1000)} s after other members confirmed that the clock is right`,
+      `moved fleetd's internal clock (used for expiry checks) back by ${Math.round(byMs / 1000)} s: it was ahead of the system clock, which other members confirmed is correct`,
     )
   }
   setInterval(() => void compare(), CHECK_INTERVAL_MS).unref()

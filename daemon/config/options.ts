@@ -67,7 +67,7 @@ export const OPTIONS = {
       key: 'agentLayer',
       flags: '--no-agent-layer',
       kind: 'switch',
-      help: 'Do not let "fleetctl upgrade" replace this daemon, unless an agent layer is configured',
+      help: 'Do not let "fleetctl upgrade" replace this daemon, unless a configured layer has "driver: agent"',
     },
     {
       key: 'releaseUsers',
@@ -94,7 +94,7 @@ export const OPTIONS = {
       key: 'replaces',
       flags: '--replaces <token>',
       kind: 'text',
-      help: 'Take over from another host; give the FLEET_REPLACES value that the instance driver passed to its launch command',
+      help: "Start as the replacement for another host; give the token that the instance driver's launch command received in FLEET_REPLACES",
     },
     {
       key: 'mdns',

@@ -130,7 +130,10 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
         const waits = answer?.type === 'no-quorum' || (answer?.type === 'refused' && answer.refusal.refused === 'turn')
         if (waits) return false
         refused.add(step.plan.id)
-        log.warn({ event: 'plan-refused', plan: step.plan.id, reason }, `refused to run the plan locally: ${reason}`)
+        log.warn(
+          { event: 'plan-refused', plan: step.plan.id, reason },
+          `this host refused a rollout plan that uses local coordination: ${reason}`,
+        )
         return answer?.type === 'refused'
       }
       case 'announce': {
@@ -186,7 +189,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
       again = false
       await reconcileOnce().catch(error => {
         if (stopping.signal.aborted) return
-        log.warn({ err: error }, "failed to reconcile the local ledger with the group's ledger; retrying")
+        log.warn({ err: error }, "failed to sync this host's local rollout state with the group's ledger; retrying")
         retryLater()
       })
     }

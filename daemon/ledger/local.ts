@@ -96,7 +96,7 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
           return {
             type: 'no-quorum',
             reason:
-              "cannot record the update as inconclusive: that outcome needs local coordination, but this layer uses its group's ledger",
+              "cannot record the update as inconclusive: only rollouts with --coordination local allow that result, and this one uses the group's ledger",
           }
         // The action was timestamped with the clock used for expiry checks. Use wall-clock time instead, as all hosts
         // do in the group's ledger.

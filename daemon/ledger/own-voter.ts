@@ -192,7 +192,7 @@ export class OwnVoter {
     if (reason !== undefined)
       throw abstentionError(
         'disputed-recovery',
-        `it disputes the last recovery, which ${reason}; recover again on that host`,
+        `it disputes the last recovery, which ${reason}; run "fleetctl ledger recover" again on that host`,
       )
     if (isUnknown) await voter.update(group, now => now ?? installedIn(first, null))
   }

@@ -22,5 +22,5 @@ export function refusalError(
 export const alreadyRecoveredError = (group: string, by: NodeId): FleetError =>
   new FleetError(
     'refused',
-    `a recovery of the ledger of group ${group} has already been signed, and ${by} has applied it; wait until this host has received that recovery`,
+    `the ledger of group ${group} has already been recovered, according to node ${by}; wait until the signed recovery reaches this host`,
   )

@@ -81,7 +81,7 @@ export class Succession {
     node.network.serve(SYNC_SERVICE, async (from, body) => {
       const request = check(syncSchema, decode(body, LIMITS.rpcMessage))
       if (!request.success)
-        throw new FleetError('corrupt', 'a peer sent an invalid handover history for the role of initial voter')
+        throw new FleetError('corrupt', 'a peer sent an invalid list of past initial voters for new groups')
       return encode(await this.#receive(from, ...request.data))
     })
     node.network.serve(WITNESS_SERVICE, async (_from, body) => {
@@ -89,7 +89,7 @@ export class Succession {
       if (!position.success)
         throw new FleetError(
           'corrupt',
-          'a peer sent an invalid index when asking which nodes have been the initial voter for new groups',
+          'a peer sent a malformed request (invalid index) for the history of which node is the initial voter of new groups',
         )
       return encode(await this.#testify(position.data))
     })
@@ -139,7 +139,7 @@ export class Succession {
     } catch (error) {
       const cause = toFleetError(error).message
       log.warn(
-        `failed to hand over the role of initial voter for new groups: ${cause}; to use a new group, you may have to bring this host back or recover that group's ledger`,
+        `failed to hand over the role of initial voter for new groups: ${cause}; a group created later may have no quorum until you bring this host back or recover that group's ledger`,
       )
     }
   }
@@ -249,7 +249,10 @@ export class Succession {
     if (from >= chain.length) return
     const length = await this.#ask(peer, SYNC_SERVICE, [from, chain.slice(from).map(({ bytes }) => bytes)])
     if (fields.counter.parse(length) < chain.length)
-      throw new FleetError('refused', `${peer} did not accept the full handover history for the role of initial voter`)
+      throw new FleetError(
+        'refused',
+        `${peer} did not accept all of the records that say which node is the initial voter for new groups`,
+      )
   }
 
   async #ask(

@@ -112,7 +112,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     if ((await admission(from, request)) === 'vote') return vote(request)
     return {
       type: 'illegal',
-      reason: 'this node could not confirm the new set of voters with the voters that it already knows',
+      reason: 'this node could not verify the change of voters: the previous voters did not confirm it',
     }
   }
 

@@ -156,7 +156,10 @@ function twoBinaries(frame: Uint8Array): readonly [Uint8Array, Uint8Array] {
   const value = decode(frame, ADMISSION_FRAME)
   const [nonce, mac] = Array.isArray(value) ? (value as unknown[]) : []
   if (!(nonce instanceof Uint8Array) || !(mac instanceof Uint8Array) || nonce.byteLength !== 32)
-    throw new FleetError('corrupt', 'the peer sent a malformed admission proof')
+    throw new FleetError(
+      'corrupt',
+      'the peer sent a malformed handshake message (its proof that it knows the fleet id)',
+    )
   return [nonce, mac]
 }
 

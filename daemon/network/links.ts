@@ -157,7 +157,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
         reject(
           new FleetError(
             'unavailable',
-            `cannot link to peer ${peer}: it refused this node's request and did not open a link in the other direction`,
+            `cannot open a link to peer ${peer}: the peer refused it and did not open its own link to this node in time`,
           ),
         ),
       )

@@ -78,7 +78,7 @@ export function guardedYamux(): (components: { logger: ComponentLogger }) => Str
           onIncomingStream(stream) {
             opened++
             if (!admitted && opened > UNADMITTED_STREAMS) {
-              stream.abort(new Error('the peer opened too many streams before admission'))
+              stream.abort(new Error('the peer opened too many streams before proving fleet membership'))
               return
             }
             guards.set(stream, guard)

@@ -79,7 +79,7 @@ async function reasonToRefuse(server: string): Promise<string | undefined> {
   if (!isLocalHost(host) || !(isOnLink(host) || (await leadsToThisHost(host))))
     return `the resolver ${host} is not on the LAN`
   if (await leadsToThisHost(host))
-    return `the resolver ${host} runs on this host and may forward the name outside the LAN`
+    return `the resolver ${host} runs on this host and may forward DNS queries outside the LAN`
   return undefined
 }
 

@@ -113,7 +113,7 @@ export async function createSessions(options: Options): Promise<Sessions> {
     const entry = entries.get(connection.id)
     if (entry === undefined) return
     entries.delete(connection.id)
-    entry.reject(new FleetError('unauthorized', 'the connection closed before admission'))
+    entry.reject(new FleetError('unauthorized', 'the connection closed before authentication'))
     if (entry.session !== undefined) admitted.forget(entry.session)
     entry.ended.abort()
   }
@@ -123,7 +123,7 @@ export async function createSessions(options: Options): Promise<Sessions> {
     all: admitted.all,
     async admitted(connection) {
       const entry = entries.get(connection.id)
-      if (entry === undefined) throw new FleetError('unauthorized', 'the connection closed before admission')
+      if (entry === undefined) throw new FleetError('unauthorized', 'the connection closed before authentication')
       return entry.settled
     },
     handle: (protocol, handler, limits) =>
@@ -245,7 +245,7 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
     // Drop the oldest waiting connection, so that an attacker cannot lock members out by holding connections open. A
     // real member is admitted within two round trips, so its connection is rarely the oldest.
     if (waiting.size > LIMITS.arriving)
-      refuse(waiting.values().next().value!, new Error('too many connections are waiting for admission'))
+      refuse(waiting.values().next().value!, new Error('too many connections are waiting to be authenticated'))
   }
 
   function introduction(): LocalCredentials | undefined {
@@ -281,7 +281,7 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
     if (entry === undefined || us === undefined || entry.begun) {
       stream.abort(
         new Error(
-          'cannot start admission: the connection is closed, admission has already begun, or this node is not in a fleet',
+          'cannot authenticate the peer: the connection is closed, the handshake has already begun, or this node is not in a fleet',
         ),
       )
       return

@@ -68,7 +68,7 @@ export function metered(input: AsyncIterable<Piece>, maxBytes: number, abort: (r
     if (!lifted) await unadmittedTurn()
     if (lifted) return { value: bytes }
     if (chargedBytes > maxBytes) {
-      const error = new Error(`the peer sent more than ${maxBytes} bytes before admission`)
+      const error = new Error(`the peer sent more than ${maxBytes} bytes before proving fleet membership`)
       abort(error)
       throw error
     }

@@ -95,7 +95,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
             ? host.of(layer).propose(action, signal)
             : {
                 type: 'no-quorum',
-                reason: "the local rollout cannot be changed, because this layer now follows its group's ledger",
+                reason: "cannot change the locally coordinated rollout: the group's voters now coordinate this layer",
               },
       },
       ...{ members, now: latest, random, log },

@@ -48,7 +48,7 @@ export function createReclaimer(
     // the max-unavailable budget too soon, because members that have left do not count as down.
     if (member?.status === 'failed') directory.members()?.dismiss(node, false)
     const freed = tokens.length === 0 ? '' : `, and freed permit ${tokens.join(', ')}`
-    const text = `reclaimed ${member?.name ?? node}${freed}: the host was unreachable for longer than the reclaimAfter period of group ${group}, so rollouts continue without it`
+    const text = `reclaimed ${member?.name ?? node}${freed}: the host was unreachable for longer than the reclaimAfter period of group ${group}, so it is treated as gone and rollouts continue without it`
     log.warn({ group, node, tokens, event: 'reclaimed' }, text)
     audit.note({ kind: 'force-leave', subject: node, by: 'policy', text })
   }
@@ -72,7 +72,7 @@ export function createReclaimer(
       const next = due[attempts++ % due.length]
       if (next !== undefined && (isPerApp(value) || (next.tokens.length === 0 && !isActive(value))))
         await reclaim(group, next.node, next.tokens).catch(error =>
-          log.debug({ group, err: error }, 'failed to reclaim a host; will retry'),
+          log.debug({ group, err: error }, "cannot free a failed host's share of the disruption budget; will retry"),
         )
       await pause(INTERVAL_MS, signal)
     }

@@ -199,7 +199,7 @@ export const APP_ROUTES = {
   },
   'GET /v1/shared-users': {
     summary:
-      'List apps whose shared Unix user exposes secrets or volumes. Checks up to 16 hosts per group and image set',
+      'List apps that expose secrets or volumes by sharing a Unix user. Of the hosts with the same group and images, checks at most 16',
     result: z.object({ shared: list(hostSharedUserSchema) }),
   },
   'GET /v1/manifests/:digest': {

@@ -58,7 +58,7 @@ export const ROUTES = {
     result: promises.promisesViewSchema,
   },
   'POST /v1/promises/:name/report': {
-    summary: "Report success or failure for one of this node's TTL promises",
+    summary: 'Report the result of a promise (host check) that has a TTL on this node',
     params: promises.promiseRef,
     body: promises.reportSchema,
     result: z.object({}),
@@ -123,7 +123,7 @@ export const ROUTES = {
     lossless: true,
     resume: 'since',
   },
-  'GET /v1/policy': { summary: 'Get the current policy and its signed chain', result: fleet.policyViewSchema },
+  'GET /v1/policy': { summary: 'Get the current policy and all its signed versions', result: fleet.policyViewSchema },
   'POST /v1/policy': {
     summary: 'Submit the next signed policy',
     ...sized(LIMITS.policy),
@@ -265,7 +265,7 @@ export const ROUTES = {
     result: explanationSchema,
   },
   'POST /v1/marks': {
-    summary: 'Deliver a signed order to a node, such as taint, hotfix, extend or clear',
+    summary: 'Send a signed operator command, such as taint, hotfix, extend or clear, to a node',
     ...sized(LIMITS.order),
     result: keep.driftReportViewSchema,
   },
@@ -290,7 +290,7 @@ export const ROUTES = {
     result: evidence.evidenceViewSchema,
   },
   'GET /v1/divergence': {
-    summary: "List the nodes that do not run their group's target, with the reason",
+    summary: "List the nodes that do not run their group's target image, and why",
     result: keep.divergenceSchema,
   },
   'GET /v1/hotfixes': { summary: 'List all hotfixes in the fleet and when they expire', result: keep.hotfixesSchema },

@@ -55,7 +55,7 @@ export const VOTER_ROUTES = {
     result: z.object({ groups: list(groupVotersSchema) }),
   },
   'GET /v1/recoveries/orphaned': {
-    summary: 'List the ledger recoveries in force whose signers are no longer operators',
+    summary: 'List the ledger recoveries that still apply but were signed by former operators',
     result: z.object({ statements: list(z.string()) }),
   },
 } as const satisfies Record<string, Route>

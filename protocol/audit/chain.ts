@@ -155,7 +155,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
       if (beyond !== undefined && beyond.seq > end + broken.length)
         report(
           end + broken.length + 1,
-          `the log was truncated: it ends before this entry, but this node signed entry ${beyond.seq} at ${timeOf(beyond.at)}`,
+          `the log was truncated: this and all later entries are missing, although a signed checkpoint shows that the log had reached entry ${beyond.seq} at ${timeOf(beyond.at)}`,
         )
       return { first: first?.seq ?? 0, last: end, entries, heads: compared, problems }
     },

@@ -19,7 +19,7 @@ export function authorityFrom(chain: readonly Uint8Array[], expected?: FleetId):
   if (expected !== undefined && (root.id as string) !== expected) {
     throw new FleetError(
       'unauthorized',
-      `policy 1 belongs to fleet ${root.id.slice(0, 12)}, not to fleet ${expected.slice(0, 12)}`,
+      `the initial policy (version 1) belongs to fleet ${root.id.slice(0, 12)}, not to fleet ${expected.slice(0, 12)}`,
     )
   }
   if (root.body.version !== 1 || root.body.previous !== null)

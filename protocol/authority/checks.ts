@@ -19,7 +19,7 @@ export function assertOperator(authority: Authority, statement: Statement<unknow
   if (!isSignedByOperator(authority, statement)) {
     throw new FleetError(
       'unauthorized',
-      `${statement.domain}: not signed by an operator of this fleet; use the key that the policy names (fleetctl --key FILE)`,
+      `${statement.domain}: not signed by an operator of this fleet; use an operator key listed in the policy (fleetctl --key FILE)`,
     )
   }
 }

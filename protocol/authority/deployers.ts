@@ -52,7 +52,7 @@ function imageProblem(
   if (signed === undefined) return manifest.release === undefined ? undefined : 'nobody has signed this release'
   if (isPublisher(authority, signed) || !wasEverDeployer(authority, signed.signers)) return undefined
   if (!isDeployerOf(authority, signed.signers, manifest))
-    return "the deployer key that signed the image has no grant for the image's name, its layer or one of its secrets"
+    return "the deployer key that signed the image is not authorized for the image's name, its layer or one of its secrets"
   return manifest.release?.layer === layer
     ? undefined
     : `the deployer signed the release for layer ${manifest.release?.layer} only`

@@ -14,7 +14,7 @@ export function assertPolicyUnderstood(current: Policy, next: Policy, members: M
   if (current.signedOrders === true && next.signedOrders === undefined)
     throw new FleetError(
       'refused',
-      `policy ${next.version} leaves out signedOrders, probably because fleetctl 0.1 wrote it; upgrade fleetctl and make the change again`,
+      `policy ${next.version} omits the signedOrders setting, probably because fleetctl 0.1 wrote it; upgrade fleetctl and make the change again`,
     )
   if (mayHaveDroppedDeployers(current, next))
     throw new FleetError(

@@ -48,11 +48,11 @@ const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; readonly
     remedy: `correct this host's clock (timedatectl set-ntp true); then ${JOIN_AGAIN}`,
   },
   'member-clock': {
-    cause: "the invite has expired by the member's clock but not by this host's, so one of the two clocks is wrong",
+    cause: 'the remote member considers the invite expired, but this host does not, so one of the two clocks is wrong',
     remedy: `compare "date" on both hosts and correct the wrong clock (timedatectl set-ntp true); if this host's clock was wrong, ${JOIN_AGAIN}`,
   },
   invalid: {
-    cause: "the member cannot verify this node's certificate, and may lack the policy that names the invite's signer",
+    cause: "the member cannot verify this node's certificate; its policy may be too old to list the invite's signer",
     remedy: 'compare "fleetctl policy show" on both hosts, and join through a member that has the newest policy',
   },
   unexplained: {

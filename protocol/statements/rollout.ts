@@ -209,7 +209,7 @@ export const planSchema = z
   .refine(
     ({ zones, roster }) =>
       zones === null || (zones.of.length === roster.length && zones.of.every(zone => zone < zones.names.length)),
-    'the plan must give a valid zone for each node in its roster',
+    'the plan must give a valid zone for each host that it lists',
   )
 export type Plan = z.infer<typeof planSchema>
 export const PLAN: StatementKind<Plan> = { domain: 'fleetd/plan/1', schema: planSchema, maxBytes: LIMITS.plan }

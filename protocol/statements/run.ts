@@ -27,5 +27,5 @@ export const RUN_ORDER: StatementKind<RunOrder> = {
   domain: 'fleetd/run/1',
   schema: runOrderSchema,
   maxBytes: LIMITS.runOrder,
-  tooLarge: { subject: 'the command and its arguments', remedy: 'pass long input on standard input' },
+  tooLarge: { subject: 'the command and its arguments', remedy: 'send large data on standard input instead' },
 }

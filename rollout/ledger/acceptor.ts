@@ -223,13 +223,13 @@ function install(
       state,
       reply: {
         type: 'illegal',
-        reason: 'the requested ledger epoch comes from a recovery that this voter does not know about',
+        reason: 'the request depends on a "fleetctl ledger recover" that this voter has no record of',
       },
     }
   if (first.epoch === 1 && !isDeepStrictEqual([...first.voters], [...context.genesisVoters(first.group)])) {
     return {
       state,
-      reply: { type: 'illegal', reason: 'the voters of the first epoch differ from those in the policy' },
+      reply: { type: 'illegal', reason: 'the initial voters of the ledger differ from those in the policy' },
     }
   }
   const tooLarge = refuseIfTooLarge(first)

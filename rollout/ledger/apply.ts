@@ -15,7 +15,7 @@ export { genesis } from './legacy/apply.ts'
  * `plansNeeded` lists.
  */
 export function apply(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerValue | Refusal {
-  if (value.successors !== null) return refuse('closed', `epoch ${value.epoch} of this ledger is closed`)
+  if (value.successors !== null) return refuse('closed', `ledger epoch ${value.epoch} accepts no more writes`)
   const refusal = refuseIfNewer(value) ?? (action.type === 'write-off' ? refuseIfSuperseded(value, action) : undefined)
   if (refusal !== undefined) return refusal
   if (action.type === 'reconfigure') return reconfigure(value, action)
@@ -88,7 +88,7 @@ function reconfigure(
   // Refuse a new voter that was declared permanently lost after this change was requested. With too many dead voters,
   // the next epoch could never reach a quorum.
   if (voters.some(voter => isFenced(value, voter)))
-    return refuse('fenced', 'one of the proposed voters was written off')
+    return refuse('fenced', 'one of the proposed voters was written off as permanently lost')
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
     return refuse('unchanged', 'the ledger already has these voters')
   return { ...value, successors: voters, version: value.version + 1 }
@@ -99,7 +99,10 @@ function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
   // Any member can ask to close an epoch, which uses up an epoch number. Reserve the upper half of the epoch numbers
   // (see `ERA`) for changes of voters, so that such requests cannot use them all up.
   if (epoch % ERA >= ERA / 2)
-    return refuse('phase', 'cannot close the epoch: the remaining epochs are reserved for changes of voters')
+    return refuse(
+      'phase',
+      'cannot start a new ledger epoch: the remaining epoch numbers are reserved for voter changes',
+    )
   return { ...value, successors: value.voters, version: value.version + 1 }
 }
 

@@ -47,7 +47,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
       if (!asker.isInGroup) return `the voter does not recognise this node as a member of group ${group}`
       return action.seat === undefined || action.seat === asker.node || asker.isAbsent(action.seat)
         ? undefined
-        : 'a member may not take the place of a live host in a rollout'
+        : 'a member may not act as the replacement for a host that is still alive'
     case 'soaked':
     case 'stall':
     case 'skip':
@@ -85,7 +85,7 @@ function unordered(group: string, action: Extract<LedgerAction, { type: Order['v
     ('node' in action
       ? node !== undefined && (action.node === node || (verb === 'write-off' && action.node === asker.vacatedBy(node)))
       : action.meant?.generation === generation)
-  return isAsSigned ? undefined : 'the requested ledger action differs from the order that was signed'
+  return isAsSigned ? undefined : 'the requested ledger change does not match the signed command'
 }
 
 /**
@@ -133,7 +133,7 @@ export function admit(
     return { type: 'illegal', reason: 'only voters write to the ledger, and the sender is not a voter' }
   if (request.type === 'accept') return 'proxy'
   return request.ballot.round - state.promised.round > MAX_ROUND_JUMP
-    ? { type: 'illegal', reason: "the ballot is too high: it is too far ahead of this voter's last promised ballot" }
+    ? { type: 'illegal', reason: 'the Paxos ballot number is too far ahead of the last one that this voter promised' }
     : 'vote'
 }
 

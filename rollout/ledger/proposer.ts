@@ -220,7 +220,7 @@ function onReply(state: State, now: Millis, from: NodeId, reply: VoterReply): Pr
     return moveTo(state, now, reply.first)
   }
   if (reply.type === 'not-installed') {
-    state.lastError = 'a voter has not joined the current epoch yet'
+    state.lastError = 'a voter has not yet received the ledger state for the current epoch'
     // This voter missed the start of the epoch, so send it the epoch's initial value now. The voter verifies the
     // request.
     if (!isUnverified && phase?.request.type !== 'install') return ask({ type: 'install', group: first.group, first })

@@ -10,7 +10,8 @@ import type { ActionOf, LedgerValue, Refusal } from './value.ts'
  */
 export const MAX_READMITTED = 32
 
-export const WRITTEN_OFF = 'this host was written off, and gets no update until "fleetctl node readmit" is run for it'
+export const WRITTEN_OFF =
+  'this host was written off (declared permanently lost), and gets no updates until "fleetctl node readmit" is run for it'
 
 export function refuseIfSuperseded(
   { readmitted = [] }: LedgerValue,
@@ -21,7 +22,7 @@ export function refuseIfSuperseded(
   return last !== undefined && signedAt !== undefined && signedAt <= last.signedAt
     ? refuse(
         'stale',
-        'the command was signed before the latest "fleetctl node readmit"; check your clock, and run the command again',
+        'the timestamp of this command is not newer than the last "fleetctl node readmit"; check your clock, and run the command again',
       )
     : undefined
 }

@@ -101,7 +101,7 @@ function unpackApps(packed: string): Pick<AppLedger, 'apps' | 'removed' | 'readm
   if (parsed.success) return parsed.data
   throw new FleetError(
     'corrupt',
-    'the apps in the recovery cannot be read; if a newer fleetd drafted it, upgrade this daemon',
+    'cannot read the app list in the ledger recovery request; if a newer fleetd created the request, upgrade this daemon',
   )
 }
 
@@ -159,7 +159,7 @@ export function findRecoveryDefect(
   const image = known.denied.find(each => !isDenied(first, each))
   if (image) return `drops image ${image.slice(0, 12)} from the list of failed images`
   const node = known.fenced.find(each => !isFenced(first, each))
-  return node ? `drops the write-off of node ${node}` : undefined
+  return node ? `would undo "fleetctl node write-off" for node ${node}` : undefined
 }
 
 /**

@@ -19,7 +19,10 @@ export function refuseIfUsed({ orders = [] }: Progress, action: LedgerAction): R
   if (signedAt === undefined) return undefined
   if (orders.includes(signedAt)) return refuse('unchanged', 'this command has been carried out already')
   return orders.length === MAX_ORDERS && signedAt < orders[0]!
-    ? refuse('stale', `the command is older than the last ${MAX_ORDERS} commands for this rollout; sign it again`)
+    ? refuse(
+        'stale',
+        `the command may be a replay: it predates this rollout's last ${MAX_ORDERS} commands; sign it again`,
+      )
     : undefined
 }
 

@@ -17,7 +17,7 @@ export function permitKindFor(
   switch (value.phase) {
     case 'canary':
     case 'rolling':
-      if (hasBit(value.ok, index)) return refuse('unchanged', 'the node is already updated in this generation')
+      if (hasBit(value.ok, index)) return refuse('unchanged', 'the node was already updated in this rollout')
       if (hasBit(value.failed, index)) return refuse('turn', 'the node failed in this rollout')
       if (failing || index < stageEnd(value, plan)) return 'replace'
       return refuse(

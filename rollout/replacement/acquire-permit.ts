@@ -70,7 +70,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
     return setStatus(
       m,
       'verifying',
-      'the host booted a trial system without a permit; it will reboot into the previous system when the trial times out',
+      'the host is on a trial boot of a new OS image but has no permit to update; it will reboot into the previous OS when the trial times out',
     )
   }
   const move = moveOf(m, now, m.ledger)
@@ -87,7 +87,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
     case 'install':
       if (m.surges) {
         becomeIdle(m)
-        setStatus(m, 'empty', "this host's image is unknown; the next rollout will replace the host")
+        setStatus(m, 'empty', 'cannot tell which image this host runs; the next rollout will replace the host')
         return
       }
       if (m.stage.at === 'installing' && m.stage.image === move.image) return

@@ -194,7 +194,7 @@ function forwardTo(
   if ((isDenied(value, image) && !force) || (value.plan === plan.id && hasFailed(value, plan.body)))
     return stay(
       'held',
-      `the target ${plan.body.version} has failed in this group; roll it out with --force, or roll out a different image`,
+      `the target image ${plan.body.version} has failed in this group; roll it out with --force, or roll out a different image`,
     )
   if (expires !== null && now > expires)
     return stay('held', `plan ${generation} expired on ${new Date(expires).toISOString()}; ${REMEDY}`)

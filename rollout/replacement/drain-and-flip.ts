@@ -110,7 +110,7 @@ function reasonNotToConverge(
 export function resumeFlip(m: ReplacementState, intent: ReplaceIntent, resumedAt: Millis): void {
   m.stage = { at: 'flipping', intent, before: m.health, again: null, resumedAt }
   m.effects.push({ type: 'flip', image: intent.to, actBy: null })
-  setStatus(m, 'starting', `completing the switch to the new system under permit ${intent.token}`)
+  setStatus(m, 'starting', `completing the switch to the new operating system image under permit ${intent.token}`)
 }
 
 function flip(m: ReplacementState, intent: ReplaceIntent, actBy: Millis): void {

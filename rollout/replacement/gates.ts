@@ -81,9 +81,9 @@ export function noPermitFree(
   // A permit granted just before the daemon was killed still belongs to this node, and a new request returns that
   // permit.
   const own = value.permits.find(permit => permit.node === node)
-  if (own?.kind === 'reboot') return `waiting for the host to reboot under permit ${own.token}`
+  if (own?.kind === 'reboot') return `waiting for the host to reboot (it holds reboot permit ${own.token})`
   if (own?.kind === 'drain')
-    return `the host is drained under permit ${own.token}; its update will continue once it is undrained`
+    return `the host is drained (it holds permit ${own.token}); its update will continue once it is undrained`
   if (own !== undefined) return undefined
   const permits = value.permits.filter(permit => disrupts(value, permit))
   if (permits.length >= budget) return `other hosts are using the whole disruption budget of ${budget}`

@@ -307,7 +307,9 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       setStatus(
         m,
         'staged',
-        input.answer === 'busy' ? `the ready hook is busy: ${input.reason}` : `the ready hook failed: ${input.reason}`,
+        input.answer === 'busy'
+          ? `the ready hook asked to wait: ${input.reason}`
+          : `the ready hook failed: ${input.reason}`,
       )
       return
     case 'granted':
@@ -325,7 +327,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'intent-not-persisted':
       if (m.saving === null) return
       m.saving = { ...m.saving, again: backoff(m, now) }
-      m.waitingFor = `cannot save the state of permit ${m.saving.intent.token}: ${input.reason}`
+      m.waitingFor = `cannot save the update's progress to disk (permit ${m.saving.intent.token}): ${input.reason}`
       return
     case 'forgotten':
       if (input.permit.kind === 'recover') return releaseRecoveryPermit(m, input.permit)
@@ -338,7 +340,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       if (input.answer === 'ok') return reread(m, now, m.stage.intent)
       if (input.answer === 'busy') {
         m.stage = { ...m.stage, again: millis(now + POLL_MS.busy) }
-        setStatus(m, 'draining', `the drain hook is busy: ${input.reason}`)
+        setStatus(m, 'draining', `cannot drain yet, will retry: ${input.reason}`)
         return
       }
       noteSetback(m, now, { plan: m.stage.intent.plan, step: 'drain', reason: input.reason })
@@ -392,7 +394,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'commit-failed':
       if (m.stage.at !== 'committing') return
       m.stage = { ...m.stage, again: backoff(m, now) }
-      setStatus(m, 'verifying', `cannot make the new system the default: ${input.reason}`)
+      setStatus(m, 'verifying', `cannot make the new system image the boot default: ${input.reason}`)
       return
     case 'released':
       if (m.stage.at === 'releasing') return released(m, now, m.stage.intent)

@@ -43,7 +43,7 @@ export function drainLast(m: ReplacementState, intent: ReplaceIntent): void {
   if (m.stage.at !== 'handing-over') return
   m.stage = { ...m.stage, drains: true, again: null }
   m.effects.push({ type: 'drain', image: intent.to })
-  setStatus(m, 'draining', `draining under permit ${intent.token}: the new host has taken over`)
+  setStatus(m, 'draining', `draining under permit ${intent.token}: this host's replacement has taken over`)
 }
 
 /**
@@ -60,6 +60,6 @@ export function drained(m: ReplacementState, now: Millis, answer: 'ok' | 'busy' 
   setStatus(
     m,
     'draining',
-    `both hosts are running, and the drain hook ${answer === 'busy' ? 'is busy' : 'failed'}: ${reason}`,
+    `this host is still running alongside its replacement, because the drain hook ${answer === 'busy' ? 'is busy' : 'failed'}: ${reason}`,
   )
 }

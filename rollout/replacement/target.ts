@@ -184,8 +184,8 @@ function failedBefore({ value, plan: { body } }: InRollout, index: number): Move
   const generation = `generation ${value.generation}`
   if (hasBit(value.ok, index)) return nothing(`this host was updated in ${generation}, but became unhealthy afterwards`)
   return rollbackImage(body) === null
-    ? nothing(`this host (or its substitute) failed in ${generation}; ${cannotRollBack(body)}`)
-    : nothing(`this host (or its substitute) failed in ${generation} and rolled back to the previous image`)
+    ? nothing(`the update failed in ${generation} on this host, or on one that took its place; ${cannotRollBack(body)}`)
+    : nothing(`the update failed in ${generation} on this host, or on one that took its place, and was rolled back`)
 }
 
 function forward(situation: InRollout, index: number): Move {

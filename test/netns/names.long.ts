@@ -101,7 +101,7 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
     const second = await box.start({ ...resolving(host, stub), join: [`seeds:${PORT}`, token], flags: ['--lan-only'] })
     const { stderr } = await second.ctl('join', `${NAME}:${PORT}`)
     expect(askedOfStub()).toEqual([])
-    expect(stderr).toContain('the resolver 127.0.0.53 runs on this host and may forward the name')
+    expect(stderr).toContain('the resolver 127.0.0.53 runs on this host and may forward DNS queries')
 
     resolving(host, `${stub}nameserver ${NAME_SERVER}\n`)
     await allSeeAlive([first, second])

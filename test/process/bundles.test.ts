@@ -45,7 +45,7 @@ test('imports a bundle without contacting its origin, and serves the image to pe
     const result = await neighbour.ctl('--timeout', '20s', 'image', 'fetch', digest)
     return result.code === 0 && result
   })
-  expect(fetched.stdout).toContain('here and verified')
+  expect(fetched.stdout).toContain('fetched and verified')
   const { good, wrong } = storedChunks(neighbour.dir)
   expect({ good, wrong }).toEqual({ good: SIZE, wrong: [] })
 

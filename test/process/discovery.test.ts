@@ -126,8 +126,8 @@ test('reports a host promise to peers, and runs its repair command while no peer
   const repairs = async () => (await first.json<AuditList>('audit', 'list', '--kind', 'repair')).entries
   await eventually('the repair to have ended', async () => (await repairs()).length === 2)
   expect((await repairs()).map(({ text }) => text)).toEqual([
-    expect.stringMatching(/^repair 1 of 3 of promise mount started \(check exec: .*\): echo mounting; touch /),
-    'repair 1 of 3 of promise mount finished: exit 0: mounting',
+    expect.stringMatching(/^repair attempt 1 of 3 for promise mount started \(check exec: .*\): echo mounting; touch /),
+    'repair attempt 1 of 3 for promise mount finished: exit 0: mounting',
   ])
   const kept = await eventually('the promise to be kept again', async () => {
     const found = await told(first)

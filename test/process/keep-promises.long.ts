@@ -77,8 +77,8 @@ test("reinstalls the slot when a host promise's repair fails, and reports the st
   )
   expect(await reaches(other, 'orders', 'kept')).toMatchObject({ nodeName: host.name, kept: expect.any(Number) })
   expect((await entries('repair')).map(({ text }) => text)).toEqual([
-    expect.stringMatching(/^repair 1 of 1 of promise orders started \(check exec: .*\): echo no use; exit 1$/),
-    'repair 1 of 1 of promise orders finished: exit 1: no use',
+    expect.stringMatching(/^repair attempt 1 of 1 for promise orders started \(check exec: .*\): echo no use; exit 1$/),
+    'repair attempt 1 of 1 for promise orders finished: exit 1: no use',
   ])
 }, 120_000)
 

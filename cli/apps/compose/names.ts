@@ -150,7 +150,7 @@ function publish(services: readonly Service[], from: Service, to: Service, readi
     addPort(services, to, inside, reading.kind === 'address')
   to.servicePort ??= port
   to.field.review(
-    `this service is published on port ${port} of its host for other services, so the whole network can reach it; ` +
+    `this service is published on port ${port} of its host for other services to use; the whole network can reach it, so ` +
       'protect the service with a password, or restrict the port with a firewall in front of the host',
   )
   return port

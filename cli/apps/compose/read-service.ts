@@ -87,7 +87,7 @@ function inactiveProfiles({ variables }: Project, service: Field): string | unde
   const profiles = field?.items().map(item => item.text()) ?? []
   const active = (variables.get('COMPOSE_PROFILES')?.value ?? '').split(',').map(profile => profile.trim())
   if (profiles.length === 0 || active.some(profile => profile === '*' || profiles.includes(profile))) return undefined
-  field!.drop('fleetd has no profiles; deploy this service only where you want it')
+  field!.drop('fleetd does not support Compose profiles; deploy this service only to the groups that need it')
   return `only in profile ${profiles.join(', ')}`
 }
 
@@ -108,7 +108,9 @@ function reviewDependencies({ dependsOn }: Service, services: readonly Service[]
     if (needed === undefined) field.drop(`there is no service ${other}`)
     if (needed === undefined || condition !== 'service_completed_successfully') continue
     needed.leftOut = 'it is a one-off task, but fleetd would restart it whenever it exits'
-    field.drop(`fleetd restarts an app that exits; put the command of ${other} into one app's preDeploy`)
+    field.drop(
+      `${other} must run once, but fleetd restarts any app that exits; move its command to one app's preDeploy`,
+    )
   }
 }
 

@@ -96,7 +96,9 @@ async function bindSource(project: Project, mount: Mount): Promise<string | unde
       `hosts do not have ${source}; COPY it to ${target} in the image, or add a named volume if the app writes there`,
     )
   const kept = `./${inside.replace(/^(\.\.\/)+/, '')}`
-  field.review(`${kept} is now a directory in the app's FLEET_DATA on its host; the local files are not copied there`)
+  field.review(
+    `${kept} will be inside the app's data directory (FLEET_DATA) on each host; your local files are not copied there`,
+  )
   return kept
 }
 

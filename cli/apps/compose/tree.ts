@@ -52,7 +52,7 @@ export function parseTree(file: string, bytes: Uint8Array, variables: Variables,
 /** Applies a YAML merge key (`<<`). If several merged mappings define a key, the first definition wins. */
 function inherit(into: Map<string, Node>, from: Node, place: string): void {
   for (const { value } of Array.isArray(from.value) ? from.value : [from]) {
-    if (!(value instanceof Map)) throw new FleetError('bad-input', `${place}: <<: expected the alias of a mapping`)
+    if (!(value instanceof Map)) throw new FleetError('bad-input', `${place}: merge key << must refer to a mapping`)
     for (const [key, node] of value) if (!into.has(key)) into.set(key, node)
   }
 }

@@ -38,7 +38,7 @@ const REASONS: readonly (readonly [path: RegExp, reason: string])[] = [
   [/^healthcheck\./, 'this setting has no effect without healthcheck.test'],
   [
     /^(mem_reservation|deploy\.resources\.reservations)$/,
-    'fleetd has no reservations; it places replicas by their memory limit, run.resources.memory',
+    'fleetd does not reserve resources; it places replicas by their memory limit, run.resources.memory',
   ],
   [/^deploy\.placement$/, 'see placement.hosts and placement.tags'],
   [

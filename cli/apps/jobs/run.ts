@@ -112,7 +112,7 @@ async function releaseOf(context: Context, { app, image }: RunOrder): Promise<Ma
     ? new FleetError('not-found', `no reachable member has release ${image.slice(0, 12)} of ${app}`)
     : new FleetError(
         'refused',
-        `layer ${app} runs a plain image instead of a release; commands can only run in apps deployed with "fleetctl deploy"`,
+        `cannot run commands in layer ${app}, because its image was not deployed with "fleetctl deploy"`,
       )
 }
 

@@ -13,7 +13,7 @@ export function assertSecretName(name: string): void {
     'bad-input',
     name.includes('=')
       ? "pass only the secret's name as an argument, and the value on standard input or with --from-file; an argument shows in the process list and the shell history"
-      : 'a secret is named like an environment variable, such as DATABASE_URL: at most 128 letters, digits and underscores, not starting with a digit',
+      : 'a secret name must be a valid environment variable name, such as DATABASE_URL: at most 128 letters, digits and underscores, not starting with a digit',
   )
 }
 

@@ -79,7 +79,7 @@ export async function openPackage(path: string, signal: AbortSignal): Promise<Pa
 }
 
 const unusable = (location: string, why: string): FleetError =>
-  new FleetError('bad-input', `cannot upgrade from ${quote(location)}: ${why}; pass the path of ${KINDS}`)
+  new FleetError('bad-input', `cannot upgrade using ${quote(location)}: ${why}; pass the path of ${KINDS}`)
 
 async function openDirectory(location: string, signal: AbortSignal): Promise<Files> {
   async function find(name: string): Promise<FileEntry | undefined> {

@@ -10,8 +10,8 @@ const isTopLevelEnv = matcherOf(['/.env', '/.env.*'])
 const ENV_FILE = /(^|\/)\.env(\.[^/]*)?$/
 
 const ENV_LEFT_OUT =
-  'left out, because .env files stay on this machine; use run.env or run.secrets, and list the file under "exclude", ' +
-  'or under "include" to deploy it'
+  'left out, because .env files are skipped by default; use run.env or run.secrets and list it under "exclude", ' +
+  'or list it under "include" to deploy it'
 
 export interface DeploySelection {
   readonly select: PathSelection

@@ -24,12 +24,12 @@ export const EVIDENCE: Group = {
       usage: 'list [node]',
       summary: 'List saved evidence, newest first (default: all nodes)',
       example: `fleetctl evidence list gamma
-    each bundle is stored on its own node and on two others`,
+    each evidence bundle is stored on the node that it came from and on two others`,
       load: async () => evidenceList,
     },
     {
       usage: 'get <digest>',
-      summary: 'Show the drift, exit state and last output saved in a bundle',
+      summary: "Show a bundle's saved file changes, exit status and last output",
       example: `fleetctl evidence get 1f0c9a
   fleetctl evidence get 1f0c9a --format json | jq -r '.evidence.drift.differences[0].content' | base64 -d`,
       load: async () => evidenceGet,
@@ -46,7 +46,7 @@ export const HOTFIX: Group = {
       summary: "Allow manual changes to a node's layer for a limited time",
       flags: [LAYER, ttlFlag('how long until the clean image is reinstalled (at most 7d)', true), REASON],
       example: `fleetctl hotfix start gamma --layer app --ttl 4h --reason "price table, ticket 812"
-    gamma is tainted at once; to see its state, run: fleetctl drift gamma`,
+    gamma is immediately tainted (marked for reinstall); to see its state, run: fleetctl drift gamma`,
       load: async () => (await import('../index.ts')).hotfix('hotfix'),
     },
     {

@@ -112,7 +112,9 @@ const EVIDENCE_LIST_COLUMNS: readonly TableColumn<EvidenceList['evidence'][numbe
 export async function evidenceList(context: Context, node: string | undefined): Promise<undefined> {
   const list = await context.client.call('GET /v1/evidence', { query: { node } })
   context.show(list, () =>
-    list.evidence.length === 0 ? 'no evidence has been saved' : tableFor(context, EVIDENCE_LIST_COLUMNS, list.evidence),
+    list.evidence.length === 0
+      ? 'no evidence (diagnostics from before a reinstall or rollback) has been saved'
+      : tableFor(context, EVIDENCE_LIST_COLUMNS, list.evidence),
   )
   return
 }

@@ -69,7 +69,7 @@ export async function ledgerRecover(
   )
   if (ledger.permits.length > 0)
     context.hint(
-      `Hosts that hold a permit count as down; running hosts release theirs automatically. Write off the hosts that are gone; to see which still hold a permit, run: fleetctl ledger show ${params.group}`,
+      `Each host counts as down until it releases its permit, which running hosts do automatically. Run "fleetctl node write-off" for hosts that are gone. To see which still hold a permit, run: fleetctl ledger show ${params.group}`,
     )
   return
 }

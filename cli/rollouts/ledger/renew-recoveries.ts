@@ -25,7 +25,7 @@ export async function renewRecoveries(context: Context, key: () => Promise<KeyPa
     const again = sign(RECOVERY, authority.fleet, Date.now() as Millis, body, [operator])
     await context.client.call('POST /v1/recoveries', { body: { statement: toDocument(again.bytes) } })
     context.hint(
-      `re-signed the ledger recovery of group ${body.group} from ${stamp(body.at)} (${plain(body.reason)}), so that new hosts accept it`,
+      `re-signed the record of group ${body.group}'s ledger recovery (${stamp(body.at)}, reason: ${plain(body.reason)}), so that new hosts accept the recovered ledger`,
     )
   }
 }

@@ -14,7 +14,7 @@ export function adjustments(
   const found: string[] = []
   if (Object.keys(select).length > 0 && plan.select === undefined)
     found.push(
-      `hosts cannot evaluate --select as written, so hosts that join later will not get this plan; to include them, use RE2 syntax (no look-around or back-references), keep each pattern within ${LIMITS.tagPattern} characters, and use a daemon newer than 0.1`,
+      `hosts cannot evaluate --select themselves, so it applies only to current members, and hosts that join later will not get this plan; to include them, use RE2 syntax (no look-around or back-references), keep each pattern within ${LIMITS.tagPattern} characters, and use a daemon newer than 0.1`,
     )
   if (maxUnavailable === '0%')
     found.push('max-unavailable is raised from 0% to 1 host, because otherwise no host could upgrade')

@@ -141,7 +141,7 @@ function strategyOf(request: PlanRequest): Strategy {
   if (strategy !== 'waves' && strategy !== 'canary' && request.soak !== undefined)
     throw new FleetError(
       'bad-input',
-      '--soak needs --strategy waves or canary; to wait after the last host, use --analysis',
+      '--soak needs --strategy waves or canary; to monitor health after the last host is updated, use --analysis',
     )
   if (strategy === 'at-once' && request.maxUnavailable !== undefined)
     throw new FleetError(

@@ -19,7 +19,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
     found.push(`all ${count} hosts of zone ${zone} may be down at once; --max-per-zone limits that`)
   if (plan.minHealthy === 0)
     found.push(
-      'hosts need not stay healthy (--min-healthy 0s), so an upgrade counts as successful even if the program crashes a second later',
+      'with --min-healthy 0s, an upgrade counts as successful as soon as the host is healthy, even if the program crashes a second later',
     )
   if (!plan.reversible)
     found.push(
@@ -42,13 +42,13 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
     const [{ layer, requires }] = draft.lacking as [RolloutDraft['lacking'][number]]
     const names = draft.lacking.slice(0, 3).map(({ name }) => name)
     found.push(
-      `${draft.lacking.length} of ${size} hosts (${names.join(', ')}${draft.lacking.length > names.length ? ', ...' : ''}) wait until their layer ${layer} runs ${requires.slice(0, 12)}, which the image requires`,
+      `${draft.lacking.length} of ${size} hosts (${names.join(', ')}${draft.lacking.length > names.length ? ', ...' : ''}) will not be updated until their layer ${layer} runs image ${requires.slice(0, 12)}, which the new image requires`,
     )
   }
   const unsure = draft.lineage.filter(({ reversible }) => reversible === null)
   if (unsure.length > 0)
     found.push(
-      `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped or is a required upgrade step (a barrier); hosts on older images will skip it`,
+      `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped when upgrading; hosts on older images will skip it, even if it is a required upgrade step (a barrier)`,
     )
   if (plan.force) found.push('the image is activated even on hosts where it failed before (--force)')
   return [...found, ...barrierWarnings(draft)]
@@ -58,8 +58,8 @@ export const barrierWarnings = ({ layer, expiringBarriers = [] }: RolloutDraft):
   expiringBarriers.map(({ version, expired, hosts }) => {
     const who = `${plural(hosts.length, 'host')} (${hosts.slice(0, 3).join(', ')}${hosts.length > 3 ? ', ...' : ''})`
     return expired
-      ? `barrier ${version} is a required upgrade step, but is no longer in the history of layer ${layer}, so ${who} may skip it; migrate or reinstall each host manually`
-      : `barrier ${version} may soon be dropped from the history of layer ${layer}, and ${who} would then skip this required upgrade step; wait for each host to upgrade before you start more rollouts`
+      ? `barrier ${version} (a version that every host must upgrade through) is no longer in the history of layer ${layer}, so ${who} might miss it; migrate or reinstall each host manually`
+      : `barrier ${version} is a required upgrade step, but may soon be dropped from the limited history of layer ${layer}, and ${who} would then skip it; wait for each host to upgrade before you start more rollouts`
   })
 
 /** Whether a host runs neither the plan's image nor the one that an undo would restore. */

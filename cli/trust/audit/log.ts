@@ -48,7 +48,8 @@ export async function auditVerify(
   node: string | undefined,
   { file }: { readonly file?: string },
 ): Promise<number> {
-  if (file !== undefined && node !== undefined) printWarnings(context, [plain(`node ${node} is ignored with --file`)])
+  if (file !== undefined && node !== undefined)
+    printWarnings(context, [plain(`the node argument (${node}) is ignored with --file`)])
   const logs =
     file === undefined
       ? (await context.client.call('GET /v1/audit/verify', { query: { node } })).logs

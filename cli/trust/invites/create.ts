@@ -95,7 +95,7 @@ function assertEnforced(members: readonly MemberView[]): void {
   if (old !== undefined)
     throw new FleetError(
       'refused',
-      `cannot limit the invite to one host: fleetd 0.1 ignores that limit, and still runs on ${old}; upgrade those hosts, or use a short --ttl instead of --once`,
+      `cannot limit the invite to one host: fleetd 0.1 on ${old} would ignore the limit; upgrade those hosts, or use a short --ttl instead of --once`,
     )
 }
 

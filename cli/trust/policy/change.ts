@@ -101,7 +101,7 @@ export function changes(before: Policy, after: Policy): string[] {
         ...(isProtected(before, name) === needsConsent
           ? []
           : [
-              `group ${name}: hosts are replaced ${needsConsent ? 'only with the consent of an operator' : 'without consent'}`,
+              `group ${name}: hosts are updated ${needsConsent ? 'only with the consent of an operator' : 'without consent'}`,
             ]),
       ]
     }),
@@ -110,7 +110,7 @@ export function changes(before: Policy, after: Policy): string[] {
 }
 
 const budget = ({ maxUnavailable }: Policy['groups'][string]): string =>
-  maxUnavailable === undefined ? 'budget set by each plan' : `at most ${maxUnavailable} down at once`
+  maxUnavailable === undefined ? 'max-unavailable set per plan' : `at most ${maxUnavailable} down at once`
 
 const grantsIn = ({ deployers = [] }: Policy): string[] => deployers.map(grantText)
 
@@ -145,6 +145,8 @@ export function policyWarnings(before: Policy, after: Policy, own: PublicKey | u
       "a removed deployer's releases keep running and its rollouts continue; if its key leaked, abort those rollouts and deploy again",
     )
   if (deployers.some(key => after.publishers.includes(key) || after.operators.includes(key)))
-    found.push('a deployer key that is also an operator or a publisher is not limited to its apps and secrets')
+    found.push(
+      'a deployer key is also an operator or publisher key, so it is not limited to the apps and secrets granted to it',
+    )
   return found
 }

@@ -64,11 +64,11 @@ export function formatPolicyFile(policy: Policy): string {
       : `# To remove them all, write "deployers: []".\n${stringify({ deployers: deployers.map(({ key, apps, groups, secrets }) => ({ key, apps, groups, secrets })) })}`,
     '# Which hosts accept pushes to their built-in registry (fleetd --oci): all members, or only publishers.',
     stringify({ pushes: pushes ?? 'members' }),
-    '# With signedOrders: true, voters refuse unsigned orders, such as abort and undo. Set it once no host runs fleetd 0.1.',
+    '# With signedOrders: true, commands such as abort and undo must be signed. Set it once no host runs fleetd 0.1.',
     signedOrders === true ? stringify({ signedOrders }) : '# signedOrders: true\n',
     '# How many hosts of a group may be down at once, in any rollout: a number or a percentage such as 25%. "*" covers all other groups.',
-    '# With protected: true, a host is replaced only after "fleetctl node consent" for that host.',
-    '# With reclaimAfter: 10m, a host that has been failed for that long loses its permits and no longer counts as down.',
+    '# With protected: true, a rollout updates a host only after you run "fleetctl node consent" for that host.',
+    '# With reclaimAfter: 10m, a host that stays failed that long loses its permits and stops counting against this limit.',
     stringify({ groups: budgets }),
     ...(unknown.length === 0
       ? []

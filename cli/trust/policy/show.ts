@@ -35,7 +35,7 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
           : []),
         ...Object.entries(policy.groups).map(([name, group]) => {
           const budget =
-            group.maxUnavailable === undefined ? 'budget set by each plan' : `at most ${group.maxUnavailable} down`
+            group.maxUnavailable === undefined ? 'max-unavailable set per plan' : `at most ${group.maxUnavailable} down`
           const reclaim = group.reclaimAfter === undefined ? '' : `${reclaimText(group.reclaimAfter)}; `
           return [
             `group ${name}`,

@@ -48,7 +48,7 @@ function grantsWithUnknown(before: readonly Deployer[], after: readonly Deployer
     if (others.every(other => isDeepStrictEqual(other, fields))) return { ...fields, ...grant }
     throw new FleetError(
       'refused',
-      `cannot tell which grant of deployer ${grant.key.slice(0, 12)} was edited, so its fields from a newer fleetd version cannot be preserved; change one grant at a time, or upgrade fleetctl`,
+      `the grants of deployer ${grant.key.slice(0, 12)} have fields from a newer fleetd version, which fleetctl cannot preserve because it cannot tell which grant you edited; change one grant at a time, or upgrade fleetctl`,
     )
   })
 }

@@ -90,7 +90,7 @@ export async function assertSigner<T>(
   if (!open(kind, fleet as string as FleetId, statement).signers.includes(scope.key))
     throw new FleetError(
       'unauthorized',
-      'a deployer key may only submit statements that it has signed; use the API token',
+      'a deployer key may only submit changes that it has signed itself; to submit others, use the API token',
     )
 }
 

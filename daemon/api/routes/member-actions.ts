@@ -100,7 +100,7 @@ function dismiss(cluster: MemberActionDeps['cluster'], { id, name, status }: Mem
   if (status === 'away')
     throw new FleetError(
       'refused',
-      `cannot mark ${name} as left: it is away, which is normal for an intermittent host; wait until it is overdue, or ${revoke}`,
+      `cannot mark ${name} as left: it is away (offline), which is normal for an intermittent host; wait until "fleetctl members" lists it as overdue, or ${revoke}`,
     )
   if (status === 'left' && !prune) return
   memberFinder(cluster).members().dismiss(id, prune)

@@ -100,7 +100,7 @@ async function assertSpareRoom(retention: Retention, bytes: number): Promise<voi
   if (bytes > Math.min(quota - used, free - minFree))
     throw new FleetError(
       'no-space',
-      `the daemon has no room for ${mib(bytes)} without removing an image; open the upload without spareBytes`,
+      `the daemon has less free space than the ${mib(bytes)} that spareBytes requires; omit spareBytes to let it remove unused images to make room`,
     )
 }
 

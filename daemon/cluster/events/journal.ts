@@ -240,7 +240,7 @@ function readRecords(bodies: readonly Uint8Array[], fleet: FleetId, path: string
 function damaged(path: string, folder: string, cause?: unknown): FleetError {
   return new FleetError(
     'corrupt',
-    `${path} is damaged, so this node cannot tell which user events it has delivered. To reset the event journal, delete ${folder}: events that peers still hold will be available for replay only, and cursors will restart`,
+    `${path} is damaged, so this node cannot tell which user events it has delivered. To reset the event journal, delete ${folder}: past events that peers still hold can then be read again but will not run handlers, and event stream cursors will be reset`,
     { cause, detail: { file: path } },
   )
 }

@@ -58,7 +58,7 @@ export function createEventOutbox(init: EventOutboxInit): EventOutbox {
     if (init.hasLostSequence())
       throw new FleetError(
         'unavailable',
-        'cannot fire the event: this node has lost its event journal and has not reached a member yet; try again, or fire it on another host',
+        'cannot fire the event: this node lost its event journal, and must first reach another member to recover its event sequence number; try again, or fire the event on another host',
       )
     if (queued >= MAX_QUEUED)
       throw new FleetError(

@@ -255,7 +255,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       if (!machine.hasRoomFor(document))
         throw new FleetError(
           'refused',
-          'cannot store the signed document: the fleet has reached its limit for this kind of document (20,000 documents or 64 MiB); create a new fleet for any additional groups',
+          'cannot store the signed document: the fleet has reached its limit for this kind of document (20,000 documents or 64 MiB); each group needs such documents, so create a new fleet for any additional groups',
         )
       await store.documents.add(documentId(document), document)
       input({ type: 'document', bytes: document })

@@ -55,7 +55,8 @@ export const KEYS = {
   reconnect_interval: { kind: 'text', ignored: 'fleetd redials failed members on its own schedule' },
   tombstone_timeout: {
     kind: 'text',
-    ignored: 'members that left stay listed for as long as failed members; set reconnect_timeout or --reap-after',
+    ignored:
+      'one timeout removes both left and failed members from the member list; set reconnect_timeout or --reap-after',
   },
   broadcast_timeout: { kind: 'text', flag: 'broadcast-timeout', ignored: 'fleetd has no broadcast queue to wait for' },
   enable_compression: { kind: 'switch', flag: 'disable-compression', ignored: 'compression is not configurable' },

@@ -80,7 +80,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
     if (end === null || latest() < end) return
     await tainter.mark(slot, {
       why: 'age',
-      reason: `the slot has exceeded its maximum age; it has run since ${new Date(slot.driver.current().since!).toISOString()}`,
+      reason: `the installed copy of the image is due for reinstallation (maxAge); it has run since ${new Date(slot.driver.current().since!).toISOString()}`,
       by: '',
       due: millis(0),
     })

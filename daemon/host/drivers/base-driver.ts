@@ -182,11 +182,11 @@ export function createBaseDriver(
         await mkdir(directory, { recursive: true, mode: 0o755 })
         restartedFor = (await readFile(restartFile, 'utf8').catch(() => undefined)) as Digest | undefined
         for (const slot of await slots.load()) {
-          log.error({ slot }, `slot ${slot} of layer ${layer} is missing from ${directory}; treating it as empty`)
+          log.error({ slot }, `image slot ${slot} of layer ${layer} is missing from ${directory}; treating it as empty`)
         }
         await runner.start()
         const left = await slots.sweep().catch(error => {
-          log.warn({ err: error }, `cannot delete the unused slots of layer ${layer}`)
+          log.warn({ err: error }, `cannot delete the unused image directories (slots) of layer ${layer}`)
           return []
         })
         for (const path of left)
@@ -245,7 +245,7 @@ export function createBaseDriver(
             .catch(error =>
               log.error(
                 { err: error, image },
-                "cannot restore a slot's files from its image; continuing with the existing files, which may have been modified",
+                'cannot restore the installed files from their image; continuing with the existing files, which may have been modified',
               ),
             )
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'

@@ -150,7 +150,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const program = { runtime: pin.workload.runtime, run, isProven: pin.proven, processes: this.program.processes }
     return foreignAnswer(program, check).catch(
       error =>
-        void this.init.log.warn({ err: error }, `cannot identify the process on the port of check ${check.name}`),
+        void this.init.log.warn(
+          { err: error },
+          `cannot tell which process listens on the port that check ${check.name} probes`,
+        ),
     )
   }
 

@@ -101,14 +101,14 @@ export async function createEvidence(init: {
       note({
         kind: 'evidence',
         subject: evidence.name,
-        text: `evidence ${digest.slice(0, 12)} of ${evidence.name} was deleted to make room for newer evidence`,
+        text: `evidence bundle ${digest.slice(0, 12)} (logs and changed files) from ${evidence.name} was deleted to make room for newer bundles`,
         detail: { digest, node: evidence.node, state: 'gone' },
       })
   }
 
   network.serve(SERVICE.keep, async (from, body) => {
     const evidence = openEvidence(body)
-    if (evidence.node !== from) throw new FleetError('unauthorized', 'a node may only submit its own evidence')
+    if (evidence.node !== from) throw new FleetError('unauthorized', 'a node may only submit its own diagnostics')
     const digest = sha256(body)
     if (bundles.has(digest)) return new Uint8Array()
     if (!pace.take(now(), RECEIVE_LIMIT.each))
@@ -178,13 +178,16 @@ export async function createEvidence(init: {
       try {
         auditEvicted(await bundles.put(digest, bytes, evidence))
       } catch (error) {
-        log.error({ err: error, layer: evidence.layer }, "failed to store evidence on this host's disk")
+        log.error({ err: error, layer: evidence.layer }, 'failed to save evidence (logs and changed files) to disk')
         return
       }
       note({
         kind: 'evidence',
         subject: evidence.layer,
-        text: `saved evidence ${digest.slice(0, 12)} of slot ${evidence.slot}: ${evidence.reason}`.slice(0, 1024),
+        text: `saved evidence ${digest.slice(0, 12)} (logs and changed files) from slot ${evidence.slot}: ${evidence.reason}`.slice(
+          0,
+          1024,
+        ),
         detail: { digest, layer: evidence.layer, image: evidence.image, cause: evidence.cause },
       })
       lacking.set(digest, new Set())

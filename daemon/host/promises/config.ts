@@ -34,11 +34,11 @@ const oneSchema = z
   })
   .refine(
     ({ http, tcp, exec, ttl }) => [http, tcp, exec, ttl].filter(kind => kind !== undefined).length === 1,
-    'a host promise needs exactly one of http, tcp, exec and ttl',
+    'a promise (host check) needs exactly one of http, tcp, exec and ttl',
   )
   .refine(({ tls, http }) => tls === undefined || /^https:/i.test(http ?? ''), {
     path: ['tls'],
-    message: 'tls applies only to a promise with an https:// URL',
+    message: 'tls applies only to a promise (host check) with an https:// URL',
   })
   .refine(
     ({ replace, layer }) => !replace || layer !== undefined,

@@ -121,7 +121,9 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
     store
       .writeDurably(FILE, encode(Object.fromEntries(promises.map(({ name, machine }) => [name, machine.memory()]))))
       // A failed save must not block the repair, which may be meant to fix a full disk.
-      .catch(error => log.warn({ reason: toFleetError(error).message }, 'failed to save the host promise history'))
+      .catch(error =>
+        log.warn({ reason: toFleetError(error).message }, 'failed to save the history of promises (host checks)'),
+      )
 
   const note = (
     { name, config }: TrackedPromise,
@@ -138,7 +140,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
 
   const own = (work: Promise<void>): void => {
     const owned = work
-      .catch(error => log.error({ err: error }, 'unexpected error while repairing a host promise'))
+      .catch(error => log.error({ err: error }, 'unexpected error during the repair for a failed promise (host check)'))
       .finally(() => running.delete(owned))
     running.add(owned)
   }
@@ -199,7 +201,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
   ): Promise<void> => {
     const { name, config } = promise
     const { run: command, timeout, attempts } = config.repair!
-    const which = `repair ${attempt} of ${attempts} of promise ${name}`
+    const which = `repair attempt ${attempt} of ${attempts} for promise ${name}`
     repairs += 1
     note(promise, 'repair', `${which} started (${reason}): ${command}`, { state: 'begun' })
     // Flush the attempt count and the audit entry to disk first, because the repair may take the host down.
@@ -231,12 +233,15 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
       const promise = promises.find(each => each.name === name)
       if (promise === undefined) {
         const others = promises.map(each => each.name).join(', ') || 'none'
-        throw new FleetError('not-found', `this host has no promise ${name}; its promises are: ${others}`)
+        throw new FleetError(
+          'not-found',
+          `this host has no promise (host check) named ${name}; its promises are: ${others}`,
+        )
       }
       if (promise.checks !== undefined)
         throw new FleetError(
           'refused',
-          `cannot report a status for promise ${name}: it has its own check, which fleetd runs; only a host promise with a ttl accepts reports`,
+          `cannot report a status for promise ${name}: it has its own check, which fleetd runs to set the status; you can report only on promises configured with a ttl`,
         )
       input(promise, { type: 'reported', problem })
     },
@@ -269,6 +274,6 @@ async function load({ store, log }: HostPromisesInit): Promise<Readonly<Record<s
   const bytes = await store.readFile(FILE)
   if (bytes === undefined) return {}
   const found = fileSchema.safeParse(decode(bytes, LIMITS.rpcMessage))
-  if (!found.success) log.warn({}, 'cannot read the host promise history; starting with an empty history')
+  if (!found.success) log.warn({}, 'cannot read the history of promises (host checks); starting a new one')
   return found.data ?? {}
 }

@@ -32,7 +32,7 @@ async function run(file: ResolvFile, socket: string): Promise<never> {
     forward: query => forward(query, upstream()),
   }
   await Promise.all([RESOLVER_ADDRESS, LOOPBACK_ADDRESS].map(host => startResolver({ ...init, host }))).catch(error => {
-    reporter('serve DNS; if this host has another name server, make it listen on its own addresses only')(error)
+    reporter('serve DNS (if another DNS server here listens on all addresses, bind it to specific ones)')(error)
     process.exit(1)
   })
   process.once('SIGTERM', () => {

@@ -50,7 +50,7 @@ export class Holder {
     if (!(await this.store(entry)))
       throw new FleetError(
         'conflict',
-        `cannot store this change because secret ${entry.statement.body.name} was removed with a later timestamp; try again`,
+        `cannot store this change because secret ${entry.statement.body.name} was removed with a later timestamp than the change; run the command again to get a new timestamp`,
       )
   }
 

@@ -48,7 +48,7 @@ export function createCircuits(ground: RelayContext, uses: (relay: NodeId) => bo
               if (!uses(peer))
                 throw new FleetError(
                   'refused',
-                  'refused a relayed connection: this node has no reservation at the relay',
+                  'refused a relayed connection: this node is not registered with that relay',
                 )
               await handler({ connection, stream })
             },

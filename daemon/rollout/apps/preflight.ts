@@ -50,7 +50,7 @@ export function createPreflight(
       refuse(
         config.releases === false
           ? 'the host has releases turned off; exclude it with rollout.select, or set "releases: true" in its configuration'
-          : 'the host refuses releases because its data directory was created by an older fleetd; set "releases: true" in its configuration and restart fleetd',
+          : 'app deployments are off by default on this host, because an older fleetd created its data directory; set "releases: true" in its configuration and restart fleetd',
       )
     const others = layers.filter(each => each.name !== layer && !each.isGone())
     if (others.length >= LIMITS.layers) refuse(`the host already has the maximum of ${LIMITS.layers} layers`)

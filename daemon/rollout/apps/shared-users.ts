@@ -80,7 +80,7 @@ function describe(sharing: Program[], secrets: Exposure, volumes: Exposure, isRo
     ...can(volumes, owners => `redirect the volumes of ${owners} to any path on the host`),
   ].join(', and ')
   const who = isRoot ? `the same user, ${user}` : 'the same user as fleetd, which is not root'
-  const basis = uid === null ? ' (inferred from their releases: the host did not report its users)' : ''
+  const basis = uid === null ? ' (inferred from their settings: the host did not report which users they run as)' : ''
   return {
     apps: appsOf(involved),
     exposed: appsOf(secrets.victims),

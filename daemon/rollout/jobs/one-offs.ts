@@ -88,7 +88,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     if (driver?.tasks?.settingsOf(image) === undefined)
       throw new FleetError(
         'refused',
-        `layer ${app} does not run a release on this host, so it cannot run one-off commands`,
+        `one-off commands need an app deployed with "fleetctl deploy", but layer ${app} is not running one on this host`,
       )
     assertNotFromTheFuture(order, wallClock())
     if (latest() > notAfter)

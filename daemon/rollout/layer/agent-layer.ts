@@ -40,7 +40,7 @@ export function builtInAgent(
   const directory = resolve(dataDir, LAYERS, AGENT_LAYER)
   if (resolve(launcher) !== directory)
     return without(
-      `fleetd-launcher was started with ${launcher}, outside the data directory; start it with ${directory} instead`,
+      `fleetd-launcher was started with the wrong directory, ${launcher}; start it with ${directory} instead`,
     )
   const isInUse = ['slots', 'slots.json'].some(name => existsSync(join(directory, name)))
   return { config: layerSchema.parse({ driver: 'agent' }), isInUse }

@@ -68,7 +68,7 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
       const { intent } = shared
       const detail = { image, from: from ?? '' }
       if (driver.surge !== undefined)
-        note('activated', `launched a successor host with ${name(image)}; this host runs ${name(from)}`, detail)
+        note('activated', `launched a replacement host with ${name(image)}; this host runs ${name(from)}`, detail)
       else if (intent?.act === 'replace' && intent.failure !== null)
         note('rolled-back', `rolled back from ${name(from)} to ${name(image)}: ${intent.failure}`, detail)
       else note('activated', activatedText(image, from), detail)
@@ -78,7 +78,7 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
       for (const { why } of marks)
         note(
           why === 'drift' || why === 'hotfix' ? why : 'taint',
-          `replaced the slot that was marked for reinstallation (${why})`,
+          `replaced the installed files that were marked for reinstallation (${why})`,
           {
             why,
             state: 'over',

@@ -81,10 +81,13 @@ export async function createConsents(init: {
     report: () => (given === undefined || given.until <= now() ? null : given),
     async give(until, reason, by) {
       if (until <= now())
-        throw new FleetError('refused', 'the consent to update this host has already expired; check the clocks')
-      if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'a consent can be valid for 31 days at most')
+        throw new FleetError(
+          'refused',
+          'the consent to update this host expired before it arrived; check your clock and the clock on the host',
+        )
+      if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'consent to updates can last at most 31 days')
       await inTurn(() => save({ until, plan: null, reason, by }))
-      const text = `consent given: a rollout may replace this host until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`
+      const text = `consent given: a rollout may update this host at any time until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`
       init.note({ kind: 'consent', subject: 'host', by, text, detail: { until: `${until}` } })
     },
     use: plan =>

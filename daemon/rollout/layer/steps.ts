@@ -51,7 +51,7 @@ export function createLayerSteps(
       onIntent()
       return intent === null ? undefined : { type: 'intent-persisted' }
     } catch (error) {
-      log.error({ layer, err: error }, "failed to save the progress of the layer's replacement to disk")
+      log.error({ layer, err: error }, "failed to save the layer's update progress to disk")
       return intent === null ? undefined : { type: 'intent-not-persisted', reason: toFleetError(error).message }
     }
   }
@@ -98,7 +98,7 @@ export function createLayerSteps(
       case 'unwell': {
         const isCutOff = await init.members.isCutOff(signal)
         if (isCutOff && !isLocalLedger(shared.value)) return { type: 'cut-off' }
-        log.warn({ layer, reason: step.reason }, `layer ${layer}: unhealthy since its replacement: ${step.reason}`)
+        log.warn({ layer, reason: step.reason }, `layer ${layer}: became unhealthy after its update: ${step.reason}`)
         await progress.failed(step.reason)
         return ledger.report({ ...step, reason: step.reason.slice(0, 512), ...(isCutOff && { inconclusive: true }) })
       }

@@ -115,7 +115,7 @@ export function createLayerView(
       const left = driver.system?.fellBackFrom()
       return left === undefined || left === driver.current().digest
         ? now
-        : `the host fell back from ${images.labelOf(left) ?? shortNameOf(left)} at its last boot; ${now}`
+        : `the host last booted its fallback system instead of ${images.labelOf(left) ?? shortNameOf(left)}; ${now}`
     },
     missingImage,
     wanted() {

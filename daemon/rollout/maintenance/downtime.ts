@@ -120,7 +120,7 @@ class HostDowntime implements Downtime {
   waitingFor(): string {
     return (
       [...this.waits].map(([name, reason]) => `layer ${name}: ${reason}`).join('; ') ||
-      (this.draining === undefined ? 'the host is being undrained' : 'waiting for clients to move to other hosts')
+      (this.draining === undefined ? 'the host is returning to service' : 'waiting for clients to move to other hosts')
     )
   }
 
@@ -191,7 +191,7 @@ class HostDowntime implements Downtime {
   }
 
   private async undrain(name: string, driver: BootingDriver, signal: AbortSignal): Promise<void> {
-    this.waits.set(name, 'the layer is being undrained')
+    this.waits.set(name, 'the layer is returning to service')
     if (this.isRestarted) await untilStarted(driver, signal)
     for (let wait = UNDRAIN_RETRY_MS.first; !signal.aborted; wait = Math.min(UNDRAIN_RETRY_MS.last, 2 * wait)) {
       try {

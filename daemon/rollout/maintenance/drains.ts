@@ -156,12 +156,12 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
           input({ type: 'ledger', value: answer.value })
           throw new FleetError(
             'conflict',
-            'the host cannot be drained: it has just received another app, which its drain permit does not cover; try again',
+            'the host cannot be drained: an app was just deployed to it, which its permission to go down does not cover; try again',
           )
         }
         if (answer.type === 'refused')
           throw refusalError('the host cannot be drained', answer.refusal, newestRollout(answer.value))
-        throw new FleetError('conflict', 'the host cannot be drained: no permit was granted; try again')
+        throw new FleetError('conflict', 'the host cannot be drained: it got no permit to go down; try again')
       } finally {
         input({ type: 'not-granted' })
       }

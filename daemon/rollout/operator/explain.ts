@@ -122,7 +122,7 @@ export function createExplanations(init: {
     const permit = whole.permits.find(({ node }) => node === member.id)
     const diagnosis = { text: hostText(blockerOf(member.id, value, members)) }
     if (isFenced(value, member.id))
-      return isReachable(member) ? [diagnosis] : [...parts, { text: 'the host was written off' }]
+      return isReachable(member) ? [diagnosis] : [...parts, { text: 'the host was written off (declared lost)' }]
     if (!isReachable(member)) return permit !== undefined || member.status === 'failed' ? [...parts, diagnosis] : parts
     if (permit?.kind === 'drain') return [...parts, diagnosis]
     const statuses = member.id === network.self ? layers.map(layer => layer.status()) : member.layers

@@ -191,7 +191,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     if (value.generation !== generation) {
       throw new FleetError(
         'conflict',
-        `the order to ${verb} is for generation ${generation}, but the newest generation of group ${group} is ${value.generation}`,
+        `the ${verb} command was signed for rollout generation ${generation}, but the newest generation of group ${group} is ${value.generation}`,
         { detail: { generation: value.generation } },
       )
     }
@@ -286,7 +286,7 @@ function assertUndoable(value: AppState, plan: Plan): void {
       : `to go back to ${earlier.version}, run ${abort}"${undo} --to ${earlier.generation}"`
   throw new FleetError(
     'refused',
-    `cannot undo generation ${generation} directly: it redeployed ${plan.version}, so every host would stay on that image; ${remedy}`,
+    `cannot undo generation ${generation}: it redeployed ${plan.version}, which was already running, so undoing it would not change the image; ${remedy}`,
   )
 }
 

@@ -67,7 +67,7 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   const isWrittenOff = isFenced(value, member.id)
   if (member.status !== 'alive' && member.status !== 'suspect')
     return isWrittenOff
-      ? { state: 'held', reason: 'the host was written off' }
+      ? { state: 'held', reason: 'the host was written off (declared lost)' }
       : { state: 'down', reason: `it is ${member.status}` }
   const permit = drainsOf(value).get(member.id)
   if (isWrittenOff || permit !== undefined) {
@@ -76,7 +76,7 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   }
   if (!isOver(value.phase))
     return { state: 'rollout', reason: input.report?.explanation || `generation ${value.generation} is ${value.phase}` }
-  if (status === undefined) return { state: 'converging', reason: 'the host has not created the layer yet' }
+  if (status === undefined) return { state: 'converging', reason: 'the host has not set up this app or layer yet' }
   return whyHeld(input, target) ?? progressOf(input, status)
 }
 

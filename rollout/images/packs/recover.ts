@@ -19,8 +19,8 @@ export interface RecoveredPack {
   /** The offset at which the pack's last record ends. */
   readonly end: number
   /**
-   * Whether the pack is closed to appends, because it is sealed or damaged. Each new record says how much of the file
-   * was synced, so appending would make the next recovery trust the damaged range.
+   * Whether the pack is closed to appends, because it is sealed or damaged. A new record would mark everything before it
+   * as synced. Recovery does not verify synced data, so it would then miss the damage.
    */
   readonly full: boolean
 }

@@ -40,7 +40,7 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
   if (isUnlisted(app) && ledger.permits.some(each => each.node === node && isUnlisted(each.app)))
     return refuse(
       'turn',
-      'the host must first finish reinstalling another layer; layers without a rollout are reinstalled one at a time',
+      'the host must first finish reinstalling another layer; layers with no rollout history are reinstalled one at a time',
     )
   const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
   if (isRefusal(grant)) return grant
@@ -132,7 +132,7 @@ function convergenceKind(app: AppState, { failing }: Request): 'renew' | Refusal
   const { generation, phase } = settled(app)
   if (phase === 'paused') return refuse('phase', 'the rollout is paused')
   return isForward(phase) && failing !== true
-    ? refuse('turn', `waiting for generation ${generation}, which is ${phase}`)
+    ? refuse('turn', `waiting for rollout generation ${generation} to finish (phase: ${phase})`)
     : 'renew'
 }
 

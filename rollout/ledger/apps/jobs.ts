@@ -86,7 +86,7 @@ function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusa
   const { layer, target, assignment, jobsAfter = 0 } = app
   if (target === null || assignment?.includes(node) === false) return refuse('turn', `the host does not run ${layer}`)
   if (due <= jobsAfter)
-    return refuse('stale', 'this scheduled run may already have happened before the ledger was recovered')
+    return refuse('stale', 'the job may already have run: a ledger recovery may have lost the record of this run')
   return Math.abs(due - now) > MAX_DISTANCE_MS ? refuse('expired', "the host's clock is wrong") : undefined
 }
 

@@ -207,7 +207,7 @@ export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf
   if (app.permits.some(permit => permit.node === action.node || seatOf(permit) === seatOf(action)))
     return refuse(
       'unchanged',
-      'this host or its substitute still holds a permit; the result will be recorded when the permit is released',
+      'this host, or one that took its place, still holds a permit; the result will be recorded when the permit is released',
     )
   const phase = activePhase(app)
   const isBack = phase === 'reversing' || phase === 'rolled-back'

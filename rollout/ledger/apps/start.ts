@@ -75,7 +75,7 @@ function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): 
   if (plan.roster.every(node => isFenced(ledger, node)))
     return refuse('fenced', 'every node in the plan has been written off')
   if (plan.coordination === 'local' && [plan, app].some(({ placement }) => placement != null))
-    return refuse('conflict', 'local coordination cannot be used for an app that has a placement')
+    return refuse('conflict', 'an app with a "placement" setting cannot use local coordination')
   return ledger.apps.length < LIMITS.apps || ledger.apps.some(other => other.layer === layer)
     ? undefined
     : refuse('conflict', `group ${group} has ${LIMITS.apps} apps, which is the limit; undeploy one, or use a new group`)

@@ -274,7 +274,7 @@ function recordAlreadyUpdated(
   if (value.permits.some(permit => permit.node === node || seatOf(permit) === seat))
     return refuse(
       'unchanged',
-      'this host or its substitute still holds a permit; the result will be recorded when the permit is released',
+      'this host, or one that took its place, still holds a permit; the result will be recorded when the permit is released',
     )
   const phase = activePhase(value)
   const ok = hasBit(value.ok, index)

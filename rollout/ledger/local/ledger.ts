@@ -41,7 +41,7 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
       : refuse('phase', `generation ${value.generation} is ${value.phase}`)
   if (action.type === 'resume' && isPostponed(value)) return beginAgain(ledger, action.now, node)
   if (action.type === 'reconfigure' || action.type === 'close-epoch' || action.type === 'readmit')
-    return refuse('phase', 'this action does not apply to a local ledger, which has no other hosts')
+    return refuse('phase', 'this action does not apply with local coordination, where each host updates on its own')
   // A local ledger covers only this node, so other members that are down must not block a permit.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
   const result = applyLegacy(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)

@@ -64,7 +64,11 @@ function nextStep(input: ReconcileInput, layer: string): ReconcileStep | undefin
 export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal | undefined {
   const { node, state, group, plans, now } = input
   const { generation, layer, coordination, notAfter } = plan.body
-  if (coordination !== 'local') return refuse('phase', `plan ${generation} needs permits from the group's ledger`)
+  if (coordination !== 'local')
+    return refuse(
+      'phase',
+      `this node cannot start plan ${generation} on its own: it needs permits from the group's ledger`,
+    )
   if (binds(plan.body, input) !== true)
     return refuse('not-in-roster', `plan ${generation} does not include this node, by name or selector`)
   const own = localLedgerOf(state, layer)

@@ -26,7 +26,7 @@ export function overDeployerLimits({ coordination, deadline, minHealthy, soak, a
  * the first one found. `value` must be freshly read from a quorum.
  */
 export function unlikeDraft(plan: Plan, value: LedgerValue, members: readonly NodeId[]): string | undefined {
-  if (plan.generation !== value.generation + 1) return `skip generations: the next is ${value.generation + 1}`
+  if (plan.generation !== value.generation + 1) return `skip generations (expected ${value.generation + 1})`
   const known = new Set(members)
   const stranger = plan.roster.find(node => !known.has(node))
   if (stranger !== undefined) return `name ${stranger}, which is not a member of the group`

@@ -108,7 +108,7 @@ const chain = (length: number, link: (before: string) => string): object =>
 test.each([
   [{ command: ['serve', '$PASSWORD'] }, 'run.command.1: secret PASSWORD can only be used in run.env'],
   [{ env: { URL: 'http://u:$PASSWORD@a/' }, checks: [{ http: '$URL' }] }, 'secret PASSWORD can only be used in'],
-  [{ command: ['serve', '$HOME'] }, 'the inherited value of HOME can only be used in run.env'],
+  [{ command: ['serve', '$HOME'] }, "the host's value of HOME can only be used in run.env"],
   [{ env: { PORT: 1 }, ports: ['${PORTT}:80'] }, 'run.ports.0: run.env has no variable PORTT; did you mean PORT?'],
   [{ env: { PORT: 'http' }, checks: [{ tcp: 'a:$PORT' }] }, 'run.checks.0.tcp: expected HOST:PORT'],
   [{ env: { A: '${B:?required}' } }, 'run.env.A: expected ${NAME} or ${NAME:-default}'],

@@ -110,7 +110,7 @@ test('reports no findings and a summary of each check for a healthy fleet', () =
     'releases: none is deployed',
     'settings: no host needs a restart to apply changed run settings',
     'names: DNS resolution was not checked on alpha',
-    'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user with another app',
+    'isolation: fleetd runs as root, so apps run as another user; no app with secrets shares its user with another app',
     'invites: this daemon is too old to list invites',
   ])
 })
@@ -498,7 +498,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       ],
     }),
     [
-      /^promises problem: promise orders is broken on beta: check http: it answered 503 \|.*\| on alpha: fleetctl why beta$/,
+      /^promises problem: promise \(host check\) orders is failing on beta: check http: it answered 503 \|.*\| on alpha: fleetctl why beta$/,
     ],
   ],
   [

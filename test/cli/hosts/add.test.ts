@@ -67,7 +67,7 @@ test('adding an existing member restores the context without upgrading the host'
   await found(alpha)
   deb = world.deb('2.0.0')
   const { code, stdout } = await add(['alpha', '--group', 'web'])
-  expect(stdout).toMatch(/keeps fleetd 1\.0\.0.*is a member already/s)
+  expect(stdout).toMatch(/keeping fleetd 1\.0\.0.*is a member already/s)
   expect([code, installs(alpha), alpha.tokens.length]).toEqual([0, 0, 1])
   expect(contexts().contexts.default?.fleet).toBe(alpha.fake.authority!.fleet)
 })

@@ -160,7 +160,7 @@ test('fetch prints progress as JSON lines until the download is complete', async
     .map(line => JSON.parse(line) as Record<string, unknown>)
   expect(lines.map(line => line.done)).toEqual([1024, 4096])
   expect(Object.keys(lines[0]!).sort()).toEqual(['done', 'etaSeconds', 'peers', 'rate', 'reused', 'total'])
-  expect((await ctl.run(['image', 'fetch', 'shop:v1'])).stdout).toMatch(/^shop:v1: 4\.0 KiB here and verified/)
+  expect((await ctl.run(['image', 'fetch', 'shop:v1'])).stdout).toMatch(/^shop:v1: 4\.0 KiB fetched and verified/)
 })
 
 test('fetch prints the error and exits with 1 when it fails midway', async () => {
@@ -210,7 +210,7 @@ test('import reports the imported image and the plans in the bundle', async () =
   const file = join(ctl.dir, 'shop.bundle')
   expect(await ctl.json('image', 'import', file)).toMatchObject({ name: 'shop', newChunks: 2, policies: 1 })
   expect((await ctl.run(['image', 'import', file])).stdout).toBe(
-    `shop:v1 is here and verified: 4.0 KiB in 3 chunks, 2 of them new
+    `shop:v1 imported and verified: 4.0 KiB in 3 chunks, 2 of them new
 imported 1 newer policy version
 generation 3 of group web was started
 generation 1 of group db was not started: it is for another group

@@ -134,7 +134,7 @@ test('warns about hosts that lack a required layer image, and rejects the plan i
   const drafted = draft(3, { lacking })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(warnings(plan, drafted)).toEqual([
-    expect.stringMatching(/^2 of 3 hosts \(n0, n1\) wait until their layer base runs eeeeeeeeeeee/),
+    expect.stringMatching(/^2 of 3 hosts \(n0, n1\) will not be updated until their layer base runs image e{12}/),
   ])
   const all = draft(2, { lacking })
   expect(() => composePlan(all, {}, { policy: policy(), groupSize: 2, now: 0 as Millis, tagOf, classOf })).toThrow(
@@ -349,6 +349,6 @@ test('warns about hosts that may skip an image built with --barrier', () => {
   const expiringBarriers = [true, false].map(expired => ({ version: 'shop:c', expired, hosts: ['n1'] }))
   expect(warnings(compose(9, {}), draft(9, { expiringBarriers }))).toEqual([
     expect.stringMatching(/^barrier shop:c .* is no longer in the history .*\(n1\)/),
-    expect.stringMatching(/^barrier shop:c may soon be dropped .*\(n1\)/),
+    expect.stringMatching(/^barrier shop:c .* may soon be dropped .*\(n1\)/),
   ])
 })

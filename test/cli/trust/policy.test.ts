@@ -202,7 +202,7 @@ test.each([
 ])("tells signers that %s removes the group's protection", async (_, before, after) => {
   await apply(await changed({ groups: before }))
   const { stdout } = await apply(await changed({ groups: after }), '--dry-run')
-  expect(stdout).toContain('group db: hosts are replaced without consent')
+  expect(stdout).toContain('group db: hosts are updated without consent')
 })
 
 test("show prints the policy's digest, and whether pushes are restricted", async () => {

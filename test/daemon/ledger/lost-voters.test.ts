@@ -126,10 +126,10 @@ test('refuses to draft a recovery if this host has missed an earlier recovery', 
   const [one, stranger] = [await start(1, diskWith(second)), await start(5)]
   one.view.acceptRecovery(recovery)
   await expect(survey(stranger)).rejects.toThrow(
-    /a recovery .* has already been signed.*wait until this host has received that recovery/,
+    /the ledger .* has already been recovered.*wait until the signed recovery reaches this host/,
   )
   // The same error occurs when the host queries the voter directly, without first asking its neighbours.
-  await expect(stranger.quorum.survey(second, soon())).rejects.toThrow(/has already been signed/)
+  await expect(stranger.quorum.survey(second, soon())).rejects.toThrow(/has already been recovered/)
   stranger.view.acceptRecovery(recovery)
   expect((await survey(stranger)).newest.epoch).toBe(recovery.epoch)
 })

@@ -159,7 +159,7 @@ test('flags a recovery signed by a removed operator until a current operator sig
 test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   ['omits the member', () => ({ members: [] })],
   ['drops image', () => ({ denied: [] })],
-  ['drops the write-off', ({ lost }) => ({ fenced: lost })],
+  ['would undo "fleetctl node write-off"', ({ lost }) => ({ fenced: lost })],
   ['would reuse permit tokens', () => ({ nextToken: 1 })],
 ])('a voter refuses to vote after a recovery that %s, and drafts a valid recovery', async (fault, change) => {
   const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })

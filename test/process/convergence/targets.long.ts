@@ -41,7 +41,7 @@ test("doctor does not flag hosts outside the rollout's selector", LONG, async ()
   await group.roll('v2', '--select', 'place=0')
   expect(await targetsCheck()).toEqual({ findings: [], pending: [] })
   expectExit(await group.ctl('divergence'), 0)
-  expect((await group.ctl('status')).stdout).toMatch(/shop:v2 +1\/1 +1\/1[\s\S]*does not select 2 other hosts/)
+  expect((await group.ctl('status')).stdout).toMatch(/shop:v2 +1\/1 +1\/1[\s\S]*excludes 2 other hosts/)
   await group.roll('v2')
 })
 

@@ -159,7 +159,7 @@ test('releases that share a name are exported and removed by digest', async () =
   const unused = images.find(({ version, kept }) => version === 'c1' && kept.length === 0)!
   await outputOf(operator('image', 'rm', unused.digest))
   await outputOf(operator('image', 'export', await targetIn('--env', 'staging'), '--output', bundle))
-  expect(await outputOf(fleet.daemons[PRODUCTION]!.ctl('image', 'import', bundle))).toContain('shop:c1 is here')
+  expect(await outputOf(fleet.daemons[PRODUCTION]!.ctl('image', 'import', bundle))).toContain('shop:c1 imported')
 })
 
 test('resolves a command through PATH, and keeps a secret in a URL out of logs and manifests', async () => {

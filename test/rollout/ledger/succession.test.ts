@@ -142,7 +142,7 @@ function run(seed: number, accepts: typeof mayExtend): string | undefined {
 
 const violations = (accepts: typeof mayExtend): string[] => SEEDS.flatMap(seed => run(seed, accepts) ?? [])
 
-test('only one node creates each ledger, and all hosts accept handovers that two members confirm', () => {
+test('when the initial voter role changes hands, all nodes agree on who has it and no ledger is created twice', () => {
   expect(violations(mayExtend)).toEqual([])
 })
 

@@ -146,7 +146,7 @@ describe('conditions that block convergence', () => {
 
   test('a returning host keeps its image if the host that took its place in the rollout failed to update', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(OUTSIDER, 'rolledback', NODES[0]).finish()
-    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or its substitute/))
+    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/took its place/))
   })
 
   test('a host that failed the first rollout reports that it has no previous image', () => {

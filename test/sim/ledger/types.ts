@@ -149,7 +149,7 @@ export interface Host {
   silent: boolean
   /** The last ledger value that the host received. */
   heard: LedgerValue | undefined
-  /** The first value of a recovered ledger, once the recovery is on this host's disk. */
+  /** The first value of a recovered ledger. Set once this host has stored the operator's signed recovery order. */
   recovered: LedgerValue | undefined
   /** The initial ledger value of the newest epoch known to this host. The host contacts the voters in this value. */
   first: LedgerValue

@@ -257,11 +257,13 @@ async function choose(
   const warnings = hostWarnings(chosen, hosts)
   if (deployed !== undefined)
     warnings.push(
-      `kept ${kept}, as in the current release; to deploy ${namesOf(best).join(' and ')} instead, ` +
+      `kept ${kept} to match the platforms of the current release; to deploy ${namesOf(best).join(' and ')} instead, ` +
         'name each platform with its variant, as in ?platform=linux/amd64/v1,linux/arm/v7',
     )
   else if (wanted === undefined && namesOf(offered.filter(isLinux)).length > namesOf(chosen).length)
-    warnings.push(`the image has several platforms, and fleetctl kept only ${kept}; choose others with ?platform=`)
+    warnings.push(
+      `the image has several platforms, and fleetctl kept only ${kept}; to choose others, add ?platform=OS/ARCH to the source`,
+    )
   return { chosen, warnings }
 }
 

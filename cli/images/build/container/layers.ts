@@ -71,7 +71,7 @@ export class PlainLayers {
       if (this.unpackedBytes > maxBytes)
         throw new FleetError(
           'too-large',
-          `the image's layers expand to over ${maxBytes} bytes; make the image smaller, or choose fewer platforms with ?platform=`,
+          `the image's layers expand to over ${maxBytes} bytes; make the image smaller, or choose fewer platforms by adding ?platform=OS/ARCH to the source`,
         )
       hash.update(piece)
       onProgress?.(this.unpackedBytes)

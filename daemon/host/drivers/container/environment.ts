@@ -49,8 +49,8 @@ export function containerEnvironment({ env, run }: Pick<ProgramInstance, 'env' |
     } else
       throw new FleetError(
         'refused',
-        `cannot pass secret ${name} to the container under that name: a multi-line or very long secret goes through the environment of docker or podman, so its name is restricted; ` +
-          `give it a name such as APP_TLS_KEY (ending in ${SECRET_ENDINGS.join(', ')}), or encode it with base64 -w0`,
+        `cannot pass secret ${name} to the container: a multi-line or very long secret is passed in the environment of docker or podman, so it needs a name that cannot affect those tools; ` +
+          `give it a name such as APP_TLS_KEY (ending in ${SECRET_ENDINGS.join(', ')}), or make it a single line with base64 -w0`,
       )
   }
   return { file, flags, client }

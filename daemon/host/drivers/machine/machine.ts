@@ -158,7 +158,11 @@ async function flip(
   const steps = flipTo(state, { image, token, isRollback }, control.boot)
   if (steps === 'no-way-back')
     throw new FleetError('refused', 'the rollback failed: the boot loader did not boot the old system')
-  if (steps === 'not-staged') throw new FleetError('not-found', `no slot holds ${shortNameOf(image)}; stage it first`)
+  if (steps === 'not-staged')
+    throw new FleetError(
+      'not-found',
+      `${shortNameOf(image)} has not been written to either boot slot; it must be staged first`,
+    )
   if (steps.length === 0) return
   if (!isOnTrial(state)) await control.loader.assertReady(state.good)
   await control.run(steps, { trialSeconds: Math.ceil((within + patience) / 1000) })

@@ -64,7 +64,7 @@ export function systemImageOf(
   }
   const image = { root: need('root'), kernel: need('kernel'), initrd: find('initrd') }
   const mistake = NOT_A_FILE_SYSTEM.find(([offset, hex]) => hasAt(image.root, offset, hex))
-  if (mistake !== undefined) throw refuse(`${image.root.path} ${mistake[2]}, but must be a plain file system`)
+  if (mistake !== undefined) throw refuse(`${image.root.path} ${mistake[2]}, but must be a raw file system image`)
   assertBootable(image.kernel, host)
   return image
 }

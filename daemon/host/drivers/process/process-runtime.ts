@@ -107,7 +107,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       const problem = await group.problem(resources)
       const isLimited = resources?.memory !== undefined || resources?.cpus !== undefined
       if (problem !== undefined || pid === undefined || !isLimited || (await group.contains(pid))) return problem
-      return `the program was started without limits; see the daemon's log, and run "fleetctl restart ${layer}"`
+      return `the program was started without its CPU and memory limits; see the daemon's log, and run "fleetctl restart ${layer}"`
     },
     exitCause: async () => ((await group.ranOutOfMemory()) ? 'out-of-memory' : undefined),
     stopped: () => group.remove().catch(error => log.warn({ err: error }, "cannot delete the program's cgroup")),

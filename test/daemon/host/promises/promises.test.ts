@@ -85,10 +85,10 @@ test('writes an audit entry before a repair runs, and another with its result an
   await eventually('the repair to have ended', () => told('repair').length === 2)
   await reaches('kept')
   expect(readFileSync(join(dir, 'seen'), 'utf8')).toMatch(
-    /repair 1 of 3 of promise it started \(check exec: .*\): cp audit seen/,
+    /repair attempt 1 of 3 for promise it started \(check exec: .*\): cp audit seen/,
   )
   expect(notes.at(-1)).toMatchObject({
-    text: 'repair 1 of 3 of promise it finished: exit 0: mended it',
+    text: 'repair attempt 1 of 3 for promise it finished: exit 0: mended it',
     detail: { promise: 'it', state: 'ok', output: 'mended it' },
   })
   expect([promises.repairs(), state.written > 0]).toEqual([1, true])
@@ -116,7 +116,7 @@ test('kills a running repair when the host is taken out of service or fleetd sto
   state.suspended = 'layer app is being replaced'
   promises.reconsider()
   await eventually('it to be broken off', () => told('repair').length === 2)
-  expect(told('repair')[1]).toBe('repair 1 of 3 of promise it was cancelled: layer app is being replaced')
+  expect(told('repair')[1]).toBe('repair attempt 1 of 3 for promise it was cancelled: layer app is being replaced')
   expect(promises.states()).toMatchObject([{ state: 'suspended', reason: 'layer app is being replaced' }])
   const group = Number(readFileSync(join(dir, 'pid'), 'utf8'))
   await eventually('nothing of it to run', () => {
@@ -132,7 +132,7 @@ test('kills a running repair when the host is taken out of service or fleetd sto
   const other = await host(lasting)
   await begun()
   await other.promises.stop()
-  expect(other.told('repair').at(-1)).toBe('repair 1 of 3 of promise it was cancelled: fleetd is stopping')
+  expect(other.told('repair').at(-1)).toBe('repair attempt 1 of 3 for promise it was cancelled: fleetd is stopping')
 })
 
 test('taints the slot when all repair attempts fail, and does not retry after a restart', async () => {
@@ -141,7 +141,7 @@ test('taints the slot when all repair attempts fail, and does not retry after a 
   const { promises, state, marks, told } = await host(repair, { config })
   await eventually('the slot to be marked', () => marks.length > 0)
   expect(marks).toEqual([expect.stringMatching(/^app: promise it is broken: check exec: .*; 2 repairs did not help$/)])
-  expect(told('repair').at(-1)).toBe('repair 2 of 2 of promise it finished: exit 3')
+  expect(told('repair').at(-1)).toBe('repair attempt 2 of 2 for promise it finished: exit 3')
   await promises.stop()
   const next = await host(repair, { config, kept: state.file! })
   await next.reaches('broken')
@@ -157,7 +157,7 @@ test('discards saved state in an unknown format', async () => {
 test('rejects a status report for an unknown or non-TTL host promise', async () => {
   const { promises } = await host('true')
   expect(() => promises.report('it', null)).toThrow(/has its own check/)
-  expect(() => promises.report('other', null)).toThrow(/no promise other; its promises are: it/)
+  expect(() => promises.report('other', null)).toThrow('no promise (host check) named other; its promises are: it')
 })
 
 test('requires exactly one check type per host promise, and a layer when replace is set', () => {

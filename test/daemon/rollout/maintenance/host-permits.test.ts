@@ -47,6 +47,6 @@ test('a drain does not reuse a permit that was granted before an app was added t
   const { ledger, init } = hostWithEarlierPermit({ drain: true })
   const drains = await createDrains(init)
   onTestFinished(() => drains.stop())
-  await expect(drains.drain('new disk', '', soon())).rejects.toThrow('drain permit does not cover; try again')
+  await expect(drains.drain('new disk', '', soon())).rejects.toThrow('to go down does not cover; try again')
   await expect.poll(() => ledger.value.permits).toEqual([])
 })

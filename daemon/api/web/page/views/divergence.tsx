@@ -178,7 +178,7 @@ function HotfixTable({ hotfixes, silent }: Hotfixes) {
                 </th>
                 <td>{layer}</td>
                 <td>{mark.reason}</td>
-                <td>{mark.due > now ? `in ${ageOf(mark.due - now)}` : 'as soon as the host gets a permit'}</td>
+                <td>{mark.due > now ? `in ${ageOf(mark.due - now)}` : 'as soon as the disruption budget allows'}</td>
               </tr>
             ))}
           </tbody>
