@@ -82,7 +82,7 @@ export function createProgram(version: string, argv: readonly string[], perform:
     .option('--context <name>', 'use this saved context instead of the current one (env FLEETCTL_CONTEXT)')
     .option(
       '--api-token-file <file>',
-      'a file of mode 0600 with the API token for an https:// address (env FLEETCTL_API_TOKEN_FILE)',
+      'read the API token for an https:// address from this file, with mode 0600 (env FLEETCTL_API_TOKEN_FILE)',
     )
     .option(
       '--api-fingerprint <sha256>',

@@ -88,7 +88,7 @@ function checkSelection(command: string, flags: object, { selection, options, te
   if (source === 'current' && changesOneHost(command, flags) && !endpoint.address.startsWith('unix:'))
     throw new FleetError(
       'bad-input',
-      `this command acts on a single host, so it needs an explicit context; the current context points to ${endpoint.address}: pass --context ${context!.name} for that host, or --context ${LOCAL} for this machine`,
+      `this command changes a single host, so you must choose the host explicitly; the current context points to ${endpoint.address}: pass --context ${context!.name} for that host, or --context ${LOCAL} for this machine`,
     )
   if (source === 'address' && options.api === undefined && context !== undefined && !json)
     terminal.stderr.write(plain(`warning: FLEETCTL_API overrides the address of context ${context.name}`) + '\n')

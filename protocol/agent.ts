@@ -26,7 +26,7 @@ export function agentImageProblem(
   { release, labels }: Pick<Manifest, 'release' | 'labels'>,
   architecture: string,
 ): string | undefined {
-  if (release !== undefined) return 'the image is the release of an app, but this layer runs fleetd itself'
+  if (release !== undefined) return 'the image is the release of an app, but this layer is reserved for fleetd'
   const builtFor = labels[ARCHITECTURE_LABEL] ?? architecture
   return builtFor === architecture ? undefined : `the image is built for ${builtFor}, but this host is ${architecture}`
 }

@@ -67,5 +67,5 @@ export function isSane({ vector, error, adjustment, height }: Coordinate): boole
  */
 export const packedCoordinate = z.custom<Uint8Array>(
   value => value instanceof Uint8Array && unpackCoordinate(value) !== undefined,
-  `expected a network coordinate of ${COORDINATE_BYTES} bytes with every number in its range`,
+  `expected a network coordinate of ${COORDINATE_BYTES} bytes with no out-of-range values`,
 )

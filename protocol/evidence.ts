@@ -63,7 +63,7 @@ export function encodeEvidence(evidence: Evidence): { readonly digest: Digest; r
 /** Throws `too-large` or `corrupt` on invalid evidence. */
 export function openEvidence(bytes: Uint8Array): Evidence {
   if (bytes.byteLength > LIMITS.evidence)
-    throw new FleetError('too-large', `evidence of ${bytes.byteLength} bytes is over the limit of ${LIMITS.evidence}`)
+    throw new FleetError('too-large', `the evidence is ${bytes.byteLength} bytes; the limit is ${LIMITS.evidence}`)
   let value: unknown
   try {
     value = JSON.parse(Buffer.from(bytes).toString())

@@ -84,7 +84,7 @@ export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
       enter(length(2 << (tag - 0xdc))) // array
     else if (tag === 0xde || tag === 0xdf)
       enterMap(length(2 << (tag - 0xde))) // map
-    else throw new FleetError('corrupt', 'message holds an extension type; only plain msgpack is accepted')
+    else throw new FleetError('corrupt', 'message contains an extension type; only plain msgpack is accepted')
   }
   return at
 }

@@ -157,7 +157,8 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
     throw new FleetError('unauthorized', `${kind.domain}: the statement belongs to another fleet`)
   const body = check(kind.schema, rawBody)
   const critical = criticalPaths(rawBody)
-  if (critical === undefined) throw new FleetError('corrupt', `${kind.domain}: "critical" is not a list of fields`)
+  if (critical === undefined)
+    throw new FleetError('corrupt', `${kind.domain}: the "critical" field must be a list of field names`)
   const unknown =
     domain === kind.domain
       ? notUnderstood(kind.schema, rawBody, critical, body.success ? undefined : body.issue)

@@ -27,7 +27,7 @@ export function tokenIn({ path, mode, text }: TokenFile, use: string): string {
     )
   const token = text.trim()
   if (token === '' || new TextEncoder().encode(token).byteLength > MAX_TOKEN_BYTES)
-    throw new FleetError('bad-input', `${path} should hold a token for ${use}, of 1 to ${MAX_TOKEN_BYTES} bytes`)
+    throw new FleetError('bad-input', `${path} should hold a token for ${use} (1 to ${MAX_TOKEN_BYTES} bytes long)`)
   return token
 }
 

@@ -54,7 +54,7 @@ export function formatToken({
   if (content.byteLength > MAX_TOKEN_BYTES || !isReadable)
     throw new FleetError(
       'too-large',
-      `an invite token must contain all ${chain.length} policy versions, but they do not fit`,
+      `the policy history (${chain.length} versions) is too large to fit in an invite token`,
     )
   return PREFIX + Buffer.from(content).toString('base64url')
 }

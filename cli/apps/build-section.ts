@@ -42,7 +42,7 @@ export function checkOrigin(file: unknown, context: z.RefinementCtx): void {
     return
   }
   if (file.source !== undefined)
-    report('source', 'this setting cannot be used with build; name the directory in build.context')
+    report('source', 'this setting cannot be used with build; set build.context to the directory instead')
   for (const key of ['exclude', 'include'])
     if (Array.isArray(file[key]) && file[key].length > 0)
       report(key, 'this setting cannot be used with build; list the files to leave out in .dockerignore')

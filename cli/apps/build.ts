@@ -53,7 +53,7 @@ async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags:
   if (image !== undefined) return image
   throw new FleetError(
     'not-found',
-    `${file.placeOf('build')}: "${engine} build" succeeded but left no image ${tag}; use a builder that loads the built image into ${engine}`,
+    `${file.placeOf('build')}: "${engine} build" succeeded but image ${tag} was not found; use a builder that loads the built image into ${engine}`,
   )
 }
 
@@ -66,7 +66,7 @@ function assertBuiltFor(platform: string, { engine, architecture }: LocalImage, 
   throw new FleetError(
     'bad-input',
     `${file.placeOf('build', 'platform')}: ${engine} built an image for ${architecture}, not for ${platform}; ` +
-      `use a base image that supports ${platform}, or remove earlier builds' images from ${engine} so that it cannot reuse them`,
+      `use a base image that supports ${platform}, or remove the images that ${engine} has cached from earlier builds`,
   )
 }
 

@@ -182,7 +182,7 @@ export const APPS: readonly Spec[] = [
       { flags: '--sign <file>', help: 'save the signed command for other operators to approve, instead of running it' },
       {
         flags: '--approve <file>',
-        help: 'sign a command saved with --sign, and run it if it then has enough signatures',
+        help: 'add your signature to a command saved with --sign, and run it if enough operators have signed',
       },
       { flags: '--dry-run', help: 'show what would run, and where' },
     ],

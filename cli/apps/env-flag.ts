@@ -37,7 +37,7 @@ async function groupOf(environment: string, app: string | undefined): Promise<st
   if (app !== undefined && app !== chosen.layer && all.some(({ layer }) => layer === app))
     throw new FleetError(
       'bad-input',
-      `in environment ${environment} the app is ${chosen.layer}, not ${app}; use ${chosen.layer} as the app name`,
+      `in environment ${environment} the app is named ${chosen.layer}, not ${app}; use ${chosen.layer} as the app name`,
     )
   return chosen.group
 }

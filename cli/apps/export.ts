@@ -70,7 +70,7 @@ export function paceForExport(
   if (!hosts.some(({ intermittent }) => intermittent))
     throw new FleetError(
       'refused',
-      '--export is for hosts that are often offline (class intermittent), but this app has none; to export for the only host of a group, set rollout.coordination to local',
+      '--export is for hosts that are often offline (class intermittent), but this app has no such hosts; if the group has only one host, set rollout.coordination to local to export anyway',
     )
   if (asked.detach === true && !isDeployed)
     throw new FleetError(
@@ -108,7 +108,7 @@ export async function exportRelease(context: Context, deployment: Deployment, ou
   if (secrets.length > 0)
     warn(
       context,
-      `the bundle holds no secrets; a device that has been offline since before ${secrets.join(', ')} was set keeps its old release until it can fetch the secrets from a host of group ${group}`,
+      `the bundle holds no secrets; a device that has not yet received ${secrets.join(', ')} keeps its old release until it can fetch the secrets from a host of group ${group}`,
     )
   return 0
 }

@@ -48,7 +48,7 @@ build:
   dockerfile: ${JSON.stringify(dockerfile)}
   # args: { VERSION: "1.2" }
   # target: production
-  # platform: linux/amd64   # if the hosts have another processor than this machine
+  # platform: linux/amd64   # if the hosts use a different CPU architecture
 
 run:
   ${ports.length > 0 ? `ports: ${quoted(ports)}` : '# ports: ["8080:80"]'}   # HOST:CONTAINER

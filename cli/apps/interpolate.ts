@@ -196,7 +196,7 @@ function literalReference(text: string, scope: Scope): string | undefined {
 }
 
 const literalWarning = (reference: string): string =>
-  `${reference} is not replaced by its value; add "interpolate: true" to the file, or "interpolate: false" to keep the text`
+  `${reference} is not replaced with its value; add "interpolate: true" to the file to expand variables, or "interpolate: false" to treat them as literal text`
 
 /**
  * Finds the first variable in a template that would be unset when the app runs. Only for apps that are not containers,

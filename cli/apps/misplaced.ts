@@ -46,7 +46,7 @@ export function missingReplicas(view: AppView): string | undefined {
 export const overcommittedHosts = ({ app, group, memory }: AppView): string | undefined =>
   memory === undefined || memory.overcommitted.length === 0
     ? undefined
-    : `${app} in ${group} may use ${size(memory.needed)} of memory, which overcommits its hosts: ${leftOn(memory.overcommitted)}`
+    : `${app} in ${group} may use ${size(memory.needed)} of memory, more than these hosts have available: ${leftOn(memory.overcommitted)}`
 
 const leftOn = (hosts: NonNullable<AppView['memory']>['full']): string =>
   hosts.map(({ name, left }) => `${name} has ${size(left)} left`).join(', ')

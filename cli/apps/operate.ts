@@ -96,7 +96,7 @@ export async function rollback(
   const options = { ...flags, report: appReport(context, name, 'rollback') }
   if (isUndo && repeat === undefined) {
     const planFlags = ['maxUnavailable', 'minHealthy', 'deadline', 'force'] as const
-    warnOfIgnored(context, flags, planFlags, 'when a rollout in progress is undone')
+    warnOfIgnored(context, flags, planFlags, 'when undoing a rollout that is still in progress')
     const back = rollout.image.digest === target.digest ? '' : `, back to ${target.version}`
     if (flags.sign === undefined) announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
     return goBack(context, signer, { group, app: name, generation: rollout.generation }, options)

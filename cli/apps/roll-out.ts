@@ -44,7 +44,10 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
   warnOfDelays(context, drafted)
   const stopping = drafted.draft.stopping?.map(({ name }) => name)
   if (stopping !== undefined && scope.placement !== undefined)
-    announce(context, `${layer} stops on ${listed(stopping)} once the other hosts are healthy; its data stays there`)
+    announce(
+      context,
+      `${layer} will be stopped on ${listed(stopping)} once the other hosts are healthy; its data will not be moved or deleted`,
+    )
   const code = await signAndSubmit(context, signer, drafted, { ...options, report: appReport(context, layer, action) })
   if (code !== PAUSED || !(await endFailedFirstRollout(context, signer, group, layer))) return code
   warn(

@@ -91,7 +91,7 @@ export async function locateTree({ path, source, exclude }: DeployFile): Promise
   const root = resolve(dirname(path), source)
   if ((await stat(root).catch(() => undefined)) === undefined) {
     const remedy = source.includes(':')
-      ? `for a container image write docker://${source} or ${IN_FLEET}${source}`
+      ? `if you meant a container image, write docker://${source} or ${IN_FLEET}${source}`
       : 'build the source first, or correct the path; a local container image needs its tag, as in shop:latest'
     throw new FleetError('bad-input', `${path}: source: there is no ${root}; ${remedy}`)
   }

@@ -67,8 +67,8 @@ export function assertVersionFree({ manifest, group }: Candidate, namesakes: rea
 
 function differenceTo(manifest: Manifest, other: Namesake, group: string): string | undefined {
   if (other.isOwn && other.manifest === undefined)
-    return `group ${group} deployed that image earlier, and no reachable host still has it for comparison`
-  if (other.hasOtherFiles) return 'its files differ, and a version must have the same files in every group'
+    return `group ${group} deployed that image earlier, but it cannot be compared with this one because no reachable host has it`
+  if (other.hasOtherFiles) return 'the files differ, but a version must have the same files in every group'
   const changed = changesBetween(other.manifest, manifest)
     .filter(({ setting, from, to }) => !setting.startsWith('run.secrets.') || from === null || to === null)
     .map(({ setting }) => setting)

@@ -69,7 +69,7 @@ const CLOCKS: Check = {
     if (checkup.trusted !== undefined)
       found.push({
         severity: severity(drift),
-        what: `plans expire ${span(drift)} early on this host: its clock was set back, or a plan or policy was signed with a clock that was ahead`,
+        what: `plans expire ${span(drift)} early on this host: either its clock was set back, or a plan or policy was signed on a machine whose clock was ahead`,
         mend: "Check that this host's clock is right. If it is, the problem clears when other members confirm the time, or when the clock catches up with the latest timestamp that fleetd has seen.",
         on: info.name,
         run: 'timedatectl status',
@@ -166,7 +166,7 @@ const LOAD: Check = {
             run: 'top -o %CPU',
           },
         ],
-  good: () => 'the daemon answers its neighbours in time',
+  good: () => 'the daemon responds promptly to probes from its peers',
 }
 
 const HEALTH: Check = {

@@ -19,7 +19,7 @@ function overused({ id, once, hosts }: InviteView, { info }: Facts): Finding[] {
   return [
     {
       severity: 'problem',
-      what: `invite ${short(id)} is for one host, but admitted ${hosts.length}: ${names(hosts.map(hostLabel))}`,
+      what: `invite ${short(id)} is single-use, but ${hosts.length} hosts used it: ${names(hosts.map(hostLabel))}`,
       mend: 'The extra hosts joined through members that did not know the invite was used, for example during a partition. Find out which host is yours, and revoke the others; the first to join is not necessarily yours.',
       on: info.name,
       run: `fleetctl revoke ${admitted.at(-1)!.id} --reason "reused invite ${short(id)}"`,
@@ -78,5 +78,5 @@ export const INVITES: Check = {
   good: ({ invites }) =>
     invites === undefined
       ? 'this daemon is too old to list invites'
-      : `${plural(invites.filter(({ state }) => state === 'open').length, 'open invite')}, and none used beyond its limit`,
+      : `${plural(invites.filter(({ state }) => state === 'open').length, 'open invite')}; no invite has admitted more hosts than it allows`,
 }

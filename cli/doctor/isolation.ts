@@ -72,10 +72,10 @@ function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>, { info }:
 }
 
 function daemonUser({ checkup: { user }, releasesError }: Facts): string {
-  if (user?.uid === 0) return 'fleetd runs as root, so apps run as another user'
+  if (user?.uid === 0) return 'fleetd runs as root, which lets it run apps as a separate user'
   return releasesError !== undefined
-    ? `a release would run as ${user?.name}, like fleetd itself`
-    : `this host runs no apps outside containers; such an app would run as ${user?.name}, like fleetd itself`
+    ? `a deployed app would run as ${user?.name}, the same user as fleetd`
+    : `no app runs outside a container here; if one did, it would run as the same user as fleetd (${user?.name})`
 }
 
 export const ISOLATION: Check = {

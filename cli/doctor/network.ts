@@ -60,7 +60,7 @@ const FLEET: Check = {
           severity: 'problem',
           what: `this daemon has no connection to any of ${plural(others.length, 'other member')}`,
           mend: others.some(({ id }) => isLostVoter(facts, id))
-            ? `If the other members are down, ${SEE_QUORUM} Otherwise check this host's network, and join one of them.`
+            ? `If the other members are down, ${SEE_QUORUM} Otherwise check this host's network, then rejoin the fleet through one of them.`
             : "Check this host's network, then rejoin the fleet through a reachable member.",
           on: info.name,
           run: `fleetctl join ${hostPort(others.find(({ addrs }) => addrs[0] !== undefined)?.addrs[0] ?? '192.0.2.10:7946')}`,
@@ -87,7 +87,7 @@ const PORTS: Check = {
         what: `nothing ${port === 'refused' ? 'listens' : 'answers'} at the advertised address of ${names(hosts.map(nameOf))} (${addressOf(first!)}), though ${hosts.length === 1 ? 'that member is' : 'those members are'} alive`,
         mend:
           port === 'refused'
-            ? 'Check where fleetd listens on that host, and make --listen and --advertise agree.'
+            ? 'On that host, check that the --advertise address matches the --listen address.'
             : 'Open that TCP port in the firewalls between the hosts, or set --advertise to a reachable address.',
         on: first!.name,
         run: LISTENING,

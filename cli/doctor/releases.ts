@@ -58,7 +58,7 @@ const RELEASES: Check = {
     if (checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
     return releases.length === 0
       ? 'none is deployed'
-      : `${plural(releases.length, 'app')} deployed, and no host refuses a release`
+      : `${plural(releases.length, 'app')} deployed; no host is rejecting a release`
   },
 }
 

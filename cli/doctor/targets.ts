@@ -119,11 +119,11 @@ export const TARGETS: Check = {
   good({ targets }) {
     if (targets === undefined || 'error' in targets) return 'not checked'
     const { layers, unknown } = targets
-    if (unknown.length > 0) return `not checked in group ${names(unknown)}, whose ledger cannot be read`
+    if (unknown.length > 0) return `not checked in group ${names(unknown)}, because its ledger cannot be read`
     const wanted = layers.filter(layer => layer.wanted !== null)
     if (wanted.length === 0) return 'no rollout has completed yet'
     const unselected = wanted.reduce((sum, layer) => sum + (layer.unselected ?? 0), 0)
     const others = unselected === 0 ? '' : `, except ${unselected} that the rollout did not select`
-    return `every live member runs its target image in ${plural(wanted.length, 'layer')}${others}`
+    return `every live member runs its target image${others} (${plural(wanted.length, 'layer')} checked)`
   },
 }

@@ -43,7 +43,7 @@ export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
  */
 export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] {
   if (fleetctl === info.version) return []
-  const what = `this fleetctl is ${fleetctl}, but the daemon is ${info.version}`
+  const what = `this fleetctl is version ${fleetctl}, but the daemon is version ${info.version}`
   const warning = (finding: Pick<Finding, 'what' | 'mend' | 'run'>): Finding[] => [
     { severity: 'warning', on: info.name, ...finding },
   ]
@@ -57,7 +57,7 @@ export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] 
   if (isOlder(fleetctl, info.version))
     return warning({
       what,
-      mend: `"fleetctl upgrade" replaces only daemons. Install the package of ${info.version} where you run fleetctl.`,
+      mend: `"fleetctl upgrade" replaces only daemons. Install the ${info.version} package on the machine where you run fleetctl.`,
       run: 'fleetctl version',
     })
   return warning({

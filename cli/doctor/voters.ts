@@ -27,7 +27,7 @@ export const QUORUM: Check = {
   good: facts => {
     if (offlineReport(facts)) return 'not checked while offline'
     const { length } = facts.ledgers
-    return length === 0 ? 'no ledger to read' : `every voter of ${plural(length, 'group')} can vote`
+    return length === 0 ? 'no ledger to read' : `all voters are available (${plural(length, 'group')} checked)`
   },
 }
 
@@ -65,7 +65,7 @@ function minorityLost({ members }: Facts, asked: GroupVoters): Finding[] {
       severity: 'warning',
       what: `group ${group} has ${voters.length} voters, and ${names(silentVoters(asked))} cannot vote${hasMargin ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
       mend: isRunning
-        ? 'fleetd is running on that voter, but stops voting if its disk fails or fills up. Fix the cause and restart fleetd.'
+        ? 'fleetd is running on that voter, so its disk may have failed or filled up. Fix the cause and restart fleetd.'
         : 'Bring the voter back with its data directory. Otherwise another member, if one is available, takes over as voter within minutes.',
       on: first.name,
       run: `systemctl ${isRunning ? 'restart' : 'start'} fleetd`,
@@ -80,8 +80,8 @@ function unreadable({ members, info }: Facts, group: string, error: string): Fin
     what: `the ledger of group ${group} cannot be read from a majority of its voters, so none of its hosts can be updated: ${error}`,
     mend:
       failed.length === 0
-        ? 'No host of the group is down. A voter whose disk filled up stops voting until it is restarted: free space and restart fleetd on each host whose log reports this.'
-        : `Bring back the hosts of the group that are down (${names(failed)}): they include its voters. If they are running, this host may be on the minority side of a network partition.`,
+        ? 'No host in the group is down, but a voter may have stopped voting because its disk filled up. On each host whose log reports this, free up space and restart fleetd.'
+        : `Bring the group's failed hosts back online (${names(failed)}), because its voters are among them. If they are running, this host may be on the minority side of a network partition.`,
     on: failed[0] ?? info.name,
     run: failed.length === 0 ? 'systemctl restart fleetd' : 'systemctl start fleetd',
   }
@@ -93,7 +93,7 @@ const orphaned = ({ voters = [], info }: Facts): Finding[] =>
     .map(({ group }) => ({
       severity: 'problem',
       what: `the ledger of group ${group} was recovered by an operator who has been removed, so new hosts cannot verify the recovery or use the ledger`,
-      mend: "Apply the policy again, unchanged, with a current operator's key. This also re-signs the recovery.",
+      mend: "To re-sign the ledger recovery, apply the unchanged policy again with a current operator's key.",
       on: info.name,
       run: RENEW_RECOVERIES,
     }))

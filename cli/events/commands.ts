@@ -26,7 +26,7 @@ export const EVENTS: readonly Spec[] = [
     usage: 'query <name> [payload]',
     summary: 'Send a query to many nodes, and print their acks and responses',
     flags: [
-      { flags: '--node <node>', help: 'only this node, by name or id (repeatable)', parse: collect },
+      { flags: '--node <node>', help: 'query only this node, by name or id (repeatable)', parse: collect },
       {
         flags: '--tag <key=regexp>',
         help: 'only nodes where this tag fully matches the RE2 regular expression (repeatable)',
@@ -38,7 +38,7 @@ export const EVENTS: readonly Spec[] = [
     ],
     ownTimeout: true,
     example: `fleetctl query uptime --tag role=db --timeout 15s
-    --timeout is how long to wait for responses (default: grows with the fleet, 3s for 9 nodes)`,
+    --timeout sets how long to wait for responses; the default depends on fleet size (3s for 9 nodes)`,
     load: async () => (await import('./index.ts')).query,
   },
   {

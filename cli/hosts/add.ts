@@ -149,7 +149,7 @@ async function addAll(job: Job, candidates: readonly Candidate[]): Promise<numbe
   const settled = Promise.allSettled(prepared.map(({ ready }) => ready))
   const fleet = known ?? (await create(job, prepared[0]!, operator).finally(() => settled))
   const saved = selected === undefined ? saveContext(context, fleet, options.newFleet) : undefined
-  if (saved !== undefined) printStep(job, `saved fleet ${short(fleet.id)} as the current context, ${saved}`)
+  if (saved !== undefined) printStep(job, `saved fleet ${short(fleet.id)} as context ${saved}, now the current one`)
   const members = await forEach(job, prepared, ({ host, ready }) => [
     host.name,
     ready.then(info => admit(job, { host, info }, fleet, operator)),
@@ -189,7 +189,10 @@ function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
 async function founderKey(context: Context): Promise<KeyPair> {
   if (await keyExists(context.keyFile)) return loadKey(context)
   const { key } = await createKey(context)
-  printStep({ context }, `operator key written to ${context.keyFile}; keep a copy, it cannot be recovered`)
+  printStep(
+    { context },
+    `operator key written to ${context.keyFile}; back it up, because a lost key cannot be recovered`,
+  )
   return key
 }
 

@@ -25,7 +25,7 @@ export const HOST: Group = {
         { flags: '--new-fleet <context>', help: 'create another fleet, and save it as a context with this name' },
       ],
       example: `fleetctl host add root@alpha root@beta admin@192.0.2.12:2222 --group web
-    a user other than root needs sudo without a password; hosts that are members already are left as they are`,
+    non-root users need passwordless sudo; hosts that are already members are left unchanged`,
       load: async () => (await import('./index.ts')).add,
     },
   ],

@@ -24,7 +24,7 @@ export const IMAGE: Group = {
         { flags: '--version <version>', help: 'version of the image', required: true },
         {
           flags: '--kind <kind>',
-          help: 'tree (default for a directory) or file; with tree, the path may also be a tar or zip to unpack, or one executable',
+          help: 'image kind: "tree" (default for a directory) or "file"; a tree can also be built from a tar, a zip or a single executable',
           parse: oneOf('tree', 'file'),
         },
         { flags: '--label <key=value>', help: 'store this label in the image (repeatable)', parse: pair },
@@ -34,7 +34,7 @@ export const IMAGE: Group = {
         },
         {
           flags: '--requires <layer=image>',
-          help: 'install this image only after the given layer of the host runs the given image (repeatable)',
+          help: 'install the new image on a host only once its LAYER runs IMAGE (repeatable)',
           parse: pair,
         },
         { flags: '--barrier', help: 'make hosts on older images install this one before any later image' },
@@ -114,7 +114,7 @@ export const IMAGE: Group = {
     },
     {
       usage: 'replicate <image>',
-      summary: 'Keep copies of an image on several members, and wait until they are complete',
+      summary: 'Replicate an image to several members, and wait for completion',
       flags: [
         {
           flags: '--copies <n>',
@@ -135,7 +135,7 @@ export const IMAGE: Group = {
     },
     {
       usage: 'unpin <image>',
-      summary: 'Allow an image to be removed when its space is needed',
+      summary: 'Allow an image to be removed to free disk space',
       example: 'fleetctl image unpin shop:v1',
       load: async () => imagePin(false),
     },
@@ -143,7 +143,7 @@ export const IMAGE: Group = {
       usage: 'rm <image>',
       summary: 'Remove an image from this host',
       example: `fleetctl image rm shop:v1
-    refused if the image is running, previous, staged, pinned or being fetched;
+    fails if the image is running, kept for rollback, staged, pinned or being fetched;
     other hosts keep their copies, and chunks shared with other images stay`,
       load: async () => imageRemove,
     },
@@ -151,7 +151,7 @@ export const IMAGE: Group = {
       usage: 'gc',
       summary: 'Remove unreferenced chunks and, if space is short, the least used images',
       flags: [
-        { flags: '--all', help: 'remove every image that this host does not need, even if space is not short' },
+        { flags: '--all', help: 'remove every image that this host does not need, even if there is enough free space' },
         { flags: '--dry-run', help: 'show what would be removed, and remove nothing' },
       ],
       example: `fleetctl image gc --all --dry-run

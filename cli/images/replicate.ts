@@ -82,7 +82,7 @@ function summary({ name, version, copies }: ImageCopies, wanted: number, detache
   if (copies === null) return `${title} is no longer replicated; any host may remove it when space is needed`
   const names = copies.keepers.map(replica => replica.name).join(', ')
   if (wanted === 0)
-    return `${title} is still kept by ${names}: it was pushed to the registry, and is still tagged there`
+    return `${title} remains on ${names}, because it was pushed to the registry and still has a tag there`
   if (copies.keepers.length === 0)
     return `no member can hold a replica of ${title} now: members of class "intermittent" (often offline) and those with a full image store are excluded`
   const few =

@@ -94,7 +94,7 @@ export async function imageDiff(context: Context, from: string, to: string): Pro
 
 function upgradeLines({ lacking, transfer }: ImageDiff): string[] {
   if (lacking.chunks === 0) return ['A host upgrading from the first image to the second downloads nothing.']
-  const lacks = `A host upgrading from the first image to the second lacks ${size(lacking.bytes)} in ${plural(lacking.chunks, 'chunk')}.`
+  const lacks = `A host upgrading from the first image to the second is missing ${size(lacking.bytes)} in ${plural(lacking.chunks, 'chunk')}.`
   if (transfer == null) {
     const remedy = transfer === null ? 'repair both images with "fleetctl image verify --repair"' : 'upgrade the daemon'
     return [lacks, `Patches and compression can make the download much smaller. For an estimate, ${remedy}.`]
@@ -104,8 +104,8 @@ function upgradeLines({ lacking, transfer }: ImageDiff): string[] {
   if (least === most && most === size(transfer.bytes)) return [lacks, `${downloads}.`]
   return [
     lacks,
-    `${downloads} from another zone or under a download limit.`,
-    `Within a zone and without a download limit, fleetd favours speed over size, and the host downloads ${least === most ? `about ${most}` : `${least} to ${most}`}.`,
+    `${downloads} if the source is in another zone or a download limit is set.`,
+    `Within a zone and without a download limit, fleetd optimizes for speed rather than bandwidth, so the host downloads ${least === most ? `about ${most}` : `${least} to ${most}`}.`,
   ]
 }
 

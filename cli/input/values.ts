@@ -8,7 +8,7 @@ export function duration(text: string): number {
   const value = parseDuration(text)
   if (value !== undefined && Number.isNaN(new Date(Date.now() + value).getTime()))
     throw new InvalidArgumentError(
-      'expected a shorter length of time; this duration ends after the year 275760, the latest supported date',
+      'expected a shorter duration; this one would end after the year 275760, the latest supported date',
     )
   if (value !== undefined) return value
   throw new InvalidArgumentError(durationAmbiguity(text) ?? 'expected a length of time such as 500ms, 30s, 1h30m or 7d')
@@ -41,7 +41,7 @@ export function count(text: string): number {
 
 /** Validates an event cursor. It stays a string because it goes into a URL. */
 export function cursor(text: string): string {
-  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('expected the cursor of an event, a whole number')
+  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('expected an event cursor (a whole number)')
   return text
 }
 

@@ -48,13 +48,20 @@ export const NODE: Group = {
         { flags: REASON.flags, help: 'a note for the audit log', parse: reason },
       ],
       example: `fleetctl node consent gamma --ttl 2h
-    lets one rollout update gamma: the one now waiting, or else the next; the policy lists the protected groups`,
+    lets the current or next rollout update gamma; needed only in groups that the policy marks as protected`,
       load: async () => (await import('./index.ts')).consent,
     },
     {
       usage: 'write-off <node>',
-      summary: 'Fence a permanently lost node, so that it no longer blocks rollouts',
-      flags: [{ flags: '--reason <text>', help: 'why the node is written off', parse: reason, required: true }],
+      summary: 'Mark a node as permanently lost, so it stops blocking rollouts',
+      flags: [
+        {
+          flags: '--reason <text>',
+          help: 'the reason for declaring the node permanently lost',
+          parse: reason,
+          required: true,
+        },
+      ],
       example: `fleetctl node write-off gamma --reason "disk died"
     only for a node that is certainly down; if it returns, it gets no updates or traffic until it is readmitted`,
       load: async () => (await import('./index.ts')).writeOff,
@@ -77,7 +84,7 @@ export const MEMBERS: readonly Spec[] = [
     flags: [
       {
         flags: '--status <status>',
-        help: 'only this status: alive, suspect, failed, left, away or overdue (repeatable)',
+        help: 'filter by status: alive, suspect, failed, left, away or overdue (repeatable)',
         parse: someOf('alive', 'suspect', 'failed', 'left', 'away', 'overdue'),
       },
       { flags: '--name <regexp>', help: 'only members whose whole name matches this regular expression' },
@@ -93,7 +100,7 @@ export const MEMBERS: readonly Spec[] = [
         help: 'sort by name (default), or by rtt with the nearest first',
         parse: oneOf('name', 'rtt'),
       },
-      { flags: '--watch', help: 'keep the list up to date' },
+      { flags: '--watch', help: 'keep running, and update the list when members change' },
     ],
     example: `fleetctl members --group web --status failed
   fleetctl members --sort rtt
@@ -105,7 +112,7 @@ export const MEMBERS: readonly Spec[] = [
   {
     usage: 'services [name]',
     summary: 'List service instances with their address, health and weight',
-    flags: [{ flags: '--group <group>', help: 'only the instances of this group' }],
+    flags: [{ flags: '--group <group>', help: 'list only the instances in this group' }],
     example: `fleetctl services web
     an instance with weight 0 is about to stop and gets no new traffic`,
     load: async () => services,
@@ -114,8 +121,8 @@ export const MEMBERS: readonly Spec[] = [
     usage: 'promises [node]',
     summary: 'Show the status of promises (checks that each host runs)',
     example: `fleetctl promises
-    the KEPT column is the share of the last 24 hours in which the check passed; exits with 1 if a promise is broken;
-    for the repairs that were tried, run: fleetctl why beta`,
+    the KEPT column shows how much of the last 24 hours the check was passing; exits with 1 if a promise is broken;
+    to see the repair attempts on host beta, run: fleetctl why beta`,
     load: async () => promises,
   },
   {
@@ -157,12 +164,12 @@ export const MEMBERS: readonly Spec[] = [
     usage: 'leave',
     summary: 'Leave the fleet, and stop this daemon and its programs',
     example: `fleetctl leave
-    other members see this node as left, not failed; on the host itself, waits until everything has stopped`,
+    other members see this node as left, not failed; if run locally, the command waits until everything has stopped`,
     load: async () => leave,
   },
   {
     usage: 'shutdown',
-    summary: 'Drain this host, and stop its programs and daemon for a reboot',
+    summary: 'Drain this host and stop its programs and daemon before a reboot',
     example: `fleetctl shutdown && reboot
     needs no operator key and ignores the disruption budget; the host stays a member, and undrains when fleetd starts`,
     load: async () => shutdown,

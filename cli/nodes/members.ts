@@ -171,7 +171,7 @@ export async function leave(context: Context): Promise<undefined> {
   context.show({ left: true, ...votes }, () =>
     [
       votes.moving !== undefined
-        ? `this node will leave the fleet once other hosts serve ${votes.moving.join(', ')}, or after a minute`
+        ? `this node will leave the fleet once other hosts have taken over ${votes.moving.join(', ')}, or after a minute`
         : 'this node has left the fleet; its daemon is stopping',
       ...voteWarnings(votes),
     ].join('\n'),
@@ -250,6 +250,9 @@ export async function shutdown(context: Context): Promise<number> {
       )
     })
   for (const problem of result.problems) context.terminal.stderr.write(plain(`fleetctl: shutdown: ${problem}`) + '\n')
-  context.show(result, () => 'this host is out of service and its daemon is stopping; start fleetd to serve again')
+  context.show(
+    result,
+    () => 'this host is out of service and its daemon is stopping; start fleetd to return it to service',
+  )
   return result.problems.length === 0 ? 0 : 1
 }

@@ -75,12 +75,12 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--canary <n>',
-            help: 'number of hosts to upgrade first, with strategy canary (default: 1)',
+            help: 'number of hosts to upgrade first when using --strategy canary (default: 1)',
             parse: positive,
           },
           {
             flags: '--waves <n|p%,...>',
-            help: 'total hosts upgraded by the end of each wave, with strategy waves (default: 1%,10%,50%,100%)',
+            help: 'cumulative number or percentage of hosts per wave, for --strategy waves (default: 1%,10%,50%,100%)',
             parse: waves,
           },
           { flags: '--order-by <tag>', help: 'order hosts by the value of this tag, lowest first' },
@@ -109,15 +109,15 @@ export const ROLLOUT: Group = {
           },
           {
             flags: '--max-failed <n>',
-            help: 'roll back once this many hosts have failed (default: 3 with rolling, but at most half of the hosts; otherwise 1)',
+            help: 'roll back once this many hosts have failed (default: 3 for the rolling strategy, capped at half the hosts; 1 for other strategies)',
             parse: positive,
           },
           {
             flags: '--progress-deadline <time>',
-            help: 'how much longer than --deadline the rollout may make no progress before it pauses (default: 10m)',
+            help: 'pause the rollout if it makes no progress for this long plus --deadline (default: 10m)',
             parse: duration,
           },
-          { flags: '--force', help: 'roll out an image that failed before' },
+          { flags: '--force', help: 'roll out an image even if it failed before' },
         ]),
         ...flagsUnder('Signing and starting', [
           REASON,
@@ -142,7 +142,7 @@ export const ROLLOUT: Group = {
       usage: 'approve <file>',
       summary: 'Sign a plan that another operator saved with start --sign',
       flags: [
-        { flags: '--dry-run', help: 'show the plan, and sign nothing' },
+        { flags: '--dry-run', help: 'show the plan without signing it' },
         { flags: '--detach', help: 'start the rollout and return without waiting for it' },
         { flags: '--no-copy', help: 'start without waiting for the image to be copied to a second member' },
       ],
@@ -171,16 +171,16 @@ export const ROLLOUT: Group = {
       load: async () => rolloutHistory,
     },
     order('pause', 'Pause a rollout', 'upgrades in progress finish; no new ones start until the rollout is resumed'),
-    order('resume', 'Resume a paused rollout', 'continues in the phase in which it was paused'),
+    order('resume', 'Resume a paused rollout', 'the rollout continues where it left off'),
     order(
       'promote',
-      'Continue without waiting for the canaries, wave or soak time',
+      'Advance a rollout past its canaries, current wave or soak time',
       'the next wave, or all remaining hosts, may start now, within the disruption budget',
     ),
     order(
       'abort',
       'Stop a rollout without rolling back',
-      'upgraded hosts stay on the new image, and a new plan may start',
+      'upgraded hosts stay on the new image, and a new rollout can start',
     ),
     {
       usage: 'undo',
@@ -190,7 +190,7 @@ export const ROLLOUT: Group = {
         APP_FLAG,
         {
           flags: '--to <generation>',
-          help: 'roll back to the image of this rollout, as numbered in rollout history (default: the previous image)',
+          help: 'roll back to the image of this generation; see "rollout history" (default: the previous image)',
           parse: positive,
         },
         REASON,

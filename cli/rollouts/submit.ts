@@ -44,14 +44,14 @@ export async function signAndSubmit(
     context.show({ file: options.sign, signed: have, needed }, () =>
       have < needed
         ? `${options.sign} has ${have} of ${needed} signatures; next: fleetctl rollout approve ${options.sign}`
-        : `${options.sign} has all signatures; submit it on the web page, or with: fleetctl rollout approve ${options.sign}`,
+        : `${options.sign} has enough signatures; submit it on the web page, or with: fleetctl rollout approve ${options.sign}`,
     )
     return 0
   }
   if (have < needed)
     throw new FleetError(
       'refused',
-      `policy ${authority.policy.version} requires ${needed} operators' signatures on a plan; save yours with --sign FILE, and have others run: fleetctl rollout approve FILE`,
+      `policy ${authority.policy.version} requires ${needed} operators' signatures on a plan; save the signed plan with --sign FILE, and have other operators run: fleetctl rollout approve FILE`,
     )
   await ensureSpareCopy(context, submission.plan, options)
   for (let attempt = 1; ; attempt++) {

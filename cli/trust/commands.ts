@@ -68,9 +68,9 @@ export const POLICY: Group = {
     {
       usage: 'approve <file>',
       summary: 'Sign a policy that another operator saved with --sign',
-      flags: [{ flags: '--dry-run', help: 'show the policy changes, and sign nothing' }],
+      flags: [{ flags: '--dry-run', help: 'show the policy changes without signing them' }],
       example: `fleetctl policy approve policy.signed --key ./second.key
-    the last required signature applies the policy; until then, pass the file to the next operator`,
+    applies the policy if it now has enough signatures; otherwise, pass the file to the next operator`,
       load: async () => (await import('./index.ts')).policyApprove,
     },
   ],
@@ -135,10 +135,10 @@ export const TRUST: readonly Spec[] = [
   },
   {
     usage: 'why <node>',
-    summary: 'Explain why a node has its current images and taints',
+    summary: 'Explain how a node got its images and why any are tainted',
     example: `fleetctl why beta
     ... because permit 7 of group web (replace) - entry 41
-    ... because plan 3 brings layer app of 5 nodes to shop:v2: new prices (by 1f0c...) - entry 38`,
+    ... because plan 3 updates layer app of 5 nodes to shop:v2: new prices (by 1f0c...) - entry 38`,
     load: async () => why,
   },
 ]
@@ -149,7 +149,7 @@ export const INVITES: Group = {
   commands: [
     {
       usage: 'list',
-      summary: 'List invites, with their state and the hosts that each admitted',
+      summary: 'List invites, with their state and the hosts that used them',
       example: `fleetctl invites list
     only an invite whose state is "open" admits new hosts`,
       load: async () => (await import('./invites/list.ts')).list,

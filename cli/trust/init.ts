@@ -37,7 +37,9 @@ export async function init(context: Context): Promise<undefined> {
   context.show({ fleet, node: info.id, operator: operator.publicKey, key: keyFile, keyCreated: made }, () =>
     [
       `created fleet ${fleet} with its first member: ${info.name} (${info.id})`,
-      made ? `operator key written to ${keyFile}; keep a copy, it cannot be recovered` : `operator key: ${keyFile}`,
+      made
+        ? `operator key written to ${keyFile}; back it up, because a lost key cannot be recovered`
+        : `operator key: ${keyFile}`,
     ].join('\n'),
   )
   context.hint(`Next, create a token for the second host: fleetctl invite --group ${info.group}`)

@@ -168,7 +168,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   )
   gauge(
     'fleet_rollout_nodes',
-    "Nodes of the group's newest rollout by state: ok, failed or pending.",
+    "Number of nodes in the group's latest rollout, by state: ok, failed or pending.",
     set => {
       for (const { group, ok, failed, pending } of rollouts.list())
         for (const [state, count] of Object.entries({ ok, failed, pending })) set.set({ group, state }, count)
@@ -186,7 +186,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   })
   gauge(
     'fleet_store_bytes',
-    'Size of the stored image chunks, in bytes, without removed chunks that await compaction.',
+    'Size of the stored image chunks, in bytes, excluding deleted chunks whose space has not been reclaimed yet.',
     set => set.set(retention.bytes()),
   )
   gauge('fleet_store_quota_bytes', 'Limit on the disk space for image chunks (--quota), in bytes.', async set =>
@@ -197,7 +197,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   )
   gauge(
     'fleet_disk_floor_bytes',
-    'Space that the image store keeps free on that disk (--min-free), in bytes.',
+    'Minimum disk space that the image store leaves free (--min-free), in bytes.',
     async set => set.set((await retention.space()).minFree),
   )
   counter(
@@ -233,7 +233,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   )
   perPromise(
     'fleet_promise_kept_ratio',
-    'Fraction of the last 24 hours in which the host promise was kept, from 0 to 1.',
+    'Fraction of the last 24 hours in which the promise (host check) was passing, from 0 to 1.',
     ({ kept }) => (kept === undefined ? undefined : kept / 1000),
   )
   counter('fleet_promise_repairs_total', 'Repairs started for failing promises (host checks).', () =>

@@ -190,7 +190,7 @@ function printNextSteps(fleetd: RunningDaemon, log: Logger): void {
           `  or join one:     ${ctl} join TOKEN     (from "fleetctl invite" on a member)`,
         ]
       : [
-          `node ${network.self} of fleet ${trust.demand().fleet.slice(0, 12)}, reached at ${network.addresses().join(' ')}`,
+          `node ${network.self} of fleet ${trust.demand().fleet.slice(0, 12)}, reachable at ${network.addresses().join(' ')}`,
           `  deploy an app:   ${ctl} deploy ${existsSync(EXAMPLE) ? `${EXAMPLE}     then: curl localhost:8080` : '--init'}`,
           `  list members:    ${ctl} members`,
           `  add a host:      ${ctl} invite --group ${fleetd.node.labels().group}     then on it: fleetd --join TOKEN`,

@@ -33,7 +33,9 @@ export function createReload({ running, load, apply, notify, log }: ReloadInit):
         `configuration reloaded; changed: ${list(changes.now)}; needs a restart: ${list(changes.atRestart)}`,
       )
     } catch (error) {
-      log.error(`the configuration was not reloaded, and stays as it was: ${toFleetError(error).message}`)
+      log.error(
+        `the configuration was not reloaded, so the previous one remains in effect: ${toFleetError(error).message}`,
+      )
     }
   }
   return () =>

@@ -9,7 +9,7 @@ export const conflictsIn = (config: Config): string[] => [
   ...layerConflicts(config),
 ]
 
-const EXPOSED = 'can be reached from other hosts without authentication, so they would have full control of this daemon'
+const EXPOSED = 'can be reached from other hosts without authentication, which gives them full control of this daemon'
 
 function* accessConflicts(config: Config): Generator<string> {
   const open = config.apiTokenFile === undefined && config.api.find(text => !isUnix(text) && !isLoopback(text))
@@ -27,7 +27,7 @@ function* networkConflicts(config: Config): Generator<string> {
   if (config.advertise.some(text => parseEndpoint(text)?.port === 0))
     yield 'advertise needs HOST:PORT with an explicit port when the listen setting uses port 0 (a random port)'
   if (config.interface.length > 0 && config.advertise.length > 0)
-    yield 'the settings interface and advertise both choose the addresses to advertise; set only one'
+    yield 'the "interface" and "advertise" settings both control which addresses are advertised; set only one'
   if (config.interface.length > 0 && !config.listen.every(isWildcard))
     yield 'the "interface" setting has no effect when "listen" is a specific address; remove one of the two settings, or listen on 0.0.0.0:PORT'
 }

@@ -85,7 +85,7 @@ export function createLiveConfig(
         labels = bound
         tagChanges.emit()
         loadTags(store, next.tag).catch(error =>
-          log.warn({ err: error }, 'failed to store the reloaded tags; they may differ after the next start'),
+          log.warn({ err: error }, 'failed to store the reloaded tags; the tags may change when fleetd restarts'),
         )
       }
       reloads.emit(next)

@@ -206,7 +206,7 @@ export const OPTIONS = {
       key: 'zoneUploadLimit',
       flags: '--zone-upload-limit <zone=rate>',
       kind: 'tags',
-      help: 'Limit image uploads to one zone, in bytes per second; --upload-limit still applies (repeatable)',
+      help: 'Limit image uploads to the given zone, in bytes per second; --upload-limit still applies (repeatable)',
     },
     {
       key: 'zoneDownloadLimit',

@@ -62,7 +62,7 @@ function expectation(issue: z.core.$ZodIssue): string {
     case 'invalid_key':
       return issue.issues[0]?.message ?? issue.message
     case 'invalid_format':
-      return issue.format === 'url' ? 'expected a URL with http or https' : issue.message
+      return issue.format === 'url' ? 'expected an http or https URL' : issue.message
     default:
       return issue.message
   }

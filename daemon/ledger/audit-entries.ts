@@ -78,7 +78,7 @@ export function orderAccepted(note: AuditWriter, order: Statement<Order>, phase:
     kind: 'order-accepted',
     subject: group,
     by: signersOf(order),
-    text: `accepted the ${verb} order for generation ${generation}, whose phase is now ${phase}${because(reason)}`,
+    text: `accepted the ${verb} order for generation ${generation}; the rollout is now in phase ${phase}${because(reason)}`,
     detail: { order: order.id, verb, generation: `${generation}`, ...(node === undefined ? {} : { node }) },
   })
 }

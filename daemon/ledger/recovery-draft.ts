@@ -155,7 +155,7 @@ export function assertLost(survey: VoterSurvey): void {
   const answering = voters.filter(node => !survey.silent.has(node)).length
   throw new FleetError(
     'refused',
-    `${answering} of the ${voters.length} voters of group ${group} answer, so its ledger is not lost and needs no recovery; a failed voter is replaced automatically within minutes, or immediately if you run: fleetctl node write-off NODE`,
+    `${answering} of the ${voters.length} voters of group ${group} are responding, so its ledger is not lost and needs no recovery; a failed voter is replaced automatically within minutes, or immediately if you run: fleetctl node write-off NODE`,
   )
 }
 

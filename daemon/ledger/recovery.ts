@@ -82,7 +82,7 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
       kind: 'recovery',
       subject: group,
       by: signers.join(' '),
-      text: `the ledger of group ${group} was recovered${lost === 0 ? '' : ` without ${lost} lost voters`}: ${body.reason}`,
+      text: `the ledger of group ${group} was recovered${lost === 0 ? '' : ` by removing ${lost} lost voters`}: ${body.reason}`,
       detail: { recovery: id, epoch: `${body.epoch}` },
     })
   }

@@ -80,8 +80,7 @@ export class Succession {
     this.#init = init
     node.network.serve(SYNC_SERVICE, async (from, body) => {
       const request = check(syncSchema, decode(body, LIMITS.rpcMessage))
-      if (!request.success)
-        throw new FleetError('corrupt', 'a peer sent an invalid list of past initial voters for new groups')
+      if (!request.success) throw new FleetError('corrupt', 'a peer sent an invalid history of voter handovers')
       return encode(await this.#receive(from, ...request.data))
     })
     node.network.serve(WITNESS_SERVICE, async (_from, body) => {
@@ -89,7 +88,7 @@ export class Succession {
       if (!position.success)
         throw new FleetError(
           'corrupt',
-          'a peer sent a malformed request (invalid index) for the history of which node is the initial voter of new groups',
+          'a peer sent an invalid index when requesting the list of past initial voters (the nodes that create new ledgers)',
         )
       return encode(await this.#testify(position.data))
     })
@@ -205,7 +204,7 @@ export class Succession {
     if (candidates.length === 0) return
     const heir = await this.#findHeir(candidates)
     await handovers.handTo(heir, begun)
-    this.#node.log.info({ heir }, 'handed over the role of initial voter for new groups to another member')
+    this.#node.log.info({ heir }, 'another member has taken over from this node as the initial voter for new groups')
     await Promise.all([this.#tell(heir), this.spread()])
   }
 
@@ -231,7 +230,7 @@ export class Succession {
         .catch(() => false)
       if (answer === true) return peer
     }
-    throw new FleetError('refused', 'no other member accepted the role of initial voter')
+    throw new FleetError('refused', 'no other member agreed to take over as the initial voter for new groups')
   }
 
   async #tell(heir: NodeId): Promise<void> {
@@ -251,7 +250,7 @@ export class Succession {
     if (fields.counter.parse(length) < chain.length)
       throw new FleetError(
         'refused',
-        `${peer} did not accept all of the records that say which node is the initial voter for new groups`,
+        `${peer} rejected some of the handover records, which determine the initial voter for new groups`,
       )
   }
 

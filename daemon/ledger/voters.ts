@@ -97,10 +97,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
     await succession.leave(successor)
     const handOff = { ...upkeep, electorate: (value: LedgerValue) => electorate(value, successor) }
     const offered = await accepted.all().catch(error => {
-      log.warn(
-        { err: error },
-        'failed to read the list of groups in which this node agreed to become a voter; assuming that it may become a voter in any group',
-      )
+      log.warn({ err: error }, 'failed to read which groups this node agreed to vote in; checking all groups instead')
       return new Map<string, AcceptedOffer>(
         [...groupsOf(node)].map(group => [group, { epoch: Number.POSITIVE_INFINITY }]),
       )

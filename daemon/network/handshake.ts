@@ -156,10 +156,7 @@ function twoBinaries(frame: Uint8Array): readonly [Uint8Array, Uint8Array] {
   const value = decode(frame, ADMISSION_FRAME)
   const [nonce, mac] = Array.isArray(value) ? (value as unknown[]) : []
   if (!(nonce instanceof Uint8Array) || !(mac instanceof Uint8Array) || nonce.byteLength !== 32)
-    throw new FleetError(
-      'corrupt',
-      'the peer sent a malformed handshake message (its proof that it knows the fleet id)',
-    )
+    throw new FleetError('corrupt', 'the peer sent a malformed proof of the fleet id during the handshake')
   return [nonce, mac]
 }
 

@@ -72,7 +72,10 @@ export function createReclaimer(
       const next = due[attempts++ % due.length]
       if (next !== undefined && (isPerApp(value) || (next.tokens.length === 0 && !isActive(value))))
         await reclaim(group, next.node, next.tokens).catch(error =>
-          log.debug({ group, err: error }, "cannot free a failed host's share of the disruption budget; will retry"),
+          log.debug(
+            { group, err: error },
+            'could not stop counting a failed host against the disruption budget; will retry',
+          ),
         )
       await pause(INTERVAL_MS, signal)
     }

@@ -82,7 +82,7 @@ export function createRolloutTimers(init: {
       .catch(error =>
         log.debug(
           { group, err: error, action: action.type },
-          'failed to end a soak or pause a stalled rollout; will retry',
+          'failed to advance a rollout after its soak period, or to pause a stalled rollout; will retry',
         ),
       )
     proposing = false

@@ -92,7 +92,7 @@ export function createVoterDuties(
         if (type === 'committed')
           log.info(
             { group, generation, nodes: names },
-            `rollout generation ${generation} skipped hosts that are gone, instead of waiting for them`,
+            `rollout generation ${generation} skipped hosts that are gone and continued without them`,
           )
       })
       .catch(error => log.debug({ group, err: error }, 'failed to skip absent hosts in a rollout; will retry'))

@@ -199,7 +199,7 @@ export const APP_ROUTES = {
   },
   'GET /v1/shared-users': {
     summary:
-      'List apps that expose secrets or volumes by sharing a Unix user. Of the hosts with the same group and images, checks at most 16',
+      'List apps that expose secrets or volumes by sharing a Unix user. If many hosts in a group run the same images, only 16 of them are checked',
     result: z.object({ shared: list(hostSharedUserSchema) }),
   },
   'GET /v1/manifests/:digest': {

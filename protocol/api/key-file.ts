@@ -88,13 +88,9 @@ function derive(passphrase: string, { N, r, p, salt }: z.infer<typeof sealedSche
   try {
     return scryptSync(passphrase.normalize('NFKC'), bytes(salt), 32, { N, r, p, maxmem: MAX_MEMORY_BYTES })
   } catch (cause) {
-    throw new FleetError(
-      'corrupt',
-      `the key file asks for scrypt parameters that are not supported: N=${N} r=${r} p=${p}`,
-      {
-        cause,
-      },
-    )
+    throw new FleetError('corrupt', `the key file uses unsupported scrypt parameters: N=${N} r=${r} p=${p}`, {
+      cause,
+    })
   }
 }
 

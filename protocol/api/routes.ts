@@ -58,7 +58,7 @@ export const ROUTES = {
     result: promises.promisesViewSchema,
   },
   'POST /v1/promises/:name/report': {
-    summary: 'Report the result of a promise (host check) that has a TTL on this node',
+    summary: 'Report the result of a TTL-based promise (host check) on this node',
     params: promises.promiseRef,
     body: promises.reportSchema,
     result: z.object({}),
@@ -125,7 +125,7 @@ export const ROUTES = {
   },
   'GET /v1/policy': { summary: 'Get the current policy and all its signed versions', result: fleet.policyViewSchema },
   'POST /v1/policy': {
-    summary: 'Submit the next signed policy',
+    summary: 'Submit a new signed version of the policy',
     ...sized(LIMITS.policy),
     result: fleet.policyViewSchema,
   },
@@ -145,7 +145,7 @@ export const ROUTES = {
   },
   'GET /v1/images/:ref': { summary: 'Describe an image', params: image, result: images.imageDetailSchema },
   'GET /v1/images/:ref/diff': {
-    summary: 'Compare the files of two images, and report the new chunks and the bytes that an upgrade transfers',
+    summary: 'Compare the files of two images, and report the new chunks and the download size of an upgrade',
     params: image,
     query: images.diffQuerySchema,
     result: images.imageDiffSchema,
@@ -301,7 +301,7 @@ export const ROUTES = {
   },
   'GET /v1/audit/verify': {
     summary:
-      "Verify one or all members' audit logs against their hash chains and the signed checkpoints that peers store",
+      'Verify the audit logs of one or all members, using hash chains and the signed checkpoints stored on peers',
     query: audit.auditVerifyQuerySchema,
     result: audit.auditVerifiedSchema,
   },
@@ -326,7 +326,7 @@ export const ROUTES = {
     result: rollouts.recoveryDraftSchema,
   },
   'POST /v1/recoveries': {
-    summary: 'Submit a signed recovery, so that a ledger continues without its lost voters',
+    summary: 'Submit a signed recovery request, which removes lost voters from a ledger',
     ...sized(LIMITS.recovery),
     result: z.object({}),
   },

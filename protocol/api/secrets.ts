@@ -52,7 +52,7 @@ export const SECRET_ROUTES = {
     result: z.object({ secrets: list(secretViewSchema), unreachable: list(z.string()) }),
   },
   'GET /v1/secrets/:group/:name/draft': {
-    summary: 'Get the data needed to sign a change to a secret: its allowed hosts and the versions to keep',
+    summary: 'Get the allowed hosts and retained versions of a secret, which a client needs to sign a change',
     params: z.strictObject({ group: label, name: secretName }),
     result: secretDraftSchema,
   },

@@ -42,7 +42,7 @@ export type DnsResponse = z.infer<typeof dnsResponseSchema>
 
 export const DNS_ROUTES = {
   'GET /v1/dns': {
-    summary: 'Answer a DNS query for a name under .fleet. Both messages are in base64url',
+    summary: 'Answer a DNS query for a name under .fleet. The query and the response are base64url-encoded',
     query: dnsQuerySchema,
     result: dnsResponseSchema,
   },

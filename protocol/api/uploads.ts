@@ -63,7 +63,7 @@ export const UPLOAD_ROUTES = {
     result: z.object({}),
   },
   'POST /v1/uploads/:id/commit': {
-    summary: 'Finish an upload with its manifest, and add the image unsigned',
+    summary: 'Complete an upload by sending its manifest. The image is stored unsigned',
     params: upload,
     body: z.strictObject({ manifest }),
     maxBody: 2 * LIMITS.manifest,
@@ -72,7 +72,7 @@ export const UPLOAD_ROUTES = {
   },
   'POST /v1/uploads/:id/cancel': { summary: 'Cancel an upload', params: upload, result: z.object({}) },
   'GET /v1/uploads/source': {
-    summary: "Find an image on this daemon or in any member's registry, to reuse or sign it",
+    summary: "Look up an image to reuse or sign, searching this daemon and every member's registry",
     query: z.strictObject({ image: imageRef }),
     events: progressSchema,
     result: z.object({ digest, manifest: manifestSchema }),

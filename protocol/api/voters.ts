@@ -50,7 +50,7 @@ export const leftSchema = z.object({
 
 export const VOTER_ROUTES = {
   'GET /v1/voters': {
-    summary: 'Ask the voters of each group whether they can vote; with lost=true, list only groups without a majority',
+    summary: 'Get the status of the voters in each group; with lost=true, list only groups that have lost their quorum',
     query: z.strictObject({ group: label.optional(), lost: z.literal('true').optional() }),
     result: z.object({ groups: list(groupVotersSchema) }),
   },

@@ -23,7 +23,10 @@ export function authorityFrom(chain: readonly Uint8Array[], expected?: FleetId):
     )
   }
   if (root.body.version !== 1 || root.body.previous !== null)
-    throw new FleetError('unauthorized', 'invalid policy chain: a fleet begins with policy 1, which has no predecessor')
+    throw new FleetError(
+      'unauthorized',
+      'invalid policy chain: the first policy must be version 1 and have no predecessor',
+    )
   assertThreshold(root, root.body)
   const fleet = root.id as string as FleetId
   return rest.reduce(withPolicy, { fleet, chain: [root], policy: root.body, revoked: new Map() })
@@ -185,7 +188,7 @@ function assertThreshold(statement: Statement<Policy>, policy: Policy): void {
   if (lacking > 0) {
     throw new FleetError(
       'unauthorized',
-      `policy ${statement.body.version} has ${policy.threshold - lacking} of the ${policy.threshold} signatures that policy ${policy.version} requires`,
+      `policy ${statement.body.version} has only ${policy.threshold - lacking} of the ${policy.threshold} signatures required by policy ${policy.version}`,
     )
   }
 }

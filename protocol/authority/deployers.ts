@@ -55,7 +55,7 @@ function imageProblem(
     return "the deployer key that signed the image is not authorized for the image's name, its layer or one of its secrets"
   return manifest.release?.layer === layer
     ? undefined
-    : `the deployer signed the release for layer ${manifest.release?.layer} only`
+    : `the release was signed with a deployer key, so it may run only in layer ${manifest.release?.layer}`
 }
 
 function planProblem(
@@ -67,7 +67,7 @@ function planProblem(
   const { name, release } = manifest
   if (!isGranted(authority, planners, { app: name, layer, group }))
     return `the deployer key that signed the plan may not deploy ${name} to that layer and group`
-  if (release !== undefined && release.layer !== layer) return `the image is a release for layer ${release.layer} only`
+  if (release !== undefined && release.layer !== layer) return `this release can only run in layer ${release.layer}`
   if (signed === undefined) return 'nobody has signed this image'
   // Skip the check of the deployer's access to secrets if a publisher signed the release, so that a deployer can roll
   // back to it. The deployer did not choose that program, so cannot use it to read the secrets.

@@ -39,12 +39,12 @@ const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; readonly
     remedy: JOIN_AGAIN,
   },
   'token-expired': {
-    cause: "the invite has expired by this host's clock",
+    cause: "the invite has expired, according to this host's clock",
     remedy: `if "date" shows the wrong time here, correct the clock and join again; otherwise ${JOIN_AGAIN}`,
   },
   'own-clock': {
     cause:
-      "the invite has expired by the member's clock, and this host's clock is wrong: it shows a time before the invite was created",
+      "the member that this host contacted considers the invite expired, and this host's clock is wrong: it shows a time before the invite was created",
     remedy: `correct this host's clock (timedatectl set-ntp true); then ${JOIN_AGAIN}`,
   },
   'member-clock': {

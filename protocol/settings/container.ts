@@ -54,10 +54,10 @@ export function splitVolume(volume: string): Volume {
 }
 
 export function volumeProblem(template: string): string | undefined {
-  if (/\p{Cc}/u.test(template)) return 'expected a volume without control characters'
+  if (/\p{Cc}/u.test(template)) return 'expected a volume specification without control characters'
   const { source, target, options } = splitVolume(masked(template))
   if (!/^[/\0]/.test(target) || /^[/.]*$/.test(target))
-    return 'expected [SOURCE:]TARGET[:ro] with an absolute TARGET below /, such as "data:/var/lib/app"'
+    return 'expected [SOURCE:]TARGET[:ro] with an absolute TARGET other than /, such as "data:/var/lib/app"'
   if ([source ?? '', target].some(path => path.split('/').includes('..'))) return 'expected paths without ".."'
   if (source !== undefined && !/^(\.$|\.?\/|\0|[A-Za-z0-9][\w.\0-]*$)/.test(source))
     return 'expected a volume name, a ./path below FLEET_DATA or an absolute path before the colon'

@@ -229,7 +229,7 @@ export const orderSchema = z
   })
   .refine(
     ({ generation, verb }) => generation > 0 || isNodeVerb(verb),
-    'this command acts on a rollout, but the group has had no rollout yet',
+    'this command requires a rollout, but none has been started in the group',
   )
 export type Order = z.infer<typeof orderSchema>
 export const ORDER: StatementKind<Order> = { domain: 'fleetd/order/1', schema: orderSchema, maxBytes: LIMITS.order }

@@ -47,7 +47,7 @@ export function warnOfMode(type: 'file' | 'directory', path: string, mode: numbe
   if ((mode & 0o2000) !== 0) warnings.add('an image does not keep the setgid bit', path)
   if ((mode & 0o1000) !== 0) warnings.add('an image does not keep the sticky bit', path)
   if (type === 'directory' && (mode & 0o002) !== 0)
-    warnings.add('a world-writable directory is read-only on a host, unless it is listed under "writable"', path)
+    warnings.add('a world-writable directory becomes read-only when deployed, unless listed under "writable"', path)
   if (type === 'file' && (mode & 0o100) === 0 && (mode & 0o011) !== 0)
     warnings.add("a file without the owner's execute permission will not be executable on a host", path)
 }

@@ -111,7 +111,7 @@ function assertWithinLimits(bytes: Buffer): void {
       if (depth > MAX_DEPTH) throw new FleetError('bad-input', `the manifest is nested deeper than ${MAX_DEPTH} levels`)
     } else if (byte === CLOSE_LIST || byte === CLOSE_MAP) depth -= 1
     else if (byte === COMMA) values += 1
-    if (values > MAX_VALUES) throw new FleetError('bad-input', `the manifest has more than ${MAX_VALUES} values`)
+    if (values > MAX_VALUES) throw new FleetError('bad-input', `the manifest has more than ${MAX_VALUES} JSON values`)
   }
 }
 

@@ -223,7 +223,7 @@ function install(
       state,
       reply: {
         type: 'illegal',
-        reason: 'the request depends on a "fleetctl ledger recover" that this voter has no record of',
+        reason: 'the request refers to a ledger recovery that this voter does not know about',
       },
     }
   if (first.epoch === 1 && !isDeepStrictEqual([...first.voters], [...context.genesisVoters(first.group)])) {

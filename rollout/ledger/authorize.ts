@@ -55,7 +55,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'assign':
     case 'reconfigure':
     case 'close-epoch':
-      return `only a voter may propose ${action.type}`
+      return `only a voter may propose the ledger operation "${action.type}"`
     case 'pause':
     case 'resume':
     case 'promote':

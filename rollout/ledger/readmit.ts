@@ -22,7 +22,7 @@ export function refuseIfSuperseded(
   return last !== undefined && signedAt !== undefined && signedAt <= last.signedAt
     ? refuse(
         'stale',
-        'the timestamp of this command is not newer than the last "fleetctl node readmit"; check your clock, and run the command again',
+        'this command must have a later timestamp than the last "fleetctl node readmit"; check your clock, and run the command again',
       )
     : undefined
 }

@@ -17,11 +17,11 @@ const signedAtOf = (action: LedgerAction): Millis | undefined =>
 export function refuseIfUsed({ orders = [] }: Progress, action: LedgerAction): Refusal | undefined {
   const signedAt = signedAtOf(action)
   if (signedAt === undefined) return undefined
-  if (orders.includes(signedAt)) return refuse('unchanged', 'this command has been carried out already')
+  if (orders.includes(signedAt)) return refuse('unchanged', 'this command has already been applied')
   return orders.length === MAX_ORDERS && signedAt < orders[0]!
     ? refuse(
         'stale',
-        `the command may be a replay: it predates this rollout's last ${MAX_ORDERS} commands; sign it again`,
+        `the command was rejected as a possible replay, because it was signed before this rollout's last ${MAX_ORDERS} commands; sign it again`,
       )
     : undefined
 }

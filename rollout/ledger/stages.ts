@@ -127,4 +127,4 @@ export const isOver = (phase: RolloutPhase): boolean =>
   phase === 'idle' || phase === 'done' || phase === 'rolled-back' || phase === 'aborted'
 
 export const limitReached = (plan: Plan): string =>
-  `generation ${plan.generation} has reached its failure limit with ${plan.version}, and ${cannotRollBack(plan)}: abort it and start another`
+  `the rollout of ${plan.version} (generation ${plan.generation}) has reached its failure limit, and ${cannotRollBack(plan)}; abort it and start another`

@@ -27,7 +27,7 @@ export function permitKindFor(
           : `wave ${value.wave + 1} of ${stagesOf(plan).length} is in progress, and this node is in a later wave`,
       )
     case 'soaking':
-      return refuse('turn', `the hosts that were updated must first stay healthy for ${soakOf(value, plan) / 1000} s`)
+      return refuse('turn', `waiting for the updated hosts to stay healthy for ${soakOf(value, plan) / 1000} s`)
     case 'reversing':
       return hasBit(value.ok, index) ? 'revert' : refuse('unchanged', 'the node has nothing to roll back')
     case 'paused':

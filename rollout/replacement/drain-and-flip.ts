@@ -100,7 +100,7 @@ function reasonNotToConverge(
     move.wanted.image !== intent.to ||
     move.wanted.kind !== intent.kind
   )
-    return `generation ${value.generation} has changed what this node should run`
+    return `rollout generation ${value.generation} has changed what this node should run`
   return move.wanted.open ? undefined : move.wanted.waitingFor
 }
 
@@ -110,7 +110,7 @@ function reasonNotToConverge(
 export function resumeFlip(m: ReplacementState, intent: ReplaceIntent, resumedAt: Millis): void {
   m.stage = { at: 'flipping', intent, before: m.health, again: null, resumedAt }
   m.effects.push({ type: 'flip', image: intent.to, actBy: null })
-  setStatus(m, 'starting', `completing the switch to the new operating system image under permit ${intent.token}`)
+  setStatus(m, 'starting', `completing the switch to the new operating system image (permit ${intent.token})`)
 }
 
 function flip(m: ReplacementState, intent: ReplaceIntent, actBy: Millis): void {

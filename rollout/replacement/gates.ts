@@ -92,7 +92,7 @@ export function noPermitFree(
   const beside = permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === zone).length
   return beside < zones.cap
     ? undefined
-    : `other hosts are using the whole disruption budget of ${zones.cap} for zone ${zone}`
+    : `other hosts are using the whole disruption budget of zone ${zone} (at most ${zones.cap} down at once)`
 }
 
 /**

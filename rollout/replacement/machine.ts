@@ -308,7 +308,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
         m,
         'staged',
         input.answer === 'busy'
-          ? `the ready hook asked to wait: ${input.reason}`
+          ? `the ready hook reports that the host is busy: ${input.reason}`
           : `the ready hook failed: ${input.reason}`,
       )
       return

@@ -146,7 +146,7 @@ const heldReason = (desired: Desired): string | undefined =>
 function idleReason({ value, plan }: Situation, desired: Desired): string {
   if (desired.type === 'stop')
     return `${desired.reason}, but the layer is in this host's configuration, so it is not stopped`
-  if (value.generation === 0 && value.target === null) return `layer ${value.layer} has had no rollout yet`
+  if (value.generation === 0 && value.target === null) return `nothing has been rolled out to layer ${value.layer} yet`
   if (desired.type === 'stay' && (desired.cause === 'rollout' || plan === undefined)) return desired.reason
   return (
     (value.phase !== 'done' && describePhase(value, plan?.body)) || `generation ${value.generation} is ${value.phase}`

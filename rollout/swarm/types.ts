@@ -83,6 +83,6 @@ interface PendingRequest {
   readonly at: Millis
   /** The number of bytes outstanding at the peer just after this request was made. */
   readonly queue: number
-  /** Whether the request is only for a chunk that the peer has sent to no other downloader. */
+  /** If true, the peer declines the request when it has already sent this chunk to another downloader. */
   readonly firstCopy: boolean
 }

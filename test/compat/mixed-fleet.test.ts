@@ -160,7 +160,7 @@ test('deploy fails without changing anything, and lists the hosts whose fleetd i
   expect(await snapshot()).toEqual(before)
 })
 
-test('deploys and restarts a release on the new host only, with old daemons as voters', async () => {
+test('deploys and restarts a release on the only up-to-date host while voters run an old fleetd', async () => {
   const ctl = ctlOf('new', 'new')
   await ctl.json('tags', '--set', 'fleetd=new')
   expect(await ctl.run('deploy', writeRelease(box, 'worker', { select: { fleetd: 'new' } }))).toMatchObject({ code: 0 })

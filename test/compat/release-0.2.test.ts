@@ -228,7 +228,7 @@ test('allows removing the last deployer explicitly', async () => {
   expect(await policy()).toMatchObject({ deployers: [], pushes: 'publishers' })
 })
 
-test('a host logs a warning if a 0.2 daemon let fleetctl 0.1 drop the deployers', async () => {
+test('a host warns if fleetctl 0.1 removed the deployers from the policy through a 0.2 daemon', async () => {
   await addDeployer(newCtl())
   const { version } = await policy()
   await eventually(

@@ -73,7 +73,7 @@ test('repeating a build and rollout after the upgrade restarts nothing', async (
   expect(startsOn(box, 'n0')).toEqual(starts)
 })
 
-test('a tree containing bytecode or a key keeps its 0.1 digest', async () => {
+test('a directory with bytecode or a key file builds to the same digest as in fleetd 0.1', async () => {
   expect(await script(FLEETCTL, 'bytecode')).toMatchObject({ digest: digests.bytecode })
   const warnings = expect.arrayContaining([expect.stringMatching(/shop:key .* still holds/)])
   expect(await script(FLEETCTL, 'key')).toMatchObject({ digest: digests.key, warnings })

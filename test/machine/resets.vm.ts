@@ -29,7 +29,7 @@ async function reset(): Promise<void> {
   await vm.prints(/Command line:.*fleetd ready/s, { after: vm.console().length })
 }
 
-test('a reset during the image write boots the old system, which repeats the write', async () => {
+test('a machine that is reset while writing an image boots the old system and writes it again', async () => {
   const { vm, start, runs } = machine
   await start(image, '--min-healthy', '2m')
   // Watch the disk image from the host, because polling in the guest would use most of its emulated CPU.
@@ -43,7 +43,7 @@ test('a reset during the image write boots the old system, which repeats the wri
   await runs(null)
 })
 
-test('a reset after the trial boot is scheduled boots the new system', async () => {
+test('a machine boots the new system if it is reset after the trial boot was scheduled', async () => {
   await resetAt('command reboot')
   expect(machine.vm.boots().slice(2)).toEqual(['root-b'])
   await machine.runs('1')
@@ -57,7 +57,7 @@ test('a reset during the trial boot falls back to the old system and fails the r
   await runs(null)
 })
 
-test('a reset after the new system is committed boots the new system again', async () => {
+test('a machine boots the new system again if it is reset after the update was committed', async () => {
   const { vm, start, ends, runs } = machine
   // The same image can be rolled out again, because the failure in the previous test did not deny-list the image.
   await start(image)

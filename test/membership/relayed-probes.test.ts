@@ -72,7 +72,7 @@ test('learns a coordinate from a health report and keeps it if a later report om
   expect(one.machine.member(SUBJECT)!.coordinate).toEqual(place)
 })
 
-test('gossips the local coordinate only a few times, after an initial delay', () => {
+test("gossips this node's network coordinate only a few times, after an initial delay", () => {
   const one = known(PEER)
   const said: number[] = []
   for (let tick = 0; tick < 60_000; tick += 10) {

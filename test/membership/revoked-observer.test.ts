@@ -3,7 +3,7 @@ import { bench, eventsOf, nodeNumber, record, suspicion } from './support.ts'
 
 const [subject, observer] = [nodeNumber(1), nodeNumber(2)]
 
-test('revives a failed member when the only observer that suspected it is revoked', () => {
+test('marks a failed member as alive again when the only peer that suspected it is revoked', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(subject) })
   at.hear({ kind: 'record', statement: record(observer) })

@@ -8,7 +8,7 @@ test.each([
   [0, 1],
   [1, 1],
   [2, 0],
-])('after %i peers report a refused connection, a locally refused dial publishes %i suspicions', (others, times) => {
+])('if %i peers already reported a refused connection, a node publishes %i suspicions of its own', (others, times) => {
   const at = bench()
   for (const node of [subject, ...observers]) at.hear({ kind: 'record', statement: record(node) })
   at.give({ type: 'linkUp', peer: subject })

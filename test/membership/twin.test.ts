@@ -6,7 +6,7 @@ import { bench, record, T0, vitals } from './support.ts'
 const twins = (effects: readonly MembershipEffect[]) => effects.filter(({ type }) => type === 'duplicateIdentity')
 const ELSEWHERE = ['/ip4/10.0.0.77/tcp/7946' as Address]
 
-test('reports a duplicate identity after repeated epoch conflicts and keeps refuting', () => {
+test('reports a duplicate identity after repeated conflicting records, and keeps refuting them', () => {
   const at = bench()
   const hear = (epoch: number, seq = 1) => {
     at.pass(2_000)
@@ -33,7 +33,7 @@ test('detects a duplicate identity from health reports, counting each epoch once
   ])
 })
 
-test('does not mistake its own earlier records for a duplicate after a backup restore', () => {
+test('a node restored from backup does not mistake its old records for another daemon using its key', () => {
   const at = bench()
   at.pass(5_000)
   // Record timestamps must not affect the result, because a clock can jump backwards: a host without a clock battery
@@ -61,7 +61,7 @@ test('clears the duplicate flag after the duplicate is silent for three minutes'
   expect(at.machine.member(at.self)!.duplicated).toBe(false)
 })
 
-test('does not mistake an echo of its own record for a duplicate', () => {
+test('a node that receives its own member record back does not report a duplicate node', () => {
   const at = bench()
   const { epoch } = at.machine.member(at.self)!
   at.pass(5_000)

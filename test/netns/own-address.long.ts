@@ -21,7 +21,7 @@ describe.skipIf(lacks(...NAMESPACES))('hosts that share the address 172.17.0.1',
   })
 
   test(
-    'an observer does not mistake its own docker0 address for that of a killed member',
+    'a node does not mistake its own docker0 address for the address of a killed member',
     async () => {
       await buildOldRelease()
       // docker0 is active on one observer, idle on another and absent on the third.

@@ -24,6 +24,6 @@ test('a nested key without a description is an error', () => {
   expect(() => describeKeys(schemas, { jobs: 'Jobs.' })).toThrow('jobs.retries has no description')
 })
 
-test('a description of a key that does not exist is an error', () => {
+test('throws if a description is given for a nonexistent config key', () => {
   expect(() => describeKeys({}, { jobs: 'Jobs.' })).toThrow('jobs is not a key')
 })

@@ -29,7 +29,7 @@ describe('input that exceeds a limit', () => {
     [['audit', 'verify', '--file'], 'not an exported audit log'],
     [['image', 'build', '.', '--name', 'a', '--version', '1', '--provenance'], 'larger than 1 MiB'],
     [['secret', 'set', 'A', '--from-file'], 'larger than 64 KiB'],
-  ])('%j refuses an endless file', async (command, message) => {
+  ])('the command %j rejects an input file that never ends', async (command, message) => {
     const result = await daemon.ctl(...command, '/dev/zero')
     expectExit(result, 2)
     expect(result.stderr).toContain(message)
@@ -41,7 +41,7 @@ describe('input that exceeds a limit', () => {
     expect(result.stderr).toContain('too large to be a key')
   })
 
-  test('refuses an exported audit log with an endless line', async () => {
+  test('rejects an exported audit log with a line that is too long', async () => {
     writeFileSync(file('export'), (await daemon.ctl('audit', 'export')).stdout)
     expectExit(await daemon.ctl('audit', 'verify', '--file', file('export')), 0)
     truncateSync(file('export'), 3 * 2 ** 30)
@@ -64,7 +64,7 @@ describe('input that exceeds a limit', () => {
     expect(result.stderr).toContain('takes too long')
   })
 
-  test('accepts a --timeout that is too long for a timer', async () => {
+  test('accepts a --timeout that exceeds the maximum delay of setTimeout', async () => {
     expect(await daemon.ctl('--timeout', '30d', 'members')).toMatchObject({ code: 0, stderr: '' })
   })
 

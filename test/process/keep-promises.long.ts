@@ -57,7 +57,7 @@ const reaches = (on: Daemon, name: string, state: HostPromiseView['state']): Pro
 const entries = async (kind: string): Promise<AuditList['entries']> =>
   (await host.json<AuditList>('audit', 'list', '--kind', kind)).entries
 
-test("reinstalls the slot when a host promise's repair fails, and reports the state to peers", async () => {
+test('reinstalls the image if a failing host check cannot be repaired, and reports its state to peers', async () => {
   await reaches(other, 'orders', 'suspended')
   const image = join(box.dir, 'v1')
   mkdirSync(image)
@@ -93,7 +93,7 @@ test('suspends host promises and their repairs while the host is drained', async
   expect(repairs.map(({ detail }) => detail.state)).toEqual(['begun', 'ok'])
 }, 60_000)
 
-test('fleetctl report sets the state of a TTL host promise, and the state survives a daemon kill', async () => {
+test('fleetctl report sets the state of a TTL check, and the state persists after the daemon is killed', async () => {
   expect((await promise(host, 'backup'))?.state).toBe('unknown')
   expect((await host.ctl('report', 'backup')).code).toBe(0)
   await reaches(host, 'backup', 'kept')

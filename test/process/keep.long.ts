@@ -209,7 +209,7 @@ const marks = async (daemon: Daemon): Promise<string[]> =>
     .map(({ kind, detail }) => `${kind} ${detail.why} ${detail.state}`)
 
 describe('drift, taints and hotfixes', () => {
-  test('a drift scan taints a manually edited slot, and the node reinstalls its image', async () => {
+  test('a drift scan detects manual edits to an installed image, and the node reinstalls it', async () => {
     const n1 = daemons[1]!
     const slot = slotOf(n1)
     expect((await daemons[0]!.ctl('drift', 'n1', '--scan')).stdout).toMatch(/matches its image: 1 file/)
@@ -317,7 +317,7 @@ describe('drift, taints and hotfixes', () => {
     expect(tokens.indexOf(Math.min(...tokens))).toBe(1)
   }, 120_000)
 
-  test('replicates evidence of drifted and failed slots to two peers', async () => {
+  test('copies diagnostic evidence to two peers after drift or a failed update', async () => {
     const list = await eventually('every bundle to have its copies', async () => {
       const { evidence } = await daemons[0]!.json<EvidenceList>('evidence', 'list')
       return evidence.length > 0 && evidence.every(({ holders }) => holders.length >= 3) && evidence
@@ -372,7 +372,7 @@ describe('drift, taints and hotfixes', () => {
     daemons[3] = await daemons[3]!.restart()
   }, 120_000)
 
-  test('reinstalls a slot that exceeds maxAge', async () => {
+  test('reinstalls an image once its installation is older than maxAge', async () => {
     const slot = slotOf(daemons[1]!)
     const app = { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s', maxAge: '10s' }
     daemons[1] = await daemons[1]!.restart({ layers: { app } })

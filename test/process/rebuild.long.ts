@@ -43,7 +43,7 @@ describe('a build in a checkout whose daemon is running', { timeout: 120_000 }, 
     expect(readFileSync(inCheckout('dist/page/icon.svg'), 'utf8')).toBe('the second build')
   })
 
-  test('a running daemon keeps the worker jobs and web UI of its own build', async () => {
+  test('a rebuild does not change the worker scripts or web UI of a running daemon', async () => {
     const app = writeFiles(join(box.dir, 'app'), { version: '1' })
     expect(await daemon.ctl('image', 'build', app, '--name', 'app', '--version', '1')).toMatchObject({ code: 0 })
     expect(await (await fetch(`http://${web}/icon.svg`)).text()).toContain('<svg')

@@ -39,7 +39,7 @@ it('SIGHUP reloads handlers and tags, lists restart-only settings, and rejects a
   expect(await daemon.json('info')).toMatchObject({ tags: { role: 'db', by: 'hand' } })
 
   expect(await reload(daemon, stringify({ ...settings, tag: {}, eventHandler: ['member-joined=./x'] }))).toMatch(
-    /stays as it was: .*n0\.yaml:\d+: eventHandler\.0: event handler .*"member-joined" is not an event type; expected member-join/,
+    /remains in effect: .*n0\.yaml:\d+: eventHandler\.0: event handler .*"member-joined" is not an event type; expected member-join/,
   )
   expect(await daemon.json('info')).toMatchObject({ tags: { role: 'db', by: 'hand' } })
 

@@ -23,7 +23,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => at?.box.close())
 
-test('an online device applies a local plan and reverts on undo', async () => {
+test('an online device applies a locally coordinated plan, and rolls it back on "rollout undo"', async () => {
   for (const version of ['v1', 'v2']) {
     expect(await at.plan(version)).toMatchObject({ code: 0 })
     expect(await at.reaches(at.shore, 'done')).toMatchObject({ ok: 1, total: 1, permits: [] })

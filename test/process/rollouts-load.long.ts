@@ -64,7 +64,7 @@ const reaches = (phase: RolloutStatusView['phase']): Promise<RolloutStatusView> 
 /** Returns a value that identifies a host's running program, and changes when the program is replaced or restarted. */
 const program = (daemon: Daemon): string => readFileSync(join(daemon.dir, 'layers/app/program.json'), 'utf8')
 
-test('an undo at 200 requests per second fails no request if clients retry once', async () => {
+test('no request fails during a rollback at 200 requests per second, if clients retry once', async () => {
   const client = steadyClient(ports, { aSecond: 200 })
   await eventually('the client to be under way', () => client.made() > 100)
   expect((await daemons[0]!.ctl('rollout', 'undo', ...GROUP)).code).toBe(0)

@@ -60,7 +60,7 @@ async function examined(first: Daemon, second: Daemon, third: Daemon): Promise<v
     ports: '2 other members reachable from this node',
     reachable: '2 other members can connect to this node',
     answers: '2 other members answered',
-    quorum: 'every voter of 1 group can vote',
+    quorum: 'all voters are available (1 group checked)',
   })
   third.kill('SIGKILL')
   const ill = await eventually('the third to be missed', async () => {

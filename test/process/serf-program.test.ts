@@ -44,7 +44,7 @@ describe.skipIf(lacks('serf'))('the serf CLI against real daemons', () => {
   }, 120_000)
   afterAll(() => box?.close())
 
-  test('serf members matches fleetctl members', async () => {
+  test('"serf members" lists the same members as "fleetctl members"', async () => {
     const { members } = JSON.parse(await prints('members', '-format', 'json'))
     expect(members.map(({ name, addr, status, tags }: Record<string, unknown>) => [name, addr, status, tags])).toEqual(
       daemons.map(({ name, port }) => [name, `127.0.0.1:${port}`, 'alive', { role: name === 'n0' ? 'web' : 'db' }]),
@@ -145,7 +145,7 @@ describe.skipIf(lacks('serf'))('the serf CLI against real daemons', () => {
   )
 
   test('a daemon that requires a token accepts only the correct -rpc-auth', async () => {
-    const [, theirs] = /Serf clients are served at (127\.0\.0\.1:\d+)/.exec(daemons[2]!.log())!
+    const [, theirs] = /listening for Serf RPC clients on (127\.0\.0\.1:\d+)/.exec(daemons[2]!.log())!
     expect((await serf(theirs!, 'members', '-rpc-auth', SECRET)).code).toBe(0)
     for (const flags of [[], ['-rpc-auth', 'wrong']]) {
       const { code, stdout, stderr } = await serf(theirs!, 'members', ...flags)
@@ -167,7 +167,7 @@ describe.skipIf(lacks('serf'))('the serf CLI against real daemons', () => {
   test('serf leave stops the daemon, and peers mark it as left', async () => {
     expect(await prints('leave')).toBe('Graceful leave complete\n')
     expect(await daemons[0]!.exited()).toBe(0)
-    const [, theirs] = /Serf clients are served at (127\.0\.0\.1:\d+)/.exec(daemons[2]!.log())!
+    const [, theirs] = /listening for Serf RPC clients on (127\.0\.0\.1:\d+)/.exec(daemons[2]!.log())!
     await eventually('n2 to see n0 as left', async () => {
       const { stdout } = await serf(theirs!, 'members', '-rpc-auth', SECRET, '-status', 'left')
       return stdout.includes('n0')

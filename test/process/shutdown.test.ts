@@ -139,7 +139,7 @@ test('a host that an operator drained stays drained after a boot', async () => {
   await untilWeight(5)
 }, 60_000)
 
-test('the soak tolerates a reboot but still detects a later failure', async () => {
+test('a reboot during the soak period does not fail the rollout, but a later failure is still detected', async () => {
   const status = () => hosts[0].json<{ phase: string; failed: number }>('rollout', 'status')
   await rollOut('v2', '--strategy', 'at-once', '--analysis', '1h', '--detach')
   await eventually('the soak', async () => (await status()).phase === 'soaking')

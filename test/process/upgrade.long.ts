@@ -70,14 +70,14 @@ async function expectNoAgentLayer(): Promise<void> {
   expect((await first.ctl('status')).stdout).not.toMatch(/^agent /m)
 }
 
-test('hides the agent layer before the first upgrade', expectNoAgentLayer)
+test('hides the layer for fleetd itself until the first upgrade', expectNoAgentLayer)
 
 test('upgrading to the already installed version is a no-op', async () => {
   const { code, stdout } = await upgrade(packageOf((await versions())[0]!, 'exit 9'))
   expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringContaining('nothing to do') })
 })
 
-test('a package for another architecture is refused, and the hosts are named', async () => {
+test('rejects a package for the wrong architecture and lists the affected hosts', async () => {
   const directory = packageOf('8.0.0', 'exit 9')
   writeFileSync(join(directory, 'node'), Buffer.from('7f454c460201010000000000000000000200f300', 'hex'))
   const { code, stderr } = await upgrade(directory)
@@ -95,7 +95,7 @@ test('a failed first upgrade reverts to the packaged daemon and does not touch t
   await expectNoAgentLayer()
 }, 90_000)
 
-test('a tarball upgrades every group, one host at a time, and no program restarts', async () => {
+test('upgrading from a tarball updates every group one host at a time, without restarting any program', async () => {
   await bundleAgent(packageOf(NEXT), { version: NEXT })
   execFileSync('tar', ['-czf', 'next.tar.gz', `fleetd-${NEXT}`], { cwd: box.dir })
   const watched = disruptions(daemons)

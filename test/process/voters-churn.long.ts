@@ -54,7 +54,7 @@ test(
 )
 
 test(
-  'a new host finds an unused ledger whose original voters are all gone',
+  "a new host finds the group's ledger when every voter was replaced before the first rollout",
   async () => {
     let hosts = await box.fleet(3, () => QUICK)
     await votersBecome(hosts[0]!, hosts)

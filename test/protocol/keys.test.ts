@@ -47,7 +47,7 @@ describe('a key pair', () => {
 })
 
 describe('a signature', () => {
-  it('verifies only with the original message, signature and key', () => {
+  it('fails verification if the message, the signature or the key is changed', () => {
     fc.assert(
       fc.property(seed, fc.uint8Array({ maxLength: 200 }), fc.nat(), fc.nat(7), (bytes, message, where, bit) => {
         const pair = keyPairFromSeed(bytes)

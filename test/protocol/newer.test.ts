@@ -76,7 +76,7 @@ test.each([['freeze'], [[7]], [['\u001b[2J']], [Array.from({ length: 33 }, () =>
   critical => expect(thrown(() => reopened(POLICY, { ...POLICY_BODY, critical }))).toEqual(refusal('corrupt')),
 )
 
-test('a bad signature is reported before the need to upgrade', () => {
+test('reports a bad signature instead of suggesting an upgrade when a statement is also too new', () => {
   const bytes = signed(POLICY, markCritical(POLICY_BODY, 'freeze'))
   bytes[bytes.length - 1]! ^= 1
   expect(thrown(() => open(POLICY, home.id, bytes))).toEqual(refusal('unauthorized'))
@@ -110,7 +110,7 @@ test("asks for an upgrade when a token's invite has an unknown critical field", 
 })
 
 describe('unknown enum values from a newer member', () => {
-  test('accepts a record with unknown enum values and still enforces its invite', () => {
+  test("accepts a member record with unknown enum values, but still checks it against the member's invite", () => {
     const edge = node(home, { class: 'edge' } as unknown as Invite)
     const claim = (change: object) => openRecord(home.authority, signedRecord(home, edge, change), NOW).body
     const services = [{ name: 'feed', port: 443, protocol: 'quic' }]
@@ -149,7 +149,7 @@ describe('unknown enum values from a newer member', () => {
 test.each([
   [{ format: 3 }, 'manifest format 3'],
   [{ kind: 'disk' }, 'the value "disk" for "kind"'],
-])('asks for an upgrade for a manifest with %j', (change, what) => {
+])('reports that fleetd must be upgraded to read a manifest with %j', (change, what) => {
   const bytes = encode({ ...manifestOf([]), ...change })
   expect(thrown(() => openManifest(bytes, sha256(bytes)))).toEqual(upgrade(what))
 })

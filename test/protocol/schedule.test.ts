@@ -9,7 +9,7 @@ test('fires once for a time that daylight saving skips or repeats', () => {
   expect(times('30 2 * * *', 'Europe/Berlin', '2027-10-30T12:00Z', '2027-10-31T12:00Z')).toHaveLength(1)
 })
 
-test('fires a list of times once in the repeated DST hour, and when the DST gap ends', () => {
+test('runs each scheduled time once if DST repeats the hour, and runs once afterwards if DST skips it', () => {
   const night = (from: string, to: string) => times('0,30 2 * * *', 'Europe/Berlin', from, to)
   expect(night('2027-10-30T12:00Z', '2027-10-31T12:00Z')).toEqual([
     '2027-10-31T00:00:00.000Z',

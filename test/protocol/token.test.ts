@@ -120,7 +120,7 @@ describe('an invite token', () => {
       expect(thrown(() => parseToken(text.slice(0, end), NOW))).toEqual(refusal('bad-input', /damaged/))
   })
 
-  it('a one-character change is rejected or affects only the bootstrap addresses', () => {
+  it('changing one character of a token either invalidates it or affects only its bootstrap addresses', () => {
     const home = fleet()
     const text = invite(home)
     const good = parseToken(text, NOW)

@@ -72,7 +72,7 @@ function lastPermit(hosts: number, away: number, budget: number): number {
   return (last - EPOCH_START) / 1_000
 }
 
-test('absent hosts at the start of a large roster barely delay a rollout', () => {
+test('offline hosts at the start of a long host list barely delay a rollout', () => {
   const present = lastPermit(100, 0, 50)
   expect(present).toBeLessThan(10)
   expect(lastPermit(100, 13, 50)).toBeLessThan(2 * present)

@@ -105,7 +105,7 @@ const split = (world: World): void => {
   world.until('split', () => gone(sides[0], sides[1]) && gone(sides[1], sides[0]), 300_000)
 }
 
-test('stale gossip from a healed partition does not fail members on the same side', () => {
+test('after a partition heals, stale gossip does not make nodes on the same side mark each other as failed', () => {
   for (let seed = 1; seed <= 3; seed++) {
     const wronged: string[] = []
     let healed = false

@@ -9,7 +9,7 @@ test.each([
   { receivers: 8, mib: 64 },
   { receivers: 16, mib: 32 },
 ])(
-  'distributes $mib MiB to $receivers receivers in near-optimal time, and the seed uploads about one copy',
+  'distributes $mib MiB to $receivers receivers in near-optimal time, with the seed sending each chunk about once',
   ({ receivers, mib }) => {
     const size = mib * 2 ** 20
     const chunks = someChunks(receivers, size)
@@ -78,7 +78,7 @@ test('idle receivers do not delay other downloads', () => {
   }
 })
 
-test('transfers about one copy into each zone, and every receiver finishes', () => {
+test('all receivers get the image while only about one copy of it is sent to each zone', () => {
   for (const seed of [1, 2, 3]) {
     const size = 16 * 2 ** 20
     const chunks = someChunks(seed, size)
@@ -104,7 +104,7 @@ test('transfers about one copy into each zone, and every receiver finishes', () 
   }
 })
 
-test('a seed behind NAT sends about one copy, because other sites fetch from the public hosts', () => {
+test('a seed behind NAT uploads the image about once, because other sites fetch it from the public hosts', () => {
   const size = 20 * 2 ** 20
   const zoneOf = (peer: number): number => Math.ceil(peer / 2)
   for (const seed of [1, 2, 3]) {
@@ -122,7 +122,7 @@ describe('a partial mesh of 24 receivers with six neighbours each', () => {
     ...{ seed: 1, receivers: 24, chunks: someChunks(1, size), rate: RATE, latency: 1, tellEvery: 100 },
     sees: (receiver: number, peer: number) => peer === 0 || [1, 4, 10, 14, 20, 23].includes(Math.abs(receiver - peer)),
   }
-  test('receivers collectively hold every chunk after the seed uploads about one copy', () => {
+  test('the receivers hold every chunk between them once the seed has uploaded the image about once', () => {
     const { spread, finished, uploaded } = runSwarm(world)
     expect((spread / size) * RATE).toBeLessThanOrEqual(1.1)
     expect((finished.at(-1)! / size) * RATE).toBeLessThanOrEqual(1.3)

@@ -40,7 +40,7 @@ export async function readImage(project: Project, service: Field, findImage: Fin
     )
   const build = own ?? (field && buildOf(project, field.text()))
   if (build !== undefined) return readBuild(project, build, service)
-  if (field === undefined) throw service.mistake('the service has neither image nor build')
+  if (field === undefined) throw service.mistake('the service has neither an "image" nor a "build" setting')
   const name = publicText(project, field)
   if (name === '') throw field.mistake('the image name is empty; set its variable in .env, or name an image')
   const local = await findImage(name)

@@ -38,7 +38,7 @@ export function readPlacement(service: Field, keepsData: boolean): Pick<Service,
     throw field!.mistake(`expected a number from 0 to ${LIMITS.replicas}`)
   const replicas = Math.max(1, Number(count))
   const data = keepsData ? ', each with volumes of its own' : ''
-  if (replicas > 1) field!.review(`a host runs at most one replica, so this needs ${replicas} hosts${data}`)
+  if (replicas > 1) field!.review(`a host runs at most one replica, so this service needs ${replicas} hosts${data}`)
   return {
     placement: { replicas, failover: keepsData ? 'never' : undefined },
     leftOut: Number(count) === 0 ? 'it has no replicas' : undefined,

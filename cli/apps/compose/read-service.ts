@@ -109,7 +109,7 @@ function reviewDependencies({ dependsOn }: Service, services: readonly Service[]
     if (needed === undefined || condition !== 'service_completed_successfully') continue
     needed.leftOut = 'it is a one-off task, but fleetd would restart it whenever it exits'
     field.drop(
-      `${other} must run once, but fleetd restarts any app that exits; move its command to one app's preDeploy`,
+      `${other} is a one-off task, but fleetd restarts any app that exits; move its command to one app's preDeploy`,
     )
   }
 }

@@ -93,7 +93,7 @@ async function bindSource(project: Project, mount: Mount): Promise<string | unde
   }
   if (!(await holdsData(path, mount)))
     return field.drop(
-      `hosts do not have ${source}; COPY it to ${target} in the image, or add a named volume if the app writes there`,
+      `the local path ${source} is not copied to the hosts; COPY it to ${target} in the image, or add a named volume if the app writes there`,
     )
   const kept = `./${inside.replace(/^(\.\.\/)+/, '')}`
   field.review(

@@ -61,7 +61,9 @@ export async function set(context: Context, name: string, options: Options): Pro
   const title = `set secret ${name} in group ${group}, version ${short(result.version)}`
   context.show({ group, ...result }, () => [title, ...describe(result.hosts, group)].join('\n'))
   if (value.length < MIN_REDACTED_LENGTH)
-    context.terminal.stderr.write(`A value of under ${MIN_REDACTED_LENGTH} characters is not redacted in logs.\n`)
+    context.terminal.stderr.write(
+      `This value is shorter than ${MIN_REDACTED_LENGTH} characters, so it is not redacted in logs.\n`,
+    )
   context.hint(`An app gets this value with its next "fleetctl deploy", if its run.secrets lists ${name}.`)
   return
 }

@@ -26,7 +26,7 @@ export async function findGroup(
   const groups = [...new Set(present.map(member => member.group))].sort()
   const group = options.group ?? (await deployFileGroup()) ?? (groups.length === 1 ? groups[0] : undefined)
   if (group === undefined)
-    throw new FleetError('bad-input', `the fleet has the groups ${groups.join(', ')}; choose one with --group`)
+    throw new FleetError('bad-input', `the fleet has several groups (${groups.join(', ')}); choose one with --group`)
   if (!groups.includes(group))
     throw new FleetError('not-found', `no member is in group ${group}; existing groups: ${groups.join(', ')}`)
   return { group, members: present.filter(member => member.group === group) }

@@ -72,7 +72,7 @@ export async function add(context: Context, name: string): Promise<undefined> {
     if (before !== undefined)
       throw new FleetError(
         'conflict',
-        `context ${name} exists already, for ${before.api}; remove it first: fleetctl context rm ${name}`,
+        `context ${name} already exists and points to ${before.api}; remove it first: fleetctl context rm ${name}`,
       )
     return { contexts: { ...all.contexts, [name]: saved } }
   })

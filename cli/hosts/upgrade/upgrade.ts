@@ -86,7 +86,7 @@ function assertUpgradable(context: Context, hosts: readonly Host[], target: Targ
   const unfit = those(isUnfit)
   const refused = [...(options.partial === true ? [] : unfit), ...those(verdict => verdict === 'newer')]
   if (refused.length > 0) {
-    const partial = unfit.length > 0 && options.partial !== true ? '; --partial upgrades the other hosts' : ''
+    const partial = unfit.length > 0 && options.partial !== true ? '; use --partial to upgrade the other hosts' : ''
     const message = `some hosts cannot be upgraded to fleetd ${target.version}, so nothing was changed${partial}`
     throw new FleetError('refused', message, { detail: { more: refused } })
   }

@@ -71,7 +71,7 @@ export class Listing {
   addHardLink(name: string, target: string): void {
     const original = this.#members.get(pathOf(target))
     if (original === undefined || original.type === 'directory')
-      throw new MemberError(name, `is a hard link to ${quote(target)}, which is not a file of the archive`)
+      throw new MemberError(name, `is a hard link to ${quote(target)}, which is not a file in the archive`)
     this.add(name, original)
   }
 

@@ -10,7 +10,7 @@ const isTopLevelEnv = matcherOf(['/.env', '/.env.*'])
 const ENV_FILE = /(^|\/)\.env(\.[^/]*)?$/
 
 const ENV_LEFT_OUT =
-  'left out, because .env files are skipped by default; use run.env or run.secrets and list it under "exclude", ' +
+  'left out, as .env files are skipped by default; use run.env or run.secrets and list the file under "exclude", ' +
   'or list it under "include" to deploy it'
 
 export interface DeploySelection {

@@ -53,7 +53,7 @@ export async function openSource(path: string, options: SourceOptions, signal: A
   throw new FleetError(
     'bad-input',
     `${quote(location)} is neither an archive (tar, tar.gz, tar.zst, tar.xz, zip) nor an executable; ` +
-      'use the directory that holds it, or make it executable with "chmod +x" if it is a program',
+      'use its parent directory, or make it executable with "chmod +x" if it is a program',
   )
 }
 

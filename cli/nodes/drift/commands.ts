@@ -29,7 +29,7 @@ export const EVIDENCE: Group = {
     },
     {
       usage: 'get <digest>',
-      summary: "Show a bundle's saved file changes, exit status and last output",
+      summary: 'Show saved evidence: file changes, exit status and last output',
       example: `fleetctl evidence get 1f0c9a
   fleetctl evidence get 1f0c9a --format json | jq -r '.evidence.drift.differences[0].content' | base64 -d`,
       load: async () => evidenceGet,

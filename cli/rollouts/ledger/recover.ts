@@ -82,7 +82,7 @@ function assertAsAsked({ recovery, silent }: RecoveryDraft, group: string): void
     hidden === undefined ? `is for group ${recovery.group}` : `marks ${hidden} as lost, but it is still reachable`
   throw new FleetError(
     'refused',
-    `cannot recover the ledger of group ${group}: the recovery that the daemon proposed ${fault}; nothing was signed; select a different member with --api`,
+    `cannot recover the ledger of group ${group}: the daemon's recovery proposal ${fault}; nothing was signed; select a different member with --api`,
   )
 }
 

@@ -28,10 +28,10 @@ export function adjustments(
     found.push(`canary is lowered from ${canary} to ${plan.canary}, the number of hosts in the plan`)
   if (waves.length > 0 && !isKept(waves, plan.waves))
     found.push(
-      `waves ${waves.join(',')} become ${plan.waves.join(',')}: waves are cumulative host counts, which must increase and be at most ${size}`,
+      `waves ${waves.join(',')} are adjusted to ${plan.waves.join(',')}: waves are cumulative host counts, which must increase and be at most ${size}`,
     )
   if (orderBy !== undefined && !plan.roster.some(node => Object.hasOwn(tagsOf(node), orderBy)))
-    found.push(`order-by has no effect: no host of the plan has the tag ${plain(orderBy)}`)
+    found.push(`order-by has no effect: no host in the plan has the tag ${plain(orderBy)}`)
   return found
 }
 

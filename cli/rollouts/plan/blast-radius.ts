@@ -13,7 +13,7 @@ export function blastRadius(plan: Plan, draft: RolloutDraft, time: Estimate, war
     `generation ${plan.generation} of group ${plan.group} would update layer ${plan.layer} to ${plan.version}`,
     `  ${plural(roster.length, 'node')} in ${plural(zones, 'zone')}, ${already} already up to date; ${plan.strategy === 'surge' ? `at most ${plan.maxUnavailable} new hosts created at once, none down` : `at most ${plan.maxUnavailable} down at once (${share} %)`}${plan.zones === null ? '' : `, ${plan.zones.cap} in one zone`}`,
     `  ${strategyText(plan)}; rolls back after ${plural(plan.maxFailed, 'failure')}; each host has ${span(plan.deadline)} to start and stay healthy for ${span(plan.minHealthy)}`,
-    `  about ${span(time.likely)} if nothing fails and a host takes ${span(ASSUMED_START_MS)} to come up, at most ${span(time.atMost)}`,
+    `  takes about ${span(time.likely)} if nothing fails and each host starts in ${span(ASSUMED_START_MS)}; at most ${span(time.atMost)}`,
     ...windows(plan, time),
     ...barriers(plan, roster),
     `  rollback target: ${plan.reversible ? (draft.roster.find(entry => entry.digest === plan.previous)?.version ?? (plan.previous === null ? 'none (no previous image)' : shortNameOf(plan.previous))) : 'none (the image is irreversible)'}`,

@@ -6,7 +6,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
   const size = plan.roster.length
   const found: string[] = []
   if (plan.coordination === 'local' && size > 1)
-    found.push(`each of the ${size} hosts upgrades as soon as it has the plan: all may be down at the same time`)
+    found.push(`each of the ${size} hosts upgrades as soon as it gets the plan, so all may be down at the same time`)
   else if (plan.strategy === 'at-once' && size > 1) found.push(`all ${size} hosts go down at the same time`)
   else if (plan.strategy !== 'surge' && size > 2 && plan.maxUnavailable * 2 >= size)
     found.push(`${plan.maxUnavailable} of ${size} hosts may be down at once, which is half of them or more`)
@@ -16,7 +16,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
     )
   if (draft.down.length > 0) found.push(alreadyDown(plan, draft.down))
   for (const [zone, count] of plan.strategy === 'surge' ? [] : zonesAtRisk(plan, draft))
-    found.push(`all ${count} hosts of zone ${zone} may be down at once; --max-per-zone limits that`)
+    found.push(`all ${count} hosts of zone ${zone} may be down at once; use --max-per-zone to set a limit`)
   if (plan.minHealthy === 0)
     found.push(
       'with --min-healthy 0s, an upgrade counts as successful as soon as the host is healthy, even if the program crashes a second later',
@@ -26,7 +26,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
       'this image is irreversible: a host that fails stays on it, and the rollout is paused instead of rolled back',
     )
   else if (plan.previous === null)
-    found.push('there is no image to go back to: a rollout that fails is paused instead of rolled back')
+    found.push('there is no image to go back to, so if the rollout fails it will be paused instead of rolled back')
   const others = plan.previous === null ? [] : draft.roster.filter(({ digest }) => runsOtherImage(plan, digest))
   if (plan.reversible && others.length > 0) {
     const back = draft.roster.find(({ digest }) => digest === plan.previous)?.version ?? shortNameOf(plan.previous!)

@@ -59,7 +59,7 @@ export async function auditVerify(
 }
 
 function auditVerifyLines(log: Log): string[] {
-  const seen = `${plural(log.entries, 'entry').replace('entrys', 'entries')}, ${log.first} to ${log.last}; compared with ${plural(log.heads, 'signed checkpoint')} that ${plural(log.witnesses, 'member')} ${log.witnesses === 1 ? 'keeps' : 'keep'}`
+  const seen = `${plural(log.entries, 'entry').replace('entrys', 'entries')}, ${log.first} to ${log.last}; compared with ${plural(log.heads, 'signed checkpoint')} stored by ${plural(log.witnesses, 'member')}`
   const problems = log.problems.map(({ entry, problem }) => `${log.name}: entry ${entry}: ${problem}`)
   if (log.error !== null) problems.push(`${log.name}: the audit log could not be read completely: ${log.error}`)
   return problems.length > 0 ? [...problems, `${log.name}: ${seen}`] : [`${log.name}: good: ${seen}`]

@@ -80,7 +80,7 @@ function findInvite(
   if (found.length > 1)
     throw new FleetError(
       'bad-input',
-      `${given} matches several invites: ${names(found.map(({ id }) => short(id)))}; give more of the id`,
+      `${given} matches several invites: ${names(found.map(({ id }) => short(id)))}; use a longer id prefix`,
     )
   return openInvite(authority, Buffer.from(found[0]!.statement, 'base64url'))
 }

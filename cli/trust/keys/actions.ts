@@ -5,7 +5,7 @@ export async function keyNew(context: Context): Promise<undefined> {
   const { key, encrypted } = await createKey(context)
   context.show({ publicKey: key.publicKey, file: context.keyFile, encrypted }, () => key.publicKey)
   context.hint(
-    `Written to ${context.keyFile}, ${encrypted ? 'encrypted' : 'not encrypted'}; keep a copy, it cannot be recovered.`,
+    `Written to ${context.keyFile}, ${encrypted ? 'encrypted' : 'not encrypted'}; back it up, because a lost key cannot be recovered.`,
   )
   return
 }

@@ -173,5 +173,5 @@ async function renewRevocations(
     const again = sign(REVOCATION, fleet, Date.now() as Millis, { node, reason }, [operator])
     await context.client.call('POST /v1/revocations', { body: { statement: toDocument(again.bytes) } })
   }
-  context.hint(`re-signed ${which} that removed operators had signed, so that new hosts accept them`)
+  context.hint(`re-signed ${which} originally signed by former operators, so that new hosts accept them`)
 }

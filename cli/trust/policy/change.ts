@@ -74,7 +74,9 @@ export function changes(before: Policy, after: Policy): string[] {
     ...keys('operator', before.operators, after.operators),
     ...(before.threshold === after.threshold
       ? []
-      : [`threshold: ${after.threshold} instead of ${before.threshold} operators must sign a plan or the next policy`]),
+      : [
+          `threshold: ${after.threshold} (was ${before.threshold}); this many operators must sign each plan or policy change`,
+        ]),
     ...keys('publisher', before.publishers, after.publishers),
     ...keys('deployer', grantsIn(before), grantsIn(after)),
     ...((before.pushes ?? 'members') === (after.pushes ?? 'members')
@@ -123,10 +125,10 @@ const keys = (what: string, before: readonly string[], after: readonly string[])
 export function policyWarnings(before: Policy, after: Policy, own: PublicKey | undefined): string[] {
   const found: string[] = []
   if (own !== undefined && before.operators.includes(own) && !after.operators.includes(own))
-    found.push('your own key will no longer be an operator')
+    found.push('your own key will no longer be an operator key')
   if (after.operators.length > 1 && after.threshold === after.operators.length)
     found.push(
-      `all ${after.operators.length} operators have to sign everything: losing one key blocks all further rollouts and policy changes`,
+      `all ${after.operators.length} operators must sign every change, so losing one key blocks all further rollouts and policy changes`,
     )
   if (before.operators.some(key => !after.operators.includes(key)))
     found.push(

@@ -21,7 +21,7 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
         ['fleet', fleet],
         [
           'policy',
-          `version ${policy.version}; a change needs ${policy.threshold} of ${policy.operators.length} operators`,
+          `version ${policy.version}; a change must be signed by ${policy.threshold} of ${policy.operators.length} operators`,
         ],
         ['digest', policyDigest(view)],
         ...policy.operators.map(key => ['operator', key] as const),

@@ -36,7 +36,10 @@ export function scopeOf(key: PublicKey, deployers: Deployers): DeployerScope {
   const allows = (use: Use): boolean => deployers.grantsOf(key).some(grant => covers(grant, use))
   const reason = (text: string, isOwn: boolean): string => (isOwn || text === '' ? text : HIDDEN)
   const refusal = (what: string): FleetError =>
-    new FleetError('unauthorized', `this deployer key has no grant for ${what}; ${describe(deployers.grantsOf(key))}`)
+    new FleetError(
+      'unauthorized',
+      `this deployer key is not authorized for ${what}; ${describe(deployers.grantsOf(key))}`,
+    )
   const ownsGeneration = (group: string, generation: number): boolean => {
     const layer = deployers.layerOf(group, generation)
     return layer !== undefined && allows({ group, layer })

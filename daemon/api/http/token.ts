@@ -38,7 +38,7 @@ export function createTokenCheck(
     const wait = bucket.readyAt(now(), 1) - now()
     if (wait > 0) {
       const seconds = Math.ceil(wait / 1_000)
-      throw new FleetError('too-many', `too many wrong tokens came from ${asker}; try again in ${seconds} s`, {
+      throw new FleetError('too-many', `too many wrong tokens from ${asker}; try again in ${seconds} s`, {
         detail: { retryAfter: seconds },
       })
     }

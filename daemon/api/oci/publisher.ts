@@ -211,7 +211,7 @@ function checked(bytes: Uint8Array, contentType: string | undefined): string | u
     const { mediaType, subject } = parseDocument(bytes)
     const stated = contentType?.split(';')[0]?.trim()
     if (stated !== undefined && stated !== '' && stated !== mediaType)
-      throw invalid(`Content-Type is ${stated}, but its mediaType is ${mediaType}`)
+      throw invalid(`the Content-Type header is ${stated}, but the manifest's mediaType is ${mediaType}`)
     return subject?.digest
   } catch (error) {
     if (!(error instanceof FleetError)) throw error

@@ -96,7 +96,7 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
       const asked = condition === undefined || condition === `"${name}"` ? request.headers.range : undefined
       const range = request.method === 'GET' ? parseRange(asked, size) : 'whole'
       if (range === 'none')
-        throw new OciError(416, 'SIZE_INVALID', `the range is outside the blob, which has ${size} bytes`, {
+        throw new OciError(416, 'SIZE_INVALID', `the requested range is outside the ${size}-byte blob`, {
           headers: { 'content-range': `bytes */${size}` },
         })
       const { start, end } = range === 'whole' ? { start: 0, end: size } : { start: range.start, end: range.end + 1 }

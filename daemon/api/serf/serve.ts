@@ -47,7 +47,7 @@ export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<Ser
     backend: createSerfBackend(init, log),
     log,
   })
-  log.info({ address: rpc.address, token: token !== undefined }, `Serf clients are served at ${rpc.address}`)
+  log.info({ address: rpc.address, token: token !== undefined }, `listening for Serf RPC clients on ${rpc.address}`)
   return rpc
 }
 

@@ -1,13 +1,13 @@
 /** Maps paths in the data directory to a message that explains the effect of losing the file. The first match wins. */
 const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^(format|accepts-releases|spare\/|state\/voted)/, 'it is rebuilt'],
-  [/^state\/epoch/, 'the count of daemon starts skips ahead, so that no number is reused'],
-  [/^state\/fleet/, 'this node is in no fleet until it joins again with a new invite'],
+  [/^state\/epoch/, 'fleetd advances its restart counter to avoid reusing an earlier value'],
+  [/^state\/fleet/, 'this node must rejoin the fleet with a new invite'],
   [/^state\/ledger\//, 'this node does not vote in the affected group until the other voters have restored its state'],
-  [/^state\/(revocations|documents\/|roll)/, "other members will send the file's content again"],
+  [/^state\/(revocations|documents\/|roll)/, "the file's content will be restored from other members"],
   [
     /^state\/voter-offers/,
-    'this node can no longer withdraw any earlier agreement to become a voter, so it might be made one even after it leaves the fleet',
+    'this node has forgotten which groups it agreed to vote in, so a group might make it a voter even after it leaves the fleet',
   ],
   [
     /^state\/handovers/,
@@ -18,8 +18,11 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
     /^state\/peers/,
     'saved peer addresses were lost; this node reconnects through --join, mDNS or its invite, or when a member contacts it',
   ],
-  [/^state\/time/, "the time used for expiry checks is rebuilt from the host's clock and the policies' timestamps"],
-  [/^state\/tags/, 'the configured tags apply; repeat any changes made with "fleetctl tags"'],
+  [
+    /^state\/time/,
+    "the saved time used for expiry checks was lost; fleetd recomputes it from the host's clock and the policy timestamps",
+  ],
+  [/^state\/tags/, 'the tags were reset to those in the configuration; repeat any changes made with "fleetctl tags"'],
   [/^state\/pins/, 'all image pins were lost; restore them with "fleetctl image pin"'],
   [/^state\/consent/, 'any consent to update this host was lost; give it again with "fleetctl node consent"'],
   [
@@ -38,7 +41,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^secrets\//, 'the secret is fetched again from the group'],
   [/^evidence\//, 'other members may hold a copy of this evidence bundle (saved logs and changed files)'],
   [/^audit\//, 'the audit log entries in this file are lost; see "fleetctl audit verify"'],
-  [/^api-/, 'a new API certificate is made, and clients need its fingerprint from "fleetctl info"'],
+  [/^api-/, 'fleetd generates a new API certificate; give clients its fingerprint, which "fleetctl info" shows'],
   [/^layers\/.*\/slots\.json/, "the layer is installed again from its group's target image"],
   [
     /^layers\/.*\/instance\.json/,
@@ -50,7 +53,10 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   ],
   [/^layers\/.*\/trial\.json/, 'the reboot count of a system update in progress restarts from zero'],
   [/^layers\/.*\/attempts\.json/, 'a system image that already failed on this host may be booted once more'],
-  [/^layers\/.*\/step\.json/, 'fleetd will not rerun an interrupted image switch or undo; check the running image'],
+  [
+    /^layers\/.*\/step\.json/,
+    'if an update or rollback was interrupted, fleetd will not resume it; check which image is running',
+  ],
 ]
 
 export const consequenceOf = (file: string, restored: boolean): string =>

@@ -152,7 +152,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
   note({
     kind: 'started',
     subject: init.node,
-    text: `fleetd ${init.version} started (start number ${init.epoch} of this node)`,
+    text: `fleetd ${init.version} started (start count: ${init.epoch})`,
     detail: { version: init.version, epoch: `${init.epoch}` },
   })
 

@@ -150,8 +150,8 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
 function notRecorded({ invite }: InviteFact, result: 'full' | 'stale'): FleetError {
   const cause =
     result === 'full'
-      ? `the fleet has reached its limit of ${LIMITS.invites} stored invites; use a shorter --ttl in future, since an invite is kept until 30 days after it expires`
-      : "it has expired by the daemon's clock, or its signer was removed from the policy, so no new host can join with it"
+      ? `the fleet has reached its limit of ${LIMITS.invites} stored invites; invites are deleted 30 days after they expire, so give future invites a shorter --ttl`
+      : "the invite has expired according to the daemon's clock, or its signer was removed from the policy, so no new host can join with it"
   return new FleetError('refused', `cannot record invite ${invite.id.slice(0, 12)}: ${cause}`)
 }
 

@@ -26,7 +26,7 @@ export function assertRoomForRevocation({ revoked }: Pick<Authority, 'revoked'>,
   if (revoked.size < MAX_REVOCATIONS || revoked.has(node)) return
   throw new FleetError(
     'refused',
-    `cannot revoke node ${node}: the fleet has ${MAX_REVOCATIONS} revocations, which is the limit; move the other hosts to a new fleet`,
+    `cannot revoke node ${node}: the fleet has reached its limit of ${MAX_REVOCATIONS} revocations; to exclude the node, move all other hosts to a new fleet`,
   )
 }
 

@@ -73,7 +73,8 @@ function tagsOf(tags: Readonly<Record<string, unknown>>, where: string, problems
 }
 
 function hintFor(written: string): string {
-  if (written === 'leave_on_interrupt') return 'Serf replaced it with its opposite, skip_leave_on_interrupt'
+  if (written === 'leave_on_interrupt')
+    return 'Serf replaced this setting with skip_leave_on_interrupt, which has the opposite meaning'
   const near = ALL_KEYS.find(([, { flag }]) => flag === written)?.[0] ?? nearest(written, Object.keys(KEYS))
   return near === undefined ? 'see "fleetd agent -help"' : `did you mean ${near}?`
 }

@@ -55,8 +55,7 @@ export const KEYS = {
   reconnect_interval: { kind: 'text', ignored: 'fleetd redials failed members on its own schedule' },
   tombstone_timeout: {
     kind: 'text',
-    ignored:
-      'one timeout removes both left and failed members from the member list; set reconnect_timeout or --reap-after',
+    ignored: 'fleetd uses the same timeout to remove left and failed members; set reconnect_timeout or --reap-after',
   },
   broadcast_timeout: { kind: 'text', flag: 'broadcast-timeout', ignored: 'fleetd has no broadcast queue to wait for' },
   enable_compression: { kind: 'switch', flag: 'disable-compression', ignored: 'compression is not configurable' },

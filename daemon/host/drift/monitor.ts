@@ -103,7 +103,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
       () =>
         runDueChecks(slot)
           .catch(error =>
-            log.error({ err: error, layer: slot.name }, 'failed to check a layer for drift or an exceeded age limit'),
+            log.error({ err: error, layer: slot.name }, 'failed to check if a layer has drifted or exceeded maxAge'),
           )
           .finally(() => schedule(slot)),
       Math.min(MAX_DELAY_MS, Math.max(1_000, next - now())),

@@ -70,9 +70,8 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
           throw new FleetError('refused', `the launcher rolled back the new fleetd: ${refused.reason}`)
         const trial = await launcher.trial()
         settled = false
-        // During a trial, the launcher restores the previous fleetd if the new one fails. Start no trial for a
-        // rollback, which has nothing left to fall back to. Instead, end the current trial once the launcher points at
-        // the old slot.
+        // During a trial, the launcher restores the previous fleetd if the new one fails. A rollback needs no trial,
+        // because there is no older version to restore. It switches to the old version and then ends the current trial.
         const isRollback = trial?.back === slot
         if (!isRollback)
           await launcher.beginTrial({

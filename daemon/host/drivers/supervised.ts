@@ -349,7 +349,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       try {
         await this.pins.set(image, { workload: this.desired(image), proven: false })
       } catch (error) {
-        this.init.log.error({ err: error, image }, 'cannot record the run settings of a slot')
+        this.init.log.error({ err: error, image }, 'failed to save the run settings of an installed image')
       }
     }
   }

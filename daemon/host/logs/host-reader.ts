@@ -71,7 +71,7 @@ export class HostReader {
         `${name}: ${lines(rotated)} ${rotated === 1 ? 'was' : 'were'} dropped by log rotation`,
         rotated,
       )
-    else if (skipped) this.init.notice(id, `${name}: some output was rotated away before it could be read`)
+    else if (skipped) this.init.notice(id, `${name}: log rotation deleted some output before it could be read`)
     if (unwritten > 0 && !this.hasReportedUnwritten)
       this.init.notice(
         id,

@@ -140,7 +140,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
 
   const own = (work: Promise<void>): void => {
     const owned = work
-      .catch(error => log.error({ err: error }, 'unexpected error during the repair for a failed promise (host check)'))
+      .catch(error => log.error({ err: error }, 'unexpected error while repairing a failed promise (host check)'))
       .finally(() => running.delete(owned))
     running.add(owned)
   }

@@ -76,7 +76,7 @@ export class Holder {
       } catch (error) {
         // Skip a rejected entry, so that it does not block the remaining entries.
         if (isPinned || !['unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
-        log.warn({ err: error, peer }, 'refused a secret that a peer sent')
+        log.warn({ err: error, peer }, 'rejected a secret from a peer')
       }
     }
     return { received: asked.map(([statement]) => idOf(statement)), withheld }

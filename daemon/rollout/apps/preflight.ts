@@ -111,7 +111,7 @@ function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, resta
   if (release.undeploy !== undefined)
     return isSupervised ? [] : refuse(`${has}, so it cannot be undeployed; remove it from the configuration instead`)
   if (driver === 'agent' || driver === 'instance' || driver === 'machine')
-    refuse(`${has}; use "fleetctl rollout start" for it`)
+    refuse(`${has}; use "fleetctl rollout start" to update that layer`)
   if (isSupervised && (kind === 'oci') !== (driver === 'container'))
     refuse(`${has}, but the release is ${kind === 'oci' ? 'a container image' : 'not a container image'}`)
   if (release.run.preDeploy !== undefined) refuse(`${has}, so it cannot run the release's preDeploy command`)

@@ -188,7 +188,7 @@ function absenceOf(
         : `, ${behind} release${behind === 1 ? '' : 's'} behind`
   const state = isReachable(member) ? 'does not answer' : `is ${member.status}`
   return {
-    problem: `the host ${state}, and was last seen ${span(now() - member.heardAt!)} ago with ${layer === undefined ? 'nothing' : runningName(layer)}${lag}`,
+    problem: `the host ${state}, and was last seen ${span(now() - member.heardAt!)} ago running ${layer === undefined ? 'nothing' : runningName(layer)}${lag}`,
     lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))),
     ...(behind === undefined ? {} : { behind }),
   }
@@ -232,7 +232,7 @@ function problemOf(
       ? 'it has not reported the app yet; the rollout is under way'
       : 'it does not have the app; either the download is still in progress, or the host refuses releases (see the setting "releases")'
   if (layer.digest !== null && healthOf(member, layer) !== 'passing')
-    return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its checks do not pass')
+    return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its health checks are not passing')
   if (isUpdated(layer, value)) return null
   if (standing !== undefined && standing.state !== 'unselected') {
     const remedy = standing.state === 'held' && standing.remedy !== undefined ? ` (${standing.remedy})` : ''

@@ -88,7 +88,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     if (driver?.tasks?.settingsOf(image) === undefined)
       throw new FleetError(
         'refused',
-        `one-off commands need an app deployed with "fleetctl deploy", but layer ${app} is not running one on this host`,
+        `cannot run a one-off command: layer ${app} on this host is not running an app deployed with "fleetctl deploy"`,
       )
     assertNotFromTheFuture(order, wallClock())
     if (latest() > notAfter)

@@ -156,7 +156,7 @@ export function createActivation(
       try {
         await init.evidence.collect(
           'replaced',
-          'a successor host has replaced this host',
+          'this host was replaced by a newly launched host',
           timeLimit(EVIDENCE_TIMEOUT_MS, signal),
         )
         await init.evidence.replicated()

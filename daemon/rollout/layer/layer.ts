@@ -82,7 +82,7 @@ export function createLayer(init: LayerInit): Layer {
   })
   const { signal, spawn, stop } = createEffectRunner(
     (next: ReplacementInput) => input(next),
-    err => log.error({ layer, err }, 'unexpected error in a replacement step'),
+    err => log.error({ layer, err }, 'unexpected error while updating a layer'),
   )
   const wakeTimer = createWakeTimer(steady, () => input({ type: 'wake' }))
   const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })

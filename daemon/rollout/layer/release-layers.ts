@@ -69,7 +69,7 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
       try {
         if (await attempt(layer, image, signal)) return
       } catch (error) {
-        log.error({ err: error, layer }, `cannot create layer ${layer} for its release; retrying`)
+        log.error({ err: error, layer }, `failed to create layer ${layer} for a deployed release; retrying`)
       }
       await pause(delay, signal)
     }

@@ -156,12 +156,15 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
           input({ type: 'ledger', value: answer.value })
           throw new FleetError(
             'conflict',
-            'the host cannot be drained: an app was just deployed to it, which its permission to go down does not cover; try again',
+            'the host cannot be drained: an app was deployed to it just as the drain was starting; try again',
           )
         }
         if (answer.type === 'refused')
           throw refusalError('the host cannot be drained', answer.refusal, newestRollout(answer.value))
-        throw new FleetError('conflict', 'the host cannot be drained: it got no permit to go down; try again')
+        throw new FleetError(
+          'conflict',
+          'the host cannot be drained: it was not granted a permit to go out of service; try again',
+        )
       } finally {
         input({ type: 'not-granted' })
       }

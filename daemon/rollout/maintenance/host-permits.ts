@@ -86,7 +86,7 @@ export function createHostPermits(init: HostPermitsInit): HostPermits {
         logAndAudit(
           'permit-taken',
           permit.token,
-          `the host may ${'reboot' in purpose ? 'restart' : 'be drained'} under permit ${permit.token} of group ${group()}`,
+          `group ${group()} granted permit ${permit.token}, which allows the host to ${'reboot' in purpose ? 'restart' : 'be drained'}`,
         )
       return { permit, answer }
     },

@@ -110,7 +110,7 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
         await permits.release(permit.token, 'the host received a new app after the permit was granted', signal)
         throw new FleetError(
           'conflict',
-          'this host has a newly deployed app that its reboot permit does not cover; try again',
+          'an app was deployed to this host after its reboot permit was granted; try again',
         )
       }
       await remember(holder)

@@ -205,7 +205,7 @@ function hostsOf({ group, layer }: AppState, members: readonly Member[], roster:
  */
 function surgeExclusion(member: Member, byId: ReadonlyMap<NodeId, Member>): string | undefined {
   const isLeaving = ({ layers }: Member): boolean => layers.some(({ surges, state }) => surges && state === 'draining')
-  if (isLeaving(member)) return 'the host is being replaced by a successor host'
+  if (isLeaving(member)) return 'the host is being replaced by a newly launched host'
   const replaced = member.replaces == null ? undefined : byId.get(member.replaces.node)
   return replaced !== undefined && isReachable(replaced) && !isLeaving(replaced)
     ? `the host was launched to replace ${replaced.name}, which is still in service`

@@ -114,7 +114,7 @@ export function remediesOf(
   // A stalled rollout resumes by itself once a host can proceed, so suggest diagnosing the next host first.
   const [next] = isBlocked ? [] : awaited(value, plan).map(nameOf)
   if (next === undefined) return { alternatives: ends }
-  const remedy = { advice: `to see what ${next} waits for`, command: `fleetctl rollout explain ${next}` }
+  const remedy = { advice: `to see what ${next} is waiting for`, command: `fleetctl rollout explain ${next}` }
   const retry = { ...orderRemedy('resume', { group, app }), advice: 'to retry a drain hook that failed' }
   return { remedy, alternatives: [retry, ...ends] }
 }

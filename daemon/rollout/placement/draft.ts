@@ -135,6 +135,6 @@ function tooFewInService(view: PlacementView, replicas: number, hosts: readonly 
   const absent = membersAmong(view, hosts, ({ state }) => state !== 'up').slice(0, MAX_NAMED)
   return refusal(
     view,
-    `the app's replicas need ${replicas} of the ${countMatching(hosts)} matching hosts, but too many are out of service: ${absent.map(({ name }) => name).join(', ')}`,
+    `the app must run on ${replicas} of the ${countMatching(hosts)} matching hosts, but too many are out of service: ${absent.map(({ name }) => name).join(', ')}`,
   )
 }

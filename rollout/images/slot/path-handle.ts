@@ -37,7 +37,7 @@ export class PathHandle {
 
   /** The path of an entry of this directory, for calls that do not follow a link: mkdir, readlink, rename. */
   entry(name: string | Buffer): Buffer {
-    if (name.includes('/') || name.toString() === '..') throw new Error(`${name} is not the name of a directory entry`)
+    if (name.includes('/') || name.toString() === '..') throw new Error(`${name} is not a valid file name`)
     return Buffer.concat([Buffer.from(`${this.path}/`), Buffer.from(name)])
   }
 

@@ -79,7 +79,8 @@ function headerOf(block: Buffer, offset: number): TarHeader {
   if (type !== flagged && size > 0) throw refused('a directory has content')
   if (isExtension(type) && size > MAX_EXTENSION_BYTES)
     throw refused(`it has a name or an extended header of ${size} bytes, over the limit of ${MAX_EXTENSION_BYTES}`)
-  if (size > 0 && !isExtension(type) && !type.endsWith('file')) throw refused('an entry that is not a file has content')
+  if (size > 0 && !isExtension(type) && !type.endsWith('file'))
+    throw refused('an entry has content but is not a regular file')
   if (checksumOf(block) !== numberIn(block, 148, 156, 'checksum')) throw refused('a header has a wrong checksum')
   // Read the path prefix only from ustar headers, because GNU headers use those bytes for other fields.
   const prefix = textIn(block, 257, 263) === 'ustar' ? textIn(block, 345, 500) : ''

@@ -147,7 +147,7 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
     case 'reclaim': {
       const held = ledger.permits.filter(({ node }) => node === action.node)
       if (held.map(({ token }) => token).join() !== action.tokens.join())
-        return refuse('stale', "the node's permits have changed since the request to reclaim them")
+        return refuse('stale', "cannot reclaim the node's permits: they changed after the request was made")
       const freed = { ...ledger, permits: ledger.permits.filter(each => !held.includes(each)) }
       return moveAll(freed, action.now, (app, plan) => reclaimed(app, plan, held, action.node))
     }
@@ -196,11 +196,17 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
 function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf<'assign'>): AppLedger | Refusal {
   const app = stateOf(ledger, layer)
   if (!isDeepStrictEqual(app.placement, placement) || app.assignment?.join() !== from.join())
-    return refuse('stale', `the replicas of ${layer} have changed since this assignment was computed`)
+    return refuse(
+      'stale',
+      `cannot reassign the replicas of ${layer}: their placement changed after the request was prepared`,
+    )
   const isUnfit = (node: (typeof to)[number]): boolean =>
     isFenced(ledger, node) || ledger.permits.some(permit => permit.node === node && coversHost(permit))
   if (new Set(to).size !== to.length || to.some(node => !from.includes(node) && isUnfit(node)))
-    return refuse('conflict', 'a newly assigned host is listed twice, is out of service or was written off')
+    return refuse(
+      'conflict',
+      'the new replica assignment lists a host twice, or adds a host that is out of service or written off',
+    )
   return withState(ledger, { ...app, assignment: to })
 }
 

@@ -76,7 +76,7 @@ export function claim(before: AppState, plan: Plan | undefined, action: ActionOf
 function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): Refusal | undefined {
   const { due, node, seat = node, now } = action
   if (plan?.preDeploy !== true || due !== app.generation)
-    return refuse('stale', `generation ${due} is not waiting for a pre-deploy command`)
+    return refuse('stale', `rollout generation ${due} is not waiting for a pre-deploy command`)
   if (!isForward(app.phase)) return wrongPhase(app)
   if (now > plan.notAfter) return refuse('expired', `plan ${due} has expired`)
   return plan.roster.includes(seat) ? undefined : notInRoster(plan)

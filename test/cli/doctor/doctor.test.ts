@@ -97,10 +97,10 @@ test('reports no findings and a summary of each check for a healthy fleet', () =
     'clock: within a second of 3 other members',
     'disk: 16.0 GiB free, 1.0 GiB reserved; images use 1.0 GiB of 8.0 GiB',
     'images: no damaged chunk',
-    'load: the daemon answers its neighbours in time',
+    'load: the daemon responds promptly to probes from its peers',
     'health: checks pass on 4 members',
     'damage: no damaged or missing file was found in the data directory',
-    'quorum: every voter of 1 group can vote',
+    'quorum: all voters are available (1 group checked)',
     'rollouts: none yet',
     'versions: 0.1.0 everywhere',
     'taints: no member is tainted',
@@ -110,7 +110,7 @@ test('reports no findings and a summary of each check for a healthy fleet', () =
     'releases: none is deployed',
     'settings: no host needs a restart to apply changed run settings',
     'names: DNS resolution was not checked on alpha',
-    'isolation: fleetd runs as root, so apps run as another user; no app with secrets shares its user with another app',
+    'isolation: fleetd runs as root, which lets it run apps as a separate user; no app with secrets shares its user with another app',
     'invites: this daemon is too old to list invites',
   ])
 })
@@ -120,7 +120,7 @@ test('reports that an old daemon cannot check whether apps share a user', () => 
   expect(good).toContain('too old to check whether apps share a user')
 })
 
-test('reports a host on which fleet names do not resolve although its resolver is on', () => {
+test('reports a host that cannot resolve .fleet names even though its resolver is enabled', () => {
   expect(found(facts({ checkup: { names: { resolver: true, error: 'ENOTFOUND' } } }))).toEqual([
     expect.stringMatching(
       /^names problem: .*do not resolve on alpha \(ENOTFOUND\).*systemctl restart fleetd-resolver$/,
@@ -128,14 +128,14 @@ test('reports a host on which fleet names do not resolve although its resolver i
   ])
 })
 
-test('mentions a disabled resolver and a service offered by two groups in the check summary', () => {
+test('the DNS check reports that the resolver is disabled and that two groups offer the same service', () => {
   const services = [{ name: 'db', port: 5432, protocol: 'tcp', health: 'passing', weight: 100 } as const]
   const members = [{ ...ALPHA, services }, { ...BETA, services, group: 'staging' }, GAMMA, DELTA]
   const checked = diagnose(facts({ members, checkup: { names: { resolver: false, error: null } } }))
   expect(checked.find(({ check }) => check === 'names')!.good).toMatch(/is off on alpha.*several groups offer db,/)
 })
 
-test('advises upgrading the members that rejected a document from a newer release', () => {
+test('suggests upgrading members that are too old to accept a policy', () => {
   const needsUpgrade = { kind: 'policy', reason: 'refused policy 4, which uses the field "freeze"' }
   const members = [ALPHA, { ...BETA, needsUpgrade }, { ...GAMMA, needsUpgrade }, DELTA]
   expect(found(facts({ members }))).toEqual([
@@ -477,7 +477,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'warns when the fleetctl and daemon versions differ',
     facts({ fleetctl: '0.2.0' }),
-    [/^versions warning: this fleetctl is 0.2.0, but the daemon is 0.1.0/],
+    [/^versions warning: this fleetctl is version 0.2.0, but the daemon is version 0.1.0/],
   ],
   [
     'suggests fleetctl upgrade when the package is newer than the agent layer',
@@ -487,7 +487,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'warns when fleetctl is older than the upgraded daemon',
     facts({ fleetctl: '0.0.9', members: [UPGRADED, BETA, GAMMA, DELTA] }),
-    [/^versions warning: .*Install the package of 0.1.0 where you run fleetctl/],
+    [/^versions warning: .*Install the 0.1.0 package on the machine where you run fleetctl/],
   ],
   [
     'reports broken host promises but not those under repair',

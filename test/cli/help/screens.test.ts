@@ -25,7 +25,7 @@ test('the main help lists everyday commands first', () => {
   for (const { summary } of TOP_LEVEL) expect(help).toContain(`  ${summary}\n`)
 })
 
-test("a group's help has an example, then one line per command", () => {
+test('the help for a command group shows an example, then one line per command', () => {
   for (const group of TREE.groups) {
     const help = groupHelp(group, 100)
     expect(headingsIn(help)).toEqual(['Example', 'Commands'])

@@ -63,7 +63,7 @@ test('creates a fleet on the first host and joins the other hosts', async () => 
   expect(world.pids().filter(isRunning)).toEqual([])
 })
 
-test('adding an existing member restores the context without upgrading the host', async () => {
+test('adding a host that is already a member recreates the fleetctl context and upgrades nothing', async () => {
   await found(alpha)
   deb = world.deb('2.0.0')
   const { code, stdout } = await add(['alpha', '--group', 'web'])

@@ -74,7 +74,7 @@ test("build stores no image if the key is not a publisher's or the input is inva
   expect(await ctl.run(['--format', 'text', 'info'])).toMatchObject({ code: 1 })
 })
 
-test('build signs nothing if an old daemon sees different source files', async () => {
+test('build does not sign the image if an old daemon and fleetctl see different source files', async () => {
   const buildThere = fake.handlers['POST /v1/images/build']
   fake.handlers['POST /v1/images/build'] = ({ body }, ...rest) =>
     buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
@@ -126,7 +126,7 @@ test('diff lists the changed files and the download size', async () => {
   const { code, stdout } = await ctl.run(['image', 'diff', 'shop:v1', 'shop:v2'])
   expect(code).toBe(0)
   expect(stdout).toMatch(
-    /^shop:v1 \(\w+\) to shop:v2 \(\w+\): 1 path changed\n {2}content {2}lib\/prices.js\nA host .* lacks 2.0 KiB in 1 chunk.\n.* downloads about 300 B.\n$/,
+    /^shop:v1 \(\w+\) to shop:v2 \(\w+\): 1 path changed\n {2}content {2}lib\/prices.js\nA host .* is missing 2.0 KiB in 1 chunk.\n.* downloads about 300 B.\n$/,
   )
   expect(await ctl.json('image', 'diff', 'shop:v1', 'shop:v2')).toMatchObject({ from: { version: 'v1' }, total: 1 })
 })
@@ -137,7 +137,7 @@ test.each([
   [
     'a change that a fast link does not patch',
     { bytes: 300, fastLink: { minBytes: 900, maxBytes: 2048 } },
-    /about 300 B from another zone or under a download limit.\nWithin a zone .* downloads 900 B to 2.0 KiB.\n$/,
+    /about 300 B if the source is in another zone or a download limit is set.\nWithin a zone .* downloads 900 B to 2.0 KiB.\n$/,
   ],
 ])('diff explains its download estimate for %s', async (_, transfer, expected) => {
   const { digest, name, version } = await ctl.json<ImageDiff['to']>(...build())

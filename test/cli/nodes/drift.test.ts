@@ -106,7 +106,7 @@ test('evidence list and evidence get show the saved evidence', async () => {
   expect(await ctl.run(['evidence', 'get', 'ffff'])).toMatchObject({ code: 1 })
 })
 
-test('divergence names the hosts that are out of date, and exits with 1', async () => {
+test('the divergence command lists out-of-date hosts and exits with 1', async () => {
   fake.divergence = divergenceFrom(fake.id, (Date.now() - 51 * 3_600_000) as Millis)
   const { code, stdout } = await ctl.run(['divergence'])
   expect(code).toBe(1)

@@ -209,7 +209,7 @@ test('members --watch shows every change until it is interrupted', async () => {
   expect((JSON.parse(second!) as { members: { name: string }[] }).members.map(({ name }) => name)).toEqual(['only'])
 })
 
-test('promises exits with 1 if a host promise is broken, and report submits a result', async () => {
+test('"promises" exits with 1 if a promise check is failing, and "report" submits a check result', async () => {
   const fake = await ctl.claimed()
   expect(await ctl.run(['promises'])).toMatchObject({ code: 0, stdout: expect.stringMatching(/^no promises/) })
   fake.promises = [keptPromise('backup')]
@@ -252,7 +252,7 @@ test('leave asks the daemon to leave the fleet', async () => {
 
 test('leave advises keeping the data directory while replicas are still moving', async () => {
   fake.handlers['POST /v1/leave'] = async () => ({ moving: ['shop'] })
-  expect((await ctl.run(['leave'])).stdout).toMatch(/once other hosts serve shop.*Keep the data directory/s)
+  expect((await ctl.run(['leave'])).stdout).toMatch(/once other hosts have taken over shop.*Keep the data directory/s)
 })
 
 test('leave on the last member does not advise running a command on another member', async () => {

@@ -12,7 +12,7 @@ test('collapses the repeated output of a crash-looping program', () => {
   ])
 })
 
-test('shows output in full when only part of it repeats', () => {
+test("does not collapse a program's output if only some of its lines repeat", () => {
   expect(shown('retrying\nretrying\ngiving up')).toEqual(['  | retrying', '  | retrying', '  | giving up'])
   expect(shown('---\nno database\n---')).toHaveLength(3)
   expect(shown('no database')).toEqual(['  | no database'])

@@ -94,7 +94,7 @@ test('requires --force to downgrade past an irreversible image', () => {
 
 const CONTEXT = { policy: policy(), groupSize: 9, now: 0 as Millis, tagOf, classOf }
 
-test('requires --force to go back past an irreversible image that is no longer the target', () => {
+test('requires --force to downgrade past an irreversible image, even if a later image has replaced it', () => {
   const oneWay = past('c', { reversible: false })
   const after = (...lineage: RolloutDraft['lineage']) => composePlan(draft(3, { lineage }), {}, CONTEXT)
   expect(() => after(past('a'), oneWay, past('b'))).toThrow(/irreversible image shop:c, which group web ran;/)
@@ -330,8 +330,8 @@ test('warns when the rollback target differs from the image that a host runs bef
 test.each<[PlanRequest, string[]]>([
   [{ maxUnavailable: 5 }, ["max-unavailable is lowered from 5 to 3, the policy's budget for group web"]],
   [{ maxUnavailable: '0%' }, [expect.stringContaining('raised from 0% to 1')]],
-  [{ waves: [2, 2, 5] }, [expect.stringContaining('waves 2,2,5 become 2,5,10')]],
-  [{ waves: ['50%', '20%'] }, [expect.stringContaining('waves 50%,20% become 5,10')]],
+  [{ waves: [2, 2, 5] }, [expect.stringContaining('waves 2,2,5 are adjusted to 2,5,10')]],
+  [{ waves: ['50%', '20%'] }, [expect.stringContaining('waves 50%,20% are adjusted to 5,10')]],
   [{ waves: [1, '50%'], maxUnavailable: '25%' }, []],
   [{ waves: [1, '100%'], orderBy: 'rack' }, []],
   [{ strategy: 'waves' }, []],

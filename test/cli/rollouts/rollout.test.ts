@@ -321,7 +321,7 @@ test.for([
   },
 )
 
-test("node write-off signs an order with the node's ID", async () => {
+test('node write-off sends a signed request that identifies the node by ID', async () => {
   await ctl.json(...start('--detach'))
   expect((await ctl.run(['node', 'write-off', 'beta', '--reason', 'disk died'])).code).toBe(0)
   expect(fake.orders).toMatchObject([{ verb: 'write-off', node: fake.members[1]!.id, reason: 'disk died' }])

@@ -64,7 +64,7 @@ test("raising the threshold to two requires the new operator's signature", async
   const [second, third] = keys as [(typeof keys)[0], (typeof keys)[0]]
   const file = await changed({ operators: [...policy().operators, second.key], threshold: 2 })
   expect((await apply(file, '--dry-run')).stdout).toMatch(
-    /\+ operator .*\n {2}threshold: 2 instead of 1 .*\nWarning: all 2 operators/,
+    /\+ operator .*\n {2}threshold: 2 \(was 1\); .*\nWarning: all 2 operators/,
   )
   const alone = await apply(file)
   expect(alone).toMatchObject({

@@ -96,7 +96,7 @@ test('stays monotonic across restarts and clock errors of under a year', async (
   )
 })
 
-test.each([false, true])('trusted time waits for a system clock that is set back (restart: %s)', async restart => {
+test.each([false, true])('trusted time pauses if the system clock is set back (restart: %s)', async restart => {
   const device = host()
   device.set(TODAY + 2 * HOUR)
   let latest = await device.start()

@@ -58,7 +58,7 @@ test('retries a failed sync a limited number of times', async () => {
   expect(await finish()).toHaveLength(10)
 })
 
-test('marks a batched sync as a reply only if all its requests were replies', async () => {
+test('merges sync requests for a peer, and marks the result as a reply only if all of them were replies', async () => {
   const { rounds, finish } = setUp()
   rounds.request(a)
   for (const peer of [a, b, c]) rounds.request(peer, { isReply: true })

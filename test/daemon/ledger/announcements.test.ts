@@ -69,7 +69,7 @@ test('ignores a duplicate announcement of a value that is no longer cached', asy
   expect(all.map(announcement => near.take(announcement, NODES[0]!, true))).toEqual(all.map(() => undefined))
 })
 
-test('returns no value if a delta fails verification or the neighbour lacks the value', async () => {
+test('ignores a ledger announcement if its delta is invalid or the neighbour cannot supply the value', async () => {
   const { near, far, write } = nodes()
   const { announcement } = write(0)
   expect(await far.take(announcement, NODES[1]!, true)).toBeUndefined()

@@ -70,7 +70,7 @@ test('a sole voter does not reinitialize the ledger after losing its file', asyn
   expect((await again.quorum.survey(undefined, soon())).silent.get(again.id)).toMatch(/the only voter/)
 })
 
-test('two voters restarted with intact files commit while the third is down', async () => {
+test('two voters that restart with their state intact can commit a write while the third is down', async () => {
   const [a] = [await peers.start(1, diskWith(first)), await peers.start(2, diskWith(first))]
   expect(await a.groups.propose('web', drain(a), soon())).toMatchObject({ type: 'committed' })
 })

@@ -5,7 +5,7 @@ import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
-test('gossips a committed value even if an earlier refused proposal already returned it', async () => {
+test('gossips a committed value even if it first saw that value in the reply to a refused proposal', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
   const publish = vi.spyOn(NoticePublisher.prototype, 'publish').mockReturnValue()
   const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
@@ -62,7 +62,7 @@ function follower(value: LedgerValue, answer: () => Promise<object | undefined> 
   return { ledger, view, asked }
 }
 
-test('asks three neighbours for an announced value before asking the voters', async () => {
+test('when a newer ledger version is announced, asks three neighbours for it before asking the voters', async () => {
   const value = genesis('web', NODES.slice(0, 3))
   const { ledger, asked } = follower(value)
   ledger.hear({ body: { ...value, version: 5 }, signer: NODES[0] } as never, NODES[4]!)
@@ -70,7 +70,7 @@ test('asks three neighbours for an announced value before asking the voters', as
   expect(asked).toEqual(['neighbour', 'neighbour', 'neighbour', 'voters'])
 })
 
-test("does not read from the voters if gossip confirms a neighbour's value", async () => {
+test('does not query the voters if gossip confirms the ledger state received from a neighbour', async () => {
   const { view, asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await vi.advanceTimersByTimeAsync(4_000)
   view.value = newer

@@ -24,7 +24,7 @@ async function handOver(from: Peer, to: Peer): Promise<void> {
 const begin = ({ groups, id }: Peer, group: string) =>
   groups.of(group).voter.answer({ type: 'install', group, first: genesis(group, [id]) })
 
-test("a new ledger starts with the founder's successor as its voter", async () => {
+test("after the fleet's founder hands over its role, new ledgers start with the successor as their voter", async () => {
   const { founder, heir, third } = await threePeers()
   await handOver(founder, heir)
   const closed = apply(genesis('db', [founder.id]), { type: 'reconfigure', voters: [heir.id] }, () => undefined)
@@ -42,7 +42,7 @@ test('a founder handover does not change the voters of existing ledgers', async 
   expect(values.map(value => value?.voters)).toEqual([[founder.id], [heir.id], [third.id]])
 })
 
-test('the founder stops creating ledgers once a handover begins', async () => {
+test('the founder stops creating ledgers once it starts to transfer that role to another node', async () => {
   const { peers, founder, heir, third } = await threePeers()
   const [, reply] = await Promise.all([founder.handovers.handTo(heir.id, async () => []), begin(founder, 'db')])
   expect(reply).toMatchObject({ type: 'moved', first: { voters: [heir.id] } })
@@ -54,7 +54,7 @@ test('the founder stops creating ledgers once a handover begins', async () => {
   )
 })
 
-test('the founder creates no ledger if its handover file is unwritable or corrupt', async () => {
+test("the fleet's first node creates no ledger if it cannot write or parse its voter handover file", async () => {
   const { peers, founder, heir } = await threePeers()
   vi.spyOn(founder.disk, 'set').mockImplementationOnce(() => {
     throw new Error('disk full')
@@ -65,7 +65,7 @@ test('the founder creates no ledger if its handover file is unwritable or corrup
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
 })
 
-test("an existing ledger keeps its voters even if the founder's handover statement does not list it", async () => {
+test('an existing ledger keeps its voters even if the founder omits it when handing over its role', async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.propose('web', { type: 'reconfigure', voters: [third.id] }, soon())
   await founder.handovers.handTo(heir.id, async () => [])

@@ -110,7 +110,7 @@ test('counts unreachable voters of the next epoch as lost', async () => {
   expect(draft(found).lost.toSorted()).toEqual([FOUNDER, ids[2], ids[3]].sort())
 })
 
-test('refuses a recovery if no copy of the ledger is reachable but the group is known to have plans', async () => {
+test('refuses to recover a group with known rollout plans if no reachable host has a copy of its ledger', async () => {
   const stranger = await start(5)
   const found = await survey(stranger)
   expect(draft(found)).toMatchObject({ generation: 100, lost: [FOUNDER] })

@@ -89,7 +89,7 @@ test("voters refuse a member's unauthorized proposals", async () => {
   expect(await ledger()).toEqual(running)
 })
 
-test("a member can release its own permit and relay an operator's order, but cannot replay the order", async () => {
+test('a member can release its own permit and relay a signed command, but cannot replay the command', async () => {
   const { propose, holder, ledger } = await startFleet()
   expect(await holder.groups.propose('web', release, soon())).toMatchObject({ value: { permits: [] } })
   const pause = signed('pause')

@@ -29,7 +29,7 @@ test('a voter does not gossip a value that the proposer already gossiped', () =>
   expect(gossiped).toEqual([])
 })
 
-test('a voter gossips a value if the proposer gossiped only an older version', () => {
+test('a voter gossips the latest ledger value if the proposer has gossiped only an older one', () => {
   const { gossiped, publisher } = voter()
   publisher.backUp(at(5))
   publisher.heard(at(4))
@@ -52,7 +52,7 @@ test("a voter immediately gossips another voter's write if the ledger has the le
   expect(gossiped).toEqual([5])
 })
 
-test("a voter waits longer for the proposer's gossip in a large rollout", () => {
+test("in a large rollout, a voter waits longer before it gossips a write on the proposer's behalf", () => {
   const { gossiped, publisher } = voter()
   publisher.backUp({ ...at(5), apps: started.apps.map(app => ({ ...app, budget: { hosts: 25, perZone: null } })) })
   vi.advanceTimersByTime(21_000)

@@ -30,7 +30,7 @@ test('encodes each proposal outcome as a small delta against the ledger value th
   }
 })
 
-test('encodes the full outcome, as fleetd 0.2 does, when the request gives no base for a delta', () => {
+test('replies with the full result, as fleetd 0.2 does, if the request has no base value for a delta', () => {
   encodeAnswer({ type: 'committed', value }, base)
   expect(decodeOutcome(encodeAnswer({ type: 'committed', value }, undefined))).toEqual({ type: 'committed', value })
 })

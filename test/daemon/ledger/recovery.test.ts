@@ -127,14 +127,14 @@ test.each([
   { status: 'suspect', mayBeSlow: true },
   { status: 'failed', mayBeSlow: undefined },
 ])(
-  'reports unresponsive voters as possibly just slow, unless they are marked failed (status $status)',
+  'reports that unresponsive voters may just be slow, unless they are marked failed (status $status)',
   async ({ status, mayBeSlow }) => {
     const survivor = await host(1, diskWith(last, first), { failed: ids.slice(2, 4), listedAs: status })
     expect((await survivor.report())!.mayBeSlow).toBe(mayBeSlow)
   },
 )
 
-test('a host isolated from startup treats all its saved peers as lost', async () => {
+test('a host that has reached no peer since startup treats all previously known peers as lost', async () => {
   const alone = await host(1, diskWith(last, first), { knew: [ids[2]!, ids[4]!] })
   const { silent, recovery } = await alone.draft()
   expect(silent.map(({ node }) => node).sort()).toEqual(ids.slice(2, 5).sort())
@@ -161,7 +161,7 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   ['drops image', () => ({ denied: [] })],
   ['would undo "fleetctl node write-off"', ({ lost }) => ({ fenced: lost })],
   ['would reuse permit tokens', () => ({ nextToken: 1 })],
-])('a voter refuses to vote after a recovery that %s, and drafts a valid recovery', async (fault, change) => {
+])('a voter will not vote after a recovery that %s, but can draft a valid one', async (fault, change) => {
   const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed({ ...recovery, ...change(recovery) }))

@@ -56,7 +56,7 @@ async function fleetOfTwo() {
   return { founder, second, join, joinAsThief, revoke, retire, passMinute }
 }
 
-test("new hosts trust a revoked founder's successor if the remaining member confirms the handover", async () => {
+test('new hosts trust the successor of a revoked founding node if the remaining member vouches for it', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const fresh = [await join(2), await join(3)]
@@ -95,7 +95,7 @@ test("a member with a stolen, revoked key cannot forge the founder's first hando
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
-test("invalid confirmations only delay a new host's acceptance of a handover", async () => {
+test('invalid replies from a peer delay a voter handover on a new host, but do not prevent it', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]

@@ -92,7 +92,7 @@ test.each([
   ['at once', 0, false],
   ['much later', 10 * MINUTE_MS, false],
   ['after a restart', 0, true],
-])('a delayed proposal cannot add voters that left %s', async (_, waitMs, restarts) => {
+])('a delayed proposal to add voters has no effect if those members leave %s', async (_, waitMs, restarts) => {
   const { world, resume, restart, leave } = await delayedChange()
   await vi.advanceTimersByTimeAsync(waitMs)
   if (restarts) for (const id of [B, C]) restart(id)
@@ -109,7 +109,7 @@ test('a member that becomes a voter while leaving hands off its vote', async () 
   expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
 })
 
-test('a leaving member warns if it cannot withdraw its agreement to vote', async () => {
+test('a leaving member warns that it may still become a voter if it is cut off after agreeing to be one', async () => {
   const { world, leave } = await delayedChange()
   world.isCutOff = true
   expect((await leave(B)).kept).toEqual([{ group: 'web', reason: expect.stringContaining('may still become a voter') }])
@@ -129,7 +129,7 @@ test('a leaving member ignores an offer to become a voter in a nonexistent epoch
   expect(world.value.epoch).toBe(2)
 })
 
-test('members that withdraw their agreement to vote cause at most one epoch change per five seconds', async () => {
+test('repeated withdrawals by voter candidates change the epoch at most once every five seconds', async () => {
   const { world, request } = await delayedChange()
   for (let ms = 0; ms < 12_000; ms += 100) {
     await request(A, 'voter-withdraw', encode(['web', world.value.epoch]))

@@ -302,7 +302,7 @@ describe('bulk channels between nodes', () => {
     })
   }
 
-  test('keeps an unneeded link open while the peer has a bulk channel', async () => {
+  test('keeps an otherwise unused link open while a bulk transfer channel to the peer is open', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     const channel = await a.network.openChannel(b.network.self, 'chunks', { signal: soon() })

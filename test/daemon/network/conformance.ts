@@ -297,7 +297,7 @@ export function conforms({ name, create }: Implementation): void {
     })
 
     test.for(['events', 'members', 'rollouts'] as const)(
-      'delivers a message on %s published before a new neighbour has subscribed',
+      'delivers a message on the %s topic even if it is published before a new neighbour subscribes',
       async topic => {
         const [a, b, c] = [await member(), await member(), await member()]
         await linked(b, c)

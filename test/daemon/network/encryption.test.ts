@@ -115,7 +115,7 @@ async function listening() {
   return { ...ends, seen, reading, out, shortcut: shortcutOf(ends.here)! }
 }
 
-test('consumes a heartbeat at the socket but passes on other messages of the same size', async () => {
+test('handles heartbeats at the socket level, and delivers other messages of the same size normally', async () => {
   const { seen, reading, out, shortcut } = await listening()
   const other = Buffer.alloc(BEAT.byteLength, 7)
   for (const count of [1, 2]) {

@@ -53,7 +53,7 @@ const heartbeat = () => pubsub.dispatchEvent(new CustomEvent('gossipsub:heartbea
 const taken = (kind: string) => sent.splice(0).filter(line => line.includes(kind))
 
 describe('choking: asking neighbours that send duplicates to send only message ids', () => {
-  test('chokes senders of duplicates until two neighbours remain unchoked', async () => {
+  test('asks neighbours that send duplicates for message IDs only, but keeps two sending full messages', async () => {
     await receive(7, [0, 1, 2, 3])
     heartbeat()
     expect(taken('choke')).toEqual(['choke 1', 'choke 2'])
@@ -101,7 +101,7 @@ describe('sending to a neighbour that has choked this node', () => {
     expect(taken('to')).toEqual(['ids 7,255 to 3'])
   })
 
-  test('omits the ids of messages that the neighbour has sent or announced', async () => {
+  test('does not announce a message to a neighbour that has already sent or announced it', async () => {
     await receive(6, [3])
     await receive(7, [0, 3])
     await receive(8, [0])
@@ -112,18 +112,18 @@ describe('sending to a neighbour that has choked this node', () => {
     expect(taken('to 3')).toEqual(['ids 9 to 3'])
   })
 
-  test('still sends full messages on other topics', async () => {
+  test('still sends full messages on topics that are not subject to choking', async () => {
     await receive(7, [0], 'other')
     expect(taken('to 3')).toEqual(['message 7 to 3'])
   })
 
-  test('resumes sending full messages after an unchoke', async () => {
+  test('resumes sending full messages when the neighbour asks for them again', async () => {
     pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, false)
     await receive(7, [0])
     expect(taken('to 3')).toEqual(['message 7 to 3'])
   })
 
-  test('does not cache a message received on the choke control topic', async () => {
+  test('does not cache a message on the topic that peers use to choke and unchoke each other', async () => {
     await receive(7, [0], CHOKE_TOPIC)
     expect(pubsub.mcache.size).toBe(0)
   })

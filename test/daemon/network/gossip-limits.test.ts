@@ -65,7 +65,7 @@ test.each(Object.entries(DECODE_LIMITS))(
   },
 )
 
-test('repeating the control field does not bypass the decode limits', async () => {
+test('a gossip frame cannot bypass the control message limit by repeating its control field', async () => {
   const full = FRAMES.maxControlMessages(DECODE_LIMITS.maxControlMessages)
   expect(await accepted(Buffer.concat([full, full]))).toBe(0)
 })

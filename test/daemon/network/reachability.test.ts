@@ -37,7 +37,7 @@ describe('reachability checks', () => {
     expect(asked).toEqual([])
   })
 
-  test('between periodic checks, asks only a newly connected peer to dial back', async () => {
+  test('a new connection triggers a reachability check with that peer only', async () => {
     const answers = new Map([peer(), peer()].map(id => [id, () => true] as const))
     const { asked, reachability } = world(answers)
     reachability.scheduleCheck()
@@ -154,7 +154,7 @@ describe('reachability checks', () => {
     expect(told).toEqual([false, true])
   })
 
-  test('runs no checks after stop', async () => {
+  test('runs no reachability checks after being stopped', async () => {
     const { asked, reachability } = world(new Map([[peer(), () => true]]))
     reachability.scheduleCheck()
     reachability.stop()

@@ -107,7 +107,7 @@ describe('relay discovery', () => {
     expect(times.filter(now => search(now, state)?.relay === relay)).toEqual([0, 5_000, 15_000])
   })
 
-  test('delays redialling a previously reached relay unless the need is urgent', () => {
+  test('waits before redialling a relay, unless this node is unreachable without it', () => {
     const search = createRelaySearch(self)
     search(0, state)
     expect(search(6_000, { ...state, linked: [relay] })).toBeUndefined()

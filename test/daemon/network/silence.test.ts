@@ -18,7 +18,7 @@ test('presumes a fast connection dead after one request times out with no data r
   expect(verdicts(50).indexOf(true)).toBe(0)
 })
 
-test('presumes a slow connection dead only after receiving nothing for twice its handshake time', () => {
+test('treats a slow connection as dead only after it is silent for twice as long as its handshake took', () => {
   expect(verdicts(2_500).indexOf(true)).toBe(2)
 })
 

@@ -144,7 +144,7 @@ describe('simultaneous-open tie-breaking', () => {
     expect(result.failed).toBe(true)
   })
 
-  test('accepts a link from a restarted peer despite a stale link or pending open', () => {
+  test('accepts a link from a restarted peer even if an old link to it is still open or being opened', () => {
     const open = { self: A, peer: B, boot: 'second', after: [] }
     expect(answerOpen(open, { id: 'old', boot: 'first' }, undefined)).toBe('accept')
     expect(answerOpen(open, undefined, { boot: 'first' })).toBe('accept')

@@ -20,7 +20,7 @@ async function sizesOf(source: AsyncIterable<{ byteLength: number }>): Promise<n
   return sizes
 }
 
-test('delivers input within the pre-admission limit in pieces of up to 256 bytes', async () => {
+test('splits data from a peer that is not yet admitted into pieces of at most 256 bytes', async () => {
   expect(await sizesOf(metered(piecesOf(600, 12), 612, () => {}).source)).toEqual([256, 256, 88, 12])
 })
 
@@ -40,7 +40,7 @@ test('loses no data if the pre-admission byte limit is lifted while a buffer is 
   expect(await sizesOf(source)).toEqual([344, 100_000])
 })
 
-test('defers work for unadmitted peers that exceed their time budget', async () => {
+test('yields to the event loop when peers that are not yet admitted take too much processing time', async () => {
   let now = 0
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => now)
   onTestFinished(() => clock.mockRestore())

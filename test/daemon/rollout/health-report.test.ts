@@ -95,7 +95,7 @@ test('reports only the final result of an update in a large fleet', async () => 
   expect(reports).toEqual(['running v2 passing'])
 })
 
-test('in a fleet of three, reports every step of an update', async () => {
+test('a host in a three-member fleet reports every step of its update', async () => {
   const { reports, change } = await host(3)
   await change(...STEPS)
   expect(reports).toHaveLength(STEPS.length)
@@ -114,7 +114,7 @@ test('immediately reports health changes of a layer that is waiting for its upda
   expect(reports).toEqual(['waiting v1 failing', 'verifying v2 passing'])
 })
 
-test('defers reporting a failed update until the layer starts reverting', async () => {
+test('does not report a failed update until the rollback starts', async () => {
   const { reports, change } = await host(100)
   await change({ ...STEPS[3], health: 'failing' }, { ...STEPS[4], health: 'failing' })
   expect(reports).toEqual([])
@@ -122,7 +122,7 @@ test('defers reporting a failed update until the layer starts reverting', async 
   expect(reports).toEqual(['reverting v2 failing'])
 })
 
-test('a host reports at once that it has withdrawn a service', async () => {
+test('a host reports immediately when one of its services stops taking traffic', async () => {
   const { reports, change } = await host(100)
   await change(STEPS[1]!, { ...STEPS[2], weight: 0 })
   expect(reports).toEqual(['draining v1 passing'])
@@ -136,13 +136,13 @@ test('announces a small image only after downloading all of it, and only to neig
   expect({ reports, hinted: [...hinted] }).toEqual({ reports: [], hinted: ['v2'] })
 })
 
-test('reports a large download to the whole fleet once', async () => {
+test('gossips only one health report during a large download', async () => {
   const { reports, change } = await host(100, 2 ** 30)
   await change(STEPS[0]!, { ...STEPS[0], progress: 0.6 }, STEPS[1]!)
   expect(reports).toEqual(['fetching v1 passing'])
 })
 
-test('sends no report for a fetched manifest or a download that has not started', async () => {
+test('sends no health report when the host has only fetched a manifest or is waiting to download', async () => {
   const { reports, change } = await host(100)
   await change({ held: TO_V2.held, lacks: 'v2' }, { ...TO_V2, state: 'empty', health: 'unknown', lacks: 'v2' })
   expect(reports).toEqual([])
@@ -163,7 +163,7 @@ test('reports a stuck download even while the rollout progresses', async () => {
   expect(reports).toEqual(['fetching v1 passing'])
 })
 
-test('restarts the health report delay when unpacking begins', async () => {
+test('resets the timer for reporting a slow update when the host starts unpacking the image', async () => {
   const { reports, change } = await host(20)
   await change(...Array(12).fill(STEPS[0]), ...Array(12).fill({ ...STEPS[0], progress: 1 }))
   expect(reports).toEqual([])
@@ -181,7 +181,7 @@ test('a replacement host reports a new layer immediately', async () => {
   expect(reports).toEqual(['fetching v1 unknown'])
 })
 
-test('outside a rollout a host reports a new layer at once', async () => {
+test('a host that is not part of a rollout reports a new layer immediately', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change({ ...STEPS[0], health: 'unknown' }, STEPS[3]!)
   expect(reports).toEqual(['fetching v1 unknown'])

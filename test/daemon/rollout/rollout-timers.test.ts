@@ -60,7 +60,7 @@ async function asksAfter(after: number, { asked, observe, stop }: ReturnType<typ
 const takes = (value: LedgerValue, action: LedgerAction | undefined): boolean =>
   action !== undefined && !isRefusal(attempt(value, action))
 
-test('keeps proposing the end of a soak until the ledger changes', async () => {
+test('retries its request to end the soak period until the rollout moves on', async () => {
   const { asked, observe, stop } = host()
   const value = soaking(Date.now())
   observe(value)
@@ -143,7 +143,7 @@ test('does not count fleet downtime towards the progress deadline', async () => 
   await asksAfter(15 * MINUTE, host(), rolling(Date.now() - 12 * HOUR))
 })
 
-test('failing checks extend a soak by at most the health deadline', async () => {
+test('failing health checks extend the soak period, but by no more than the health deadline', async () => {
   const value = withRollout(soaking(Date.now()), { ok: Uint8Array.of(1) })
   await asksAfter(body.soak + body.deadline, host(0, [{ layer: 'app', health: 'failing' }]), value)
 })

@@ -38,7 +38,7 @@ test('a new node lists a recently force-left member even if its last record is o
   expect(at.machine.member(a)).toMatchObject({ status: 'left', since: T0 - HOUR })
 })
 
-test('a pruned intermittent member rejoins on a new record, not on a stale health report', () => {
+test('a new member record restores a pruned intermittent member, but a stale health report does not', () => {
   const at = bench()
   const intermittent = { class: 'intermittent', contactDeadline: 600_000 } as const
   at.hear({ kind: 'record', statement: record(a, intermittent) })

@@ -20,7 +20,7 @@ test('the number of missed probes needed to suspect a node grows logarithmically
   expect([3, 100, 1_000, 10_000].map(members => probesNeeded(createAccrual(), members))).toEqual([1, 1, 2, 3])
 })
 
-test('one failed TCP probe is enough for a suspicion, even in the largest fleet', () => {
+test('suspects a node after a single failed TCP probe, even in a fleet of 20,000', () => {
   expect(createAccrual().isSignificant({ intervals: 1.6, probes: 1, tcpProbes: 1 }, 20_000)).toBe(true)
 })
 
@@ -30,6 +30,6 @@ test('requires more missed probes during packet loss and fewer once it ends', ()
   expect(probesNeeded(after(30, 0, accrual), 1_000)).toBe(2)
 })
 
-test('requires at most twelve missed probes, however frequent the false alarms', () => {
+test('never waits for more than twelve missed probes, even if false alarms are frequent', () => {
   expect(probesNeeded(after(1_000, 50), 20_000)).toBe(12)
 })

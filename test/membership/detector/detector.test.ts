@@ -162,7 +162,7 @@ describe('indirect probes', () => {
     expect(of('unheard')).toEqual([])
   })
 
-  test('nacks from all indirect probes raise a suspicion without lowering local health', () => {
+  test('suspects a member if all indirect probes return a nack, without worsening the local health score', () => {
     for (const relay of RELAYS) detector.relayed(serial, relay, false)
     pass(600)
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
@@ -192,7 +192,7 @@ describe('indirect probes', () => {
     expect(of('unheard')).toEqual([])
   })
 
-  test('any traffic from the subject prevents a suspicion', () => {
+  test('does not suspect a probed node after receiving any traffic from it', () => {
     world.heardAt = world.now
     pass(600)
     expect(of('unheard')).toEqual([])
@@ -220,7 +220,7 @@ test.each([0, 1, 3, 8])('with a local health score of %i, multiplies probe timeo
   expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
 })
 
-test('probes indirectly at once when there is no link to the subject', () => {
+test('sends indirect probes immediately when there is no connection to the target node', () => {
   world.linked = false
   pass(profile.probeInterval - 1)
   expect(of('probe')).toEqual([])
@@ -274,7 +274,7 @@ describe('RTT sampling of a live subject', () => {
     probesIn(100, 1)
   })
 
-  test('probes once a minute while the RTT matches the prediction', () => {
+  test('probes a peer only once a minute while its round-trip time is as predicted', () => {
     expect(probesIn(600, 1)).toBe(10)
   })
 
@@ -441,7 +441,7 @@ describe('TCP probes', () => {
     expect(of('knock')).toHaveLength(1)
   })
 
-  test('reports a suspect as merely silent when its TCP probe succeeds', () => {
+  test('reports a suspect as silent rather than unreachable if it accepts a TCP connection', () => {
     usually('open')
     silent()
     detector.tcpProbed(millis(world.now), SUBJECT, 'open')
@@ -485,7 +485,7 @@ test('probes a peer at most once per interval if only indirect probes reach it',
   expect(of('unheard')).toEqual([])
 })
 
-test('backs off when it repeatedly suspects the same subject', () => {
+test('backs off when it repeatedly suspects the same peer', () => {
   pass(60_000)
   const early = of('unheard').length
   pass(240_000)
@@ -498,7 +498,7 @@ test('backs off when it repeatedly suspects the same subject', () => {
   expect(of('unheard').length).toBeGreaterThan(1)
 })
 
-test('reports a silent connection to a reachable peer as dead', () => {
+test('reports a connection as dead if nothing arrives on it even though the peer is reachable', () => {
   world.heardAt = T0
   pass(20_000)
   detector.tcpProbed(millis(world.now), SUBJECT, 'open')

@@ -108,7 +108,7 @@ describe('suspicions with "silence" evidence', () => {
     expect(timers.expire(millis(T0 + 2 * lasts(3)))).toEqual([])
   })
 
-  test('a newer record from the subject cancels the suspicion', () => {
+  test('a newer record from the suspected member cancels the suspicion', () => {
     doubt(A, 0)
     ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
     timers.update(millis(T0 + 100), member, false)
@@ -127,7 +127,7 @@ describe('suspicions with "silence" evidence', () => {
     expect(failsAfter()).toBeCloseTo(times * lasts(1), -1)
   })
 
-  test("starts a newly discovered member's timeout when it was suspected, not when the report arrived", () => {
+  test("times a new member's suspicion from when it was raised, not from when the report arrived", () => {
     doubt(A, 5_000, {}, true)
     expect(failsAfter()).toBe(lasts(1))
   })
@@ -139,7 +139,7 @@ describe('suspicions with "refused" evidence', () => {
     expect(failsAfter()).toBe(profile.refusedGrace)
   })
 
-  test('starts the grace period when a connection is refused, not when the subject first went silent', () => {
+  test('starts the grace period when the member refuses a connection, not when it first stops responding', () => {
     doubt(A, 0)
     doubt(A, 1_000, { evidence: 'refused' })
     expect(failsAfter()).toBe(1_000 + profile.refusedGrace)
@@ -199,7 +199,7 @@ test('shortens a running timeout when the local health score recovers', () => {
   expect(failsAfter()).toBe(lasts(3))
 })
 
-test('counts a confirmation only once its sender is assigned to observe the subject', () => {
+test("does not count a peer's suspicion until that peer is assigned to monitor the suspect", () => {
   doubt(A, 0)
   doubt(STRANGER, 0)
   expect(failsAfter()).toBe(lasts(1))

@@ -27,7 +27,7 @@ function ordered() {
 const at = (seconds: number) => millis(T0 + seconds * 1_000)
 const nobody = (): boolean => false
 
-test('accepts a missing predecessor when the buffer is full', () => {
+test('a full buffer still accepts the missing event that the buffered events are waiting for', () => {
   const { order, delivered } = ordered()
   let seq = 2
   while (order.take(at(0), event(seq), peer)) seq += 1
@@ -38,7 +38,7 @@ test('accepts a missing predecessor when the buffer is full', () => {
   expect(delivered).toEqual(Array.from({ length: seq - 2 }, (_, n) => n + 1))
 })
 
-test('declares missing events lost only once no neighbour is supplying them', () => {
+test('does not give up on missing events while a neighbour is still sending them', () => {
   const { order, delivered, lost } = ordered()
   order.take(at(0), event(9), peer)
   for (let seq = 1; seq <= 4; seq++) {

@@ -56,7 +56,7 @@ test('ring lookups match a sorted-list model after any role changes', () => {
   )
 })
 
-test('neighbours are symmetric, at most two per ring, and a full mesh in a small fleet', () => {
+test('neighbour links are mutual and limited to two per ring, and a small fleet is fully connected', () => {
   for (const count of [2, 11, 12, 40]) {
     const all = nodes(count)
     const views = new Map(all.map(node => [node, overlayOf(node, all)]))
@@ -69,7 +69,7 @@ test('neighbours are symmetric, at most two per ring, and a full mesh in a small
   }
 })
 
-test('every node has an observer, and other nodes agree that this observer may monitor it', () => {
+test('every node is monitored by a peer, and other nodes agree on that assignment', () => {
   const all = nodes(60)
   const views = all.map(node => overlayOf(node, all))
   const observed = new Set(views.flatMap(view => view.successors()))
@@ -78,7 +78,7 @@ test('every node has an observer, and other nodes agree that this observer may m
     for (const subject of view.successors()) expect(views[0]!.mayObserve(all[index]!, subject)).toBe(true)
 })
 
-test("accepts a node as a peer's failure observer even if member lists differ slightly", () => {
+test('allows a node to monitor a peer for failure even if member lists differ slightly', () => {
   const all = nodes(60)
   const observer = all[5]!
   const subject = overlayOf(observer, all).successors()[0]!
@@ -135,7 +135,7 @@ test('a node outside the overlay rings connects to three peers, and keeps the ot
   expect(after.slice(0, 2)).toEqual(before.slice(1))
 })
 
-test('the overlay version tracks changes to nearby nodes', () => {
+test("the overlay's version number increases when the set of nearby nodes changes", () => {
   const all = nodes(60)
   const overlay = createOverlay(all[0]!, createNodeIndex())
   const derived = (): string => [...overlay.neighbours(), '|', ...overlay.lostNearby()].sort().join()

@@ -197,7 +197,7 @@ test('deduplicates and caps the items of a sync reply', () => {
   expect(frames.some(frame => frame.type === 'items' && frame.last)).toBe(false)
 })
 
-test('bounds the backlog when a neighbour floods offers', () => {
+test('limits the queue of records to fetch when a neighbour announces too many', () => {
   const puller = createPuller()
   for (let offer = 0; offer < 50; offer++)
     puller.ask(now, A, {

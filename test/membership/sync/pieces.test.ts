@@ -4,7 +4,7 @@ import { bench, nodeNumber, record, vitals } from '../support.ts'
 test.each([
   [16, 16],
   [20, 0],
-])('gossips the records of a split sync frame only if they are few (%i in, %i gossiped)', (count, gossiped) => {
+])('gossips the records from a multi-part sync only if there are few (%i received, %i gossiped)', (count, gossiped) => {
   const peer = nodeNumber(1)
   const records = Array.from({ length: count }, (_, at) => record(nodeNumber(at + 1)))
   const statementOf = (bytes: Uint8Array) => records.find(each => each.bytes === bytes)!

@@ -31,7 +31,7 @@ const without = (node: string, ...what: Happening['what'][]): Trace => ({
   happenings: GOOD.happenings.filter(one => one.node !== node || !what.includes(one.what)),
 })
 
-test('accepts a trace that stays within the budget and has increasing tokens', () => {
+test('accepts a rollout trace that respects the disruption budget and has increasing permit tokens', () => {
   expect(examine(GOOD)).toEqual([])
 })
 

@@ -92,7 +92,7 @@ afterAll(async () => {
 }, 60_000)
 
 test.skipIf(skip)(
-  'replaces three hosts while at least three keep serving',
+  'replaces all three hosts without ever having fewer than three in service',
   async () => {
     await build('v2')
     expect(await start('v2')).toMatchObject({ code: 0 })

@@ -146,7 +146,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
       await allServe('v2')
     })
 
-    test('deploy and rollback leave a failed host out of the number of hosts that they print', async () => {
+    test('the host count printed by deploy and rollback excludes failed hosts', async () => {
       await startFleet('cloud')
       hosts[3]!.cable('eth0', 'down')
       await allSee(daemons.slice(0, 3), { n0: 'alive', n1: 'alive', n2: 'alive', n3: 'failed' })

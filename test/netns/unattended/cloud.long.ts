@@ -54,7 +54,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeou
     expect((await statuses(live[0])).get(victim.name)).toBe('alive')
   })
 
-  test('a reaped permit holder can be written off by name and readmitted', async () => {
+  test('a permit holder that is no longer in the member list can be written off by name and readmitted', async () => {
     const { live, release, firstOn, allServe, ledger } = await lanFleet(3, ['--reap-after', '10s'])
     const offered = async () =>
       (await live[0].json('services')).services.filter(({ available }) => available).map(({ nodeName }) => nodeName)

@@ -114,7 +114,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl', 'tc'))(
       expect(behind).toMatchObject({ version: 'nav:v0', behind: 3 })
       expect(Math.abs(Date.now() - behind.lastSeen - seconds * 1_000)).toBeLessThan(90_000)
       expect((await shore.ctl('status', 'nav')).stdout).toMatch(
-        /n13: .* last seen \d.* ago with nav:v0, 3 releases behind/,
+        /n13: .* last seen \d.* ago running nav:v0, 3 releases behind/,
       )
 
       const bundle = join(box.dir, 'nav.bundle')

@@ -88,7 +88,7 @@ describe.skipIf(lacks(...NEEDS))(
       await allServe('v2')
     })
 
-    test('reports a working remedy for a failed host and for an aborted rollout', async () => {
+    test('the commands suggested for a failed host and for an aborted rollout fix the problem', async () => {
       const { live, release, allServe } = await fleetOnV1()
       const [here, waiting, victim] = live
       await cutOff(victim, here)
@@ -110,7 +110,7 @@ describe.skipIf(lacks(...NEEDS))(
       await expectNoProblem(here)
     })
 
-    test('reports a dead permit holder, and its return after a write-off', async () => {
+    test('reports a host that dies while holding a permit, and again if it returns after a write-off', async () => {
       const { live, release, allServe } = await fleetOnV1()
       const [here, victim] = live
       const deploy = here.ctl(...release('v2', SLOW))

@@ -76,7 +76,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
     await untilHealthy(restarted)
   })
 
-  test("a program's address follows a new lease but ignores link flaps", async () => {
+  test('a program switches to the address of a new DHCP lease, but is unaffected by link flaps', async () => {
     const hosts = hostsOn(world, lan, 3)
     const [host, client] = hosts as [Host, Host]
     const [daemon, ...others] = (await fleetOn(box, hosts, { group: 'web', flags: [] })) as [Daemon, ...Daemon[]]
@@ -101,7 +101,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
     expect(await pageAt(client, NEW_LEASE)).toEqual([addressOf(0), addressOf(0), NEW_LEASE])
   })
 
-  test('moving a program off a working address requires a permit', async () => {
+  test('rebinding a program to a new address requires a permit if the old address still works', async () => {
     const hosts = hostsOn(world, lan, 3)
     const [host, client] = hosts as [Host, Host]
     const [daemon, ...others] = (await fleetOn(box, hosts, { group: 'web', flags: [] })) as [Daemon, ...Daemon[]]

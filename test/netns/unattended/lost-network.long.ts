@@ -17,7 +17,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a 
     ['pass', 'true', "the host's checks pass, but its peers did not confirm its health within 20 s"],
     ['need the network', NEEDS_NETWORK, 'the host was cut off from its peers'],
   ])(
-    'a host whose checks %s reverts its update if disconnected midway, and retries later',
+    'a host that loses its network during an update rolls back and retries later (its checks %s)',
     async (_, check, reason) => {
       const { live, release, firstOn, allServe, ledger } = await lanFleet(3)
       expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })

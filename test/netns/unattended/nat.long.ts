@@ -41,7 +41,7 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
 
   // With four hosts per site, a host could wrongly pick all three of its relays from its own site.
   test.each([1, 4])(
-    'doctor finds no problem with one public relay and sites of size %i, even after the relay restarts',
+    'doctor finds no problem before or after the only public relay restarts (hosts per NAT site: %i)',
     async siteSize => {
       const { daemons } = await startFleet(1, siteSize)
       await expectNoAlarm(daemons)

@@ -60,7 +60,7 @@ test('a paused rollout of one app does not block other apps', async () => {
   await reaches('nav', { phase: 'rolling', ok: 1 })
 })
 
-test('fleetctl restart uses the new release when only offline devices lack it', async () => {
+test('fleetctl restart uses the new release once it has reached all hosts except offline devices', async () => {
   // The API must report the new release as the target, because `restart` in fleetctl 0.2 uses the reported target.
   expect(await getJson(shore, '/v1/apps?app=nav')).toMatchObject({ apps: [{ target: { version: 'nav:v2' } }] })
   await deploy('radio', 'v2.1')

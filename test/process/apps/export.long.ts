@@ -38,7 +38,7 @@ const historyOf = async (shore: Daemon) =>
     ({ image, phase }) => `${image.version} ${phase}`,
   )
 
-test("a bundle installs a device's first release, and a repeat export starts no new plan", async () => {
+test('a device installs its first release from a bundle, and exporting again starts no new rollout', async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('intermittent', 'intermittent')
   await kill(hosts[1])
   const args = [...deployOf(box, 'nav', 'v1'), '--export', bundle]

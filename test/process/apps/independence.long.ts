@@ -49,7 +49,7 @@ test('allows draining a host only if every app on it has disruption budget left'
   for (const name of ['n1', 'n3']) expectExit(await ctl('node', 'undrain', name), 0)
 })
 
-test('stops a failed first release that was deployed with --detach', async () => {
+test('stops an app whose first release fails, even if it was deployed with --detach', async () => {
   const broken = { script: 'echo no queue configured; exec sleep 3600', check: 'false', rollout: IMPATIENT }
   expectExit(await deploy('worker', 'v0', broken, '--detach'), 0)
   await expect.poll(() => rolloutOf('worker'), POLL).toMatchObject({ stopped: true, cause: { code: 'host-failed' } })

@@ -73,9 +73,7 @@ test.concurrent('runs preDeploy once before any host updates, and not on rollbac
   expect((await hosts[0].ctl('jobs', 'shop')).stdout).toMatch(/preDeploy of shop:v1 .*\npreDeploy of shop:v2 /)
 })
 
-test.concurrent('a failed preDeploy updates no host, and the same release can be deployed again', async ({
-  expect,
-}) => {
+test.concurrent('no host is updated if preDeploy fails, and the release can be deployed again', async ({ expect }) => {
   const database = gate(box, 'database')
   const preDeploy = `${database.isOpen} || { echo cannot connect; exit 7; }`
   const first = await release('cart', 'v1', { preDeploy })

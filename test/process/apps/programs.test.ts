@@ -51,13 +51,13 @@ describe.concurrent('deploy', () => {
     expect(refused.stderr).toContain(`n0: app shop already uses port ${port};`)
   })
 
-  test('fails an app whose check is answered by another app', async ({ expect }) => {
+  test('a deploy fails if a different app answers its health check', async ({ expect }) => {
     const port = await freePort()
     const run = { command: SERVE, checks: [httpCheck(port)] }
     expectExit(await release('old', run, server(port)), 0)
     const failed = await release('new', run, server(port), { minHealthy: '200ms', deadline: '5s' })
     expectExit(failed, 1)
-    expect(failed.stderr).toMatch(new RegExp(`port ${port} is answered by .* of app old`))
+    expect(failed.stderr).toMatch(new RegExp(`port ${port} is in use by .* of app old`))
     expect(await bodyAt(0, port)).toBe('old')
   })
 

@@ -71,7 +71,7 @@ test.concurrent('runs a command in the release and returns its output and exit c
   expect(audit).toContain('failed with exit code 42')
 })
 
-test.concurrent('binary input and output pass unchanged, also when the reader is slow', async ({ expect }) => {
+test.concurrent('passes binary input and output through unchanged, even with a slow reader', async ({ expect }) => {
   const input = randomBytes(8 * 1024 * 1024)
   const child = start('cat', '/dev/stdin')
   const closed = once(child, 'close')
@@ -162,7 +162,7 @@ test.concurrent('rejects unauthorized, expired, replayed and stolen run requests
   expect(readFileSync(join(host.dir, 'data/shop/replays'), 'utf8')).toBe('ran\n')
 })
 
-test("a killed daemon's commands stop and cannot be replayed", async ({ expect }) => {
+test('killing the daemon stops its one-off commands, which cannot be replayed after a restart', async ({ expect }) => {
   const child = start('sh', '-c', 'echo $$; exec sleep 3600')
   const [closed, errors] = [once(child, 'close'), text(child.stderr)]
   const pid = Number((await once(child.stdout, 'data'))[0])
@@ -177,7 +177,7 @@ test("a killed daemon's commands stop and cannot be replayed", async ({ expect }
   expect(again).toMatchObject({ code: 5, stderr: expect.stringContaining('cannot be replayed') })
 })
 
-test("a command in a protected group requires an operator's consent", async ({ expect }) => {
+test("fleetctl run requires an operator's consent in a protected group", async ({ expect }) => {
   const file = join(box.dir, 'protected.yaml')
   async function applyPolicy(groups: object): Promise<void> {
     writeFileSync(file, stringify({ ...parse((await host.ctl('policy', 'show', '--yaml')).stdout), groups }))

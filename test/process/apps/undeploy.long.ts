@@ -19,7 +19,7 @@ afterAll(() => box?.close())
 const ctl = (...args: string[]) => hosts[0].ctl(...args)
 const deploy = (app: string, version: string, options: ReleaseOptions) => ctl(...deployOf(box, app, version, options))
 
-test('an earlier purge does not delete a restored backup', async () => {
+test('keeps app data that was restored from a backup after undeploy --purge', async () => {
   expectExit(await deploy('db', 'v1', { placement: { hosts: ['n1'] } }), 0)
   expectExit(await ctl('undeploy', 'db', '--purge'), 0)
   const backups = hosts.map(({ dir }) => join(writeFiles(join(dir, 'data/db'), { backup: 'rows' }), 'backup'))

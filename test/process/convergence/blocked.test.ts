@@ -21,7 +21,7 @@ async function runRemedy(): Promise<void> {
   expectExit(await group.ctl(...blocked!.hosts[0]!.remedy.replace(/.*fleetctl /, '').split(' ')), 0)
 }
 
-test('reports a drained host that exhausts the budget, with a command that unblocks the rollout', LONG, async () => {
+test('suggests a working fix when a drained host uses up the budget and blocks a rollout', LONG, async () => {
   await group.drain('n2')
   const rollout = group.ctl(...group.startArgs('v2'))
   await rollout.prints('the budget of 1 is used up: n2 is drained')

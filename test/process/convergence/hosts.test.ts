@@ -32,7 +32,7 @@ test('undo also reverts a host that was added after the rollout', LONG, async ()
   await group.untilRunning('v1', 'v1', 'v1')
 })
 
-test('a host that was off during a rollout catches up under a permit', LONG, async () => {
+test('a host that was down during a rollout takes a permit and updates on restart', LONG, async () => {
   const off = group.hosts[2]!
   off.kill('SIGKILL')
   await group.untilMember('n2', ({ status }) => status === 'failed')

@@ -42,7 +42,7 @@ test('undo cancels an active restart, but reverts the image if the restart has f
   await group.untilRunning('v1', 'v1')
 })
 
-test('undo finds the previous image after many repeat rollouts, and respects --irreversible', LONG, async () => {
+test('undo finds the previous image after 17 rollouts of one image, and respects --irreversible', LONG, async () => {
   const source = writeFiles(`${box.dir}/v4`, { version: 'v4' })
   expectExit(await group.ctl('image', 'build', source, '--name', 'shop', '--version', 'v4', '--irreversible'), 0)
   for (let repeats = 0; repeats < 17; repeats++) await group.roll('v4')

@@ -117,7 +117,7 @@ test('scaling down does not restart the remaining replica', LONG, async () => {
   expect((await app.deploy('up', file, '--dry-run')).stdout).toContain('stops on: n1')
   const moved = await app.deploy('up', file)
   expectExit(moved, 0)
-  expect(moved.stdout).toContain('placement: 1 replica among n0, failover after 1m\nscaled stops on n1 ')
+  expect(moved.stdout).toContain('placement: 1 replica among n0, failover after 1m\nscaled will be stopped on n1 ')
   await eventually('ps to list only n0', async () =>
     /^APP.*\nscaled +web +n0 .*\n$/.test((await hosts[0].ctl('ps', 'scaled')).stdout),
   )

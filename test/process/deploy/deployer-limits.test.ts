@@ -113,7 +113,7 @@ const endorse = (client: ApiClient, image: Digest): Promise<unknown> =>
   client.call('POST /v1/images/:ref/endorsement', { params: { ref: image }, ...signed(ENDORSEMENT, { image }) })
 
 describe('a deployer key over TLS', () => {
-  test('rejects a deployer on every route that deploying does not need', async () => {
+  test('denies a deployer key access to every API route that is not needed for deploying', async () => {
     const needed =
       /^GET \/v1\/(info|version|members|policy|apps|images(\/:ref)?|secrets\/:group|(rollouts|logs|jobs|manifests).*)$|uploads|^POST \/v1\/(rollouts.*|orders|images\/:ref\/(endorsement|fetch|spare))$/
     const others = [...Object.keys(ROUTES).filter(name => !needed.test(name)), 'GET /metrics', 'GET /v1/future']
@@ -138,7 +138,7 @@ describe('a deployer key over TLS', () => {
       () => remote.call('GET /v1/rollouts/:group', { params: { group: 'db' } }),
     ]
     for (const attempt of attempts)
-      await expect(attempt(), String(attempt)).rejects.toEqual(refusal('unauthorized', /no grant/))
+      await expect(attempt(), String(attempt)).rejects.toEqual(refusal('unauthorized', /not authorized for/))
     expect((await remote.call('GET /v1/apps', { query: {} })).apps.map(({ app }) => app)).toEqual(['shop'])
     expect((await remote.call('GET /v1/images')).images.map(({ name }) => name)).toEqual(['shop'])
   })

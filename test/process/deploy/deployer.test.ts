@@ -68,13 +68,13 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     await runsEverywhere('shop:1')
   }, 120_000)
 
-  test('reads the logs of the app deployed from the runner', async () => {
+  test('a CI runner can read the logs of the app that it deployed', async () => {
     const logs = await succeeds('logs', 'shop')
     expect(logs.match(/first from the runner/g)).toHaveLength(2)
     expect(logs).not.toContain('decoy')
   })
 
-  test('upgrades and rolls back', async () => {
+  test('a deployer key can upgrade and roll back its own app', async () => {
     writeApp(checkout, 'shop', 'second from the runner')
     await succeeds('deploy', '--version', '2')
     await runsEverywhere('shop:2')
@@ -104,7 +104,7 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     expect((await runner('deploy')).stderr).toContain('may not use the secret ROOT_TOKEN')
   })
 
-  test('restarts and undeploys its app', async () => {
+  test('a deployer key can restart and undeploy its own app', async () => {
     await succeeds('restart', 'shop', '--node', 'n1')
     await succeeds('undeploy', 'shop')
   }, 120_000)

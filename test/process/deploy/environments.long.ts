@@ -124,7 +124,7 @@ test("deploys a rotated secret without changing the app's version", async () => 
   await expectRunning(STAGING, 'one debug test-token')
 })
 
-test("name:version resolves to the release in the rollout's group", async () => {
+test('if several releases share a name and version, a rollout uses the one deployed to its group', async () => {
   const [staging, production] = await Promise.all([targetIn('--env', 'staging'), targetIn('--group', 'web')])
   const plan = (group: string): Promise<string> =>
     outputOf(
@@ -149,7 +149,7 @@ test("name:version resolves to the release in the rollout's group", async () => 
   expect(await outputOf(productionPipeline('deploy', '--version', 'c1'))).toContain('nothing to do')
 })
 
-test('releases that share a name are exported and removed by digest', async () => {
+test('releases with the same name and version can be exported and removed by digest', async () => {
   const bundle = join(box.dir, 'shop.bundle')
   expect(await operator('image', 'export', 'shop:c1', '--output', bundle)).toMatchObject({
     code: 6,

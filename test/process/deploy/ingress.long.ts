@@ -104,7 +104,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     expect(location).toBe(`https://${DOMAIN}/a?b`)
   })
 
-  test('on one host, a deploy and the rollback of broken releases lose no request', async () => {
+  test('a single host drops no requests during a deploy or the rollback of a broken release', async () => {
     const sent: Promise<string>[] = []
     const bodyOf = (index: number): string => (index % 2 === 0 ? '' : `post-${index}`)
     const began = performance.now()
@@ -134,7 +134,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     expect(posts().filter(post => post === '/crash')).toHaveLength(1)
   })
 
-  test('a second host gets its certificate although the challenge goes to the first', async () => {
+  test('a second host gets a TLS certificate even though the ACME challenge reaches the first host', async () => {
     await addHost(1, 'prod')
     await expect.poll(() => send('GET', '', { host: 1 }), SOON).toBe('v2 ')
   })

@@ -95,7 +95,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     expect((await logs('--since', 'soon')).code).toBe(2)
   })
 
-  it('returns the whole of a log that is larger than every buffer', async () => {
+  it('returns a log in full even if it is larger than the internal buffers', async () => {
     const lines = Array.from({ length: 60_000 }, (_, index) => `line ${index} ${'x'.repeat(90)}`)
     appendFileSync(join(daemons[1]!.dir, 'layers/app/app.log'), `${lines.join('\n')}\n`)
     const { stdout } = await logs('--node', 'n1', '--tail', '60000')

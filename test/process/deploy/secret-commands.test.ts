@@ -37,7 +37,7 @@ test('--allow-host applies to later secret versions until --drop-host, and rm de
   expect(secret(['rm', 'A'])).toMatchObject({ status: 1, stderr: expect.stringContaining('has no secret A') })
 })
 
-test('--drop-host also withholds later versions from the host that founded the fleet', () => {
+test("--drop-host withholds later versions of a secret, even from the fleet's first host", () => {
   secret(['set', 'B', '--allow-host', 'n1', '--drop-host', 'n0'], 'first-value\n')
   const { stdout } = secret(['set', 'B'], 'second-value\n')
   expect(secret(['rm', 'B']).status).toBe(0)

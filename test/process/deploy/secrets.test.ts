@@ -189,7 +189,7 @@ test('a host starts the program with its secret while no peer is reachable', SLO
   await eventually('the program to serve', async () => (await bodyAt(1, port)) === `hello ${VALUES[0]}`)
 })
 
-test("the leak check detects a faulty daemon that trusts a member's claimed group", SLOW, async () => {
+test("the test detects secrets leaked by a daemon that does not verify a member's group", SLOW, async () => {
   const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
   await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
   const faulty = await sandbox()

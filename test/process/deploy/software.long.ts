@@ -171,7 +171,7 @@ test('an Express app runs with its node_modules', { timeout: 180_000 }, async ()
   })
 })
 
-test.skipIf(lacks('root', '/usr/bin/busybox'))('deploys a lone busybox binary', { timeout: 120_000 }, async () => {
+test.skipIf(lacks('root', '/usr/bin/busybox'))('deploys just a busybox binary', { timeout: 120_000 }, async () => {
   await goesThroughItsLife('busybox', {
     complaint: 'applet not found',
     build(_directory, version, port) {

@@ -50,7 +50,7 @@ async function threeKeep(image: string): Promise<string[]> {
   return (await copiesAt(alive[0]!, image))!.keepers.map(({ name }) => name)
 }
 
-test('keeps three replicas in three zones, and replaces a dead holder within a minute', async () => {
+test('replicates an image to three zones, and replaces a lost replica within a minute', async () => {
   const image = await build('kept', 2)
   const replicated = await alive[0]!.json<ImageCopies>('--timeout', '120s', 'image', 'replicate', 'kept:v1')
   expect(replicated.copies).toMatchObject({ wanted: 3 })

@@ -98,7 +98,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer under disk faults and garb
     expect(await heldOf(receiver, old)).toBeUndefined()
   }, 600_000)
 
-  test('keeps shared chunks when another image is removed on both ends during a transfer', async () => {
+  test('a transfer completes even if both peers remove another image that shares its chunks', async () => {
     const shared = noise(MIB / 2)
     const image = await site.build(0, 'stays', Buffer.concat([shared, noise(MIB / 2)]))
     const other = await site.build(0, 'goes', Buffer.concat([noise(2), shared]))

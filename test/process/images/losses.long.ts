@@ -55,7 +55,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receiv
     await site.revive(0)
   }, 600_000)
 
-  test('stalls if the seed dies before sending every chunk, and completes when it returns', async () => {
+  test('downloads stall if the only host with the full image dies, and complete when it returns', async () => {
     const image = await site.build(0, 'waiting', noise(MIB))
     const fetches = receivers().map(daemon => fetchImage(daemon, image))
     await Promise.race(receivers().map(daemon => toHold(daemon, image, 0.2)))
@@ -103,7 +103,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receiv
     expect(again).toBeLessThanOrEqual(SIZE * 0.02)
   }, 900_000)
 
-  test('completes after a partition heals when each side holds half of the image', async () => {
+  test('a download completes after a partition heals, if each side holds half of the image', async () => {
     // Split at a chunk boundary, so that the two halves consist of the same chunks as the whole image.
     const content = noise(MIB)
     let half = 0

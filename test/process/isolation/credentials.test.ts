@@ -70,7 +70,7 @@ describe.skipIf(lacks('root'))("credentials among an app's source files", () => 
     expect(lineWith(result.stderr, 'credentials')).toContain('warning: "jwt.pem": ')
   })
 
-  test('image build leaves a key out of a directory, and refuses a key as its source', async () => {
+  test('image build skips a private key in the source directory, and rejects a key file as the source', async () => {
     const directory = writeFiles(join(box.dir, 'tool'), { main: '', '.env': 'A=1' })
     const build = (path: string, name: string) => host.ctl('image', 'build', path, '--name', name, '--version', '1')
     const clean = await build(directory, 'tool')

@@ -78,6 +78,6 @@ describe.skipIf(lacks('root'))('a root daemon with links that an app has planted
     }
     const file = { name: 'checked', run, rollout: { ...IMPATIENT, deadline: '5s' } }
     const { stdout, stderr } = await deploy(host, writeFiles(join(box.dir, 'checked'), {}), file)
-    expect(stdout + stderr).toContain("the path is a link out of the app's directories")
+    expect(stdout + stderr).toContain("the path is a symbolic link that points outside the app's directories")
   })
 })

@@ -40,7 +40,7 @@ async function memberNames(...flags: string[]): Promise<string[]> {
   return members.map(({ name }) => name)
 }
 
-test('selects hosts by a pattern with nested repetition', async () => {
+test('selects hosts by a regular expression with nested quantifiers', async () => {
   const { names, select, warnings } = await draft(`role=${NESTED}`)
   expect({ names, select }).toEqual({ names: ['n0'], select: [['role', NESTED]] })
   expect(warnings).not.toContain('cannot evaluate')
@@ -68,7 +68,7 @@ test.each([
   ['role=[[:alpha:]]+', ['n1']],
   ['role=(?i)WEB-.*', ['n0']],
   ['constructor=', ['n0', 'n1']],
-])('builds the roster for %s with the same matching rules as the hosts', async (select, names) => {
+])('the pattern %s selects the same hosts in a rollout plan and in members --tag', async (select, names) => {
   expect((await draft(select)).names).toEqual(names)
   expect(await memberNames('--tag', select)).toEqual(names)
 })

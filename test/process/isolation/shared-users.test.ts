@@ -74,7 +74,7 @@ describe.skipIf(lacks('root'))('apps that share a user under a root daemon', () 
     expect(printed).not.toContain('ok isolation')
   }, 60_000)
 
-  test('the warnings end once each app has its own user', async () => {
+  test('stops warning about a shared user once each app has its own', async () => {
     expect((await deployApp('blog', { secrets: ['BLOG_KEY'], user: '60001' })).stderr).not.toContain('same user')
     await doctorSays(/ok isolation: .*no app with secrets shares its user/)
   }, 60_000)

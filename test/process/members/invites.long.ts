@@ -72,7 +72,7 @@ test('doctor reports a single-use invite that two partitioned members both accep
   const other = await b.restart()
   await (await box.start({ name: 'y' })).json('join', token)
   await a.restart()
-  await expect.poll(() => findings(other, 'invites'), WAIT).toMatch(/is for one host, but admitted 2/)
+  await expect.poll(() => findings(other, 'invites'), WAIT).toMatch(/single-use, but 2 hosts used it/)
 }, 240_000)
 
 test(

@@ -16,7 +16,7 @@ async function restartWithManyPeers(daemon: Daemon) {
   return daemon.restart()
 }
 
-test('daemons that are tuned for a large fleet deploy an app and see a host leave', async () => {
+test('deploying an app and leaving the fleet both work with the settings for large fleets', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const hosts: Daemon[] = []

@@ -4,7 +4,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { appView, SOON, testApp } from './support.ts'
 
-test('a new or returning app waits until a host at the layer limit has room', async () => {
+test('a host with the maximum number of layers installs another app only after one is removed', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const layers = Object.fromEntries(

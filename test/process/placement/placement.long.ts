@@ -52,7 +52,7 @@ test('a worker runs on any two hosts, and starts on another when one of them die
     .toMatchObject({ healthy: 2, hosts: after.map(at => ({ name: `n${at}` })) })
 })
 
-test('a drain of one of two replicas loses no request', async () => {
+test('no request fails while a host that runs one of two replicas is drained', async () => {
   const [from] = await worker.settlesOn(2)
   const failures = await worker.failuresDuring(async () => {
     expect(await hosts[0].ctl('node', 'drain', `n${from}`, '--reason', 'maintenance')).toMatchObject({
@@ -65,7 +65,7 @@ test('a drain of one of two replicas loses no request', async () => {
   expect(failures).toEqual([])
 })
 
-test('a placement that cannot be met is refused before anything stops', async () => {
+test('rejects an unsatisfiable placement without stopping any replica', async () => {
   const pids = async (): Promise<number[]> => Promise.all((await worker.answering()).map(worker.pidOn))
   const before = await pids()
   for (const [placement, message] of [
@@ -92,7 +92,7 @@ test('scale adds and removes replicas, and restarts none', async () => {
   expect(failures).toEqual([])
 })
 
-test('draining the only replica loses no request, and a waiting drain can be cancelled', async () => {
+test("draining the host of an app's only replica drops no requests, and a pending drain can be cancelled", async () => {
   const [from] = (await worker.settlesOn(1)) as [number]
   const pid = await worker.pidOn(from)
   const assigned = async (): Promise<number> => (await appView(hosts[0], 'worker')).hosts.length
@@ -114,7 +114,7 @@ test('draining the only replica loses no request, and a waiting drain can be can
   expect(await worker.settlesOn(1)).not.toContain(from)
 })
 
-test('a database follows its tag to another host, and its DNS name resolves to one instance', async () => {
+test('a database moves to the host that now has its placement tag, and DNS returns only one instance', async () => {
   expectExit(await hosts[1]!.ctl('tags', '--set', 'role=db'), 0)
   await expect.poll(() => ctl('members', '--tag', 'role=db'), SOON).toContain('n1')
   const run = { ...database.run, command: `echo row >> "$FLEET_DATA/rows"; ${database.run.command}` }
@@ -156,7 +156,7 @@ test("a host that changes its group stops the old group's app, keeps its data an
   expect(dataOn(2)).toBe('row\n')
 })
 
-test("--purge deletes a moved replica's old data only within the app's group", async () => {
+test('--purge deletes the data that a moved replica left behind, except on hosts that left the group', async () => {
   await ctl('undeploy', 'database', '--purge')
   expect(() => dataOn(1)).toThrow(/ENOENT/)
   expect(dataOn(2)).toBe('row\n')

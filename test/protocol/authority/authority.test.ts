@@ -48,9 +48,9 @@ describe('a policy chain', () => {
     const second = nextPolicy(home, home.first, [operator], [operator])
     expect(thrown(() => authorityFrom([second.bytes]))).toEqual(unauthorized(/another fleet/))
     const late = sign(POLICY, '', NOW, policy([operator], { version: 2 }), [operator])
-    expect(thrown(() => authorityFrom([late.bytes]))).toEqual(unauthorized(/begins with policy 1/))
+    expect(thrown(() => authorityFrom([late.bytes]))).toEqual(unauthorized(/first policy must be version 1/))
     const orphan = sign(POLICY, '', NOW, policy([operator], { previous: 'a'.repeat(64) as Digest }), [operator])
-    expect(thrown(() => authorityFrom([orphan.bytes]))).toEqual(unauthorized(/begins with policy 1/))
+    expect(thrown(() => authorityFrom([orphan.bytes]))).toEqual(unauthorized(/first policy must be version 1/))
   })
 
   it('rejects a first policy that already carries a fleet ID', () => {
@@ -186,7 +186,7 @@ describe('a certificate', () => {
     }
   })
 
-  it("a removed operator's invites keep existing members valid but admit no new nodes", () => {
+  it('after an operator is removed, the members they invited stay valid but their invites admit no new nodes', () => {
     const operator = generateKeyPair()
     const successor = generateKeyPair()
     const home = fleet(operator)
@@ -267,7 +267,7 @@ describe('a revocation', () => {
     expect(rotated.revoked.has(member.id)).toBe(true)
   })
 
-  it("a current operator's revocation replaces a removed operator's, also after a restart", () => {
+  it('a revocation re-signed by a current operator replaces the original, even after a restart', () => {
     const [operator, successor] = [generateKeyPair(), generateKeyPair()]
     const home = fleet(operator)
     const member = node(home)

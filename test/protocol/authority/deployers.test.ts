@@ -86,7 +86,7 @@ describe('a rollout order signed by a deployer', () => {
   )
 
   test.each([{ verb: 'write-off' }, { verb: 'readmit' }, { group: 'db' }] as const)(
-    "rejects a deployer's order with %o",
+    'rejects a rollout command signed by a deployer if it contains %o',
     change => {
       expect(thrown(() => openOrder(authority, orderBy(ci, change).bytes))).toEqual(refusal('unauthorized'))
     },
@@ -113,7 +113,7 @@ describe('release authorisation on a host', () => {
     ["a deployer's release that an operator rolls out in another group", run(release('shop'), ci, operator, 'db')],
     ['a pushed image that an operator rolls out', run(manifestOf([]), undefined, operator)],
     ['a release deployed before its deployer was removed', run(release('shop'), ci, ci, 'web', withDeployers([]))],
-  ])('runs %s', (_, attempt) => expect(attempt).not.toThrow())
+  ])('allows a host to run %s', (_, attempt) => expect(attempt).not.toThrow())
 
   test.each([
     ["an operator's image of another app", run(manifestOf([], { name: 'billing' }), operator, ci)],

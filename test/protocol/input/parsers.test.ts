@@ -46,7 +46,7 @@ test.each(['', 'h', '-1s', '1s!', '1e3s', '1 month', `${'9'.repeat(20)}d`])(
   },
 )
 
-test('a maintenance window takes a compound duration', () => {
+test('a maintenance window accepts a duration with several units, such as 1h30m', () => {
   expect(parseWindow('0 2 * * */1h30m/Europe/Berlin').duration).toBe(5_400_000)
 })
 

@@ -19,7 +19,7 @@ describe('ports', () => {
     `${variable('ADDRESS')}:${variable('TAG_PORT')}:80`,
   ])('accepts the port mapping %s unchanged', port => expect(parse({ ports: [port] }).data?.ports).toEqual([port]))
 
-  it('turns numbers and the long syntax into the short syntax', () => {
+  it('converts port numbers and long-syntax port mappings to the short syntax', () => {
     const long = [
       { target: 80, published: '8080' },
       { target: 53, host_ip: '127.0.0.1', protocol: 'udp' },

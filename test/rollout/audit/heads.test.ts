@@ -16,7 +16,7 @@ const growing = (max: number) =>
   fc.uniqueArray(fc.integer({ min: 1, max }), { minLength: 1, maxLength: 200 }).map(seqs => seqs.sort((a, b) => a - b))
 
 describe('stored audit log heads', () => {
-  it('keeps a bounded, sorted list that includes the oldest and newest head', () => {
+  it('keeps a bounded, sorted list of audit log checkpoints that includes the oldest and the newest', () => {
     fc.assert(
       fc.property(growing(100_000), seqs => {
         const { heads, conflicts } = kept(seqs.map(seq => head(seq)))
@@ -29,7 +29,7 @@ describe('stored audit log heads', () => {
     )
   })
 
-  it('retains recent heads more densely than old ones', () => {
+  it('keeps recent audit log heads and thins out older ones', () => {
     const left = kept(Array.from({ length: 5_000 }, (_, index) => head(index + 1))).heads.map(({ seq }) => 5_000 - seq)
     const within = (age: number): number => left.filter(each => each <= age).length
     expect(within(10)).toBeGreaterThanOrEqual(3)
@@ -37,25 +37,25 @@ describe('stored audit log heads', () => {
     expect(within(2_500)).toBeLessThan(LIMITS.auditHeads)
   })
 
-  it('treats an older head as known and a newer head as new', () => {
+  it('treats an audit log checkpoint as new only if it is later than the stored ones', () => {
     const { list } = takeHead(kept([head(1), head(5)]), head(5))
     expect(takeHead(list, head(3)).taken).toBe('known')
     expect(takeHead(list, head(6)).taken).toBe('news')
   })
 
-  it('detects a conflict between heads with the same sequence number and different hashes', () => {
+  it('detects a conflict when two audit log checkpoints have the same sequence number but different hashes', () => {
     const { list, taken } = takeHead(kept([head(1), head(5)]), head(5, 'b'))
     expect(taken).toBe('conflict')
     expect(list).toMatchObject({ heads: [{ seq: 1 }, { seq: 5 }], conflicts: [{ seq: 5 }] })
     expect(takeHead(list, head(5, 'b')).taken).toBe('known')
   })
 
-  it('detects a log that is shorter after a restart, in either arrival order', () => {
+  it('detects an audit log that shrank across a restart, whichever checkpoint arrives first', () => {
     expect(takeHead(kept([head(9, 'a', 0, 1)]), head(4, 'a', 0, 2)).taken).toBe('conflict')
     expect(takeHead(kept([head(4, 'a', 0, 2)]), head(9, 'a', 0, 1)).taken).toBe('conflict')
   })
 
-  it('stores at most four conflicting heads', () => {
+  it('stores at most four conflicting checkpoints of an audit log', () => {
     const list = kept([head(9), ...Array.from({ length: 50 }, (_, index) => head(9, `b${index}`))])
     expect(list.conflicts).toHaveLength(4)
   })

@@ -46,7 +46,7 @@ async function nearlyUnpacked(until: AbortSignal = signal): Promise<{ arrivals: 
   return { arrivals, done }
 }
 
-test('unpacks the start of an image before its end has arrived', async () => {
+test('starts unpacking an image before the download finishes', async () => {
   const { arrivals, done } = await nearlyUnpacked()
   expect(arrivals.missingBytes()).toBe(image.index.at(-1)!.length)
   await receive(image.index.slice(-1), arrivals)

@@ -138,7 +138,7 @@ test('keeps images used in the last minute, unless `all` is set', () => {
   expect(decideCollection(wanted, { all: true }).images).toEqual([digestOf('fresh')])
 })
 
-test('always collects unreferenced chunks, unless a build holds them', () => {
+test('always garbage-collects unreferenced chunks unless a build is using them', () => {
   const wanted = state({ chunks: of100('left', 'making'), held: new Set([digestOf('making')]) })
   expect(decideCollection(wanted)).toEqual({ images: [], chunks: [digestOf('left')], bytes: 100 })
 })

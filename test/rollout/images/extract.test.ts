@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { bundleJob } from '../../../build.mjs'
 import { inThread } from '../../../daemon/base/jobs/in-thread.ts'
 
-test('the worker thread reports write progress once per percent', async () => {
+test('the worker thread reports write progress in steps of 1%', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'fleetd-extract-'))
   onTestFinished(() => rm(directory, { recursive: true }))
   const bundle = join(directory, 'job.mjs')

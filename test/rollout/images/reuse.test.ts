@@ -118,7 +118,7 @@ test("reuses a discarded slot's files when they are safe to move", async () => {
   expect(inode(slot, 'twice')).not.toBe(inode(disk.dir, 'second-name'))
 })
 
-test('a sparse file stays sparse, also when it is copied for a hotfix', async () => {
+test('a sparse file stays sparse, even when it is copied for a hotfix', async () => {
   const image = await imageWith({ 'disk.img': '' }, source => {
     fs.truncateSync(join(source, 'disk.img'), 4_000_001)
     fs.appendFileSync(join(source, 'disk.img'), 'data')
@@ -141,7 +141,7 @@ test('preserves file names with line feeds and long symlink targets when unpacki
   expect(fs.readlinkSync(join(slot, 'link'))).toBe(target)
 })
 
-test('the new slot matches its source for any content of the old slot', async () => {
+test('unpacks the new image correctly, whatever files the previous image left for reuse', async () => {
   const content = fc.constantFrom('', 'a', 'b', noise(70_000, 1), noise(70_000, 2), Buffer.alloc(70_000))
   const tree = fc
     .dictionary(fc.constantFrom('a', 'b', 'c'), fc.tuple(fc.constantFrom('', '/x', '/x/y'), content))

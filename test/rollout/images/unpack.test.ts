@@ -145,7 +145,7 @@ test.each<[string, Buffer, RegExp]>([
   [
     'a directory with content',
     Buffer.concat([tarHeader('5', '00000001000\0'), tarHeader('0', '0')]),
-    /not a file has content/,
+    /has content but is not a regular file/,
   ],
   ['an old-style directory entry with content', tarHeader('0', '00000001000\0', 'a/'), /directory has content/],
   ['a global header', tarHeader('g', '00000000014\0'), /of unsupported type "g"/],

@@ -49,7 +49,7 @@ test.each([
   expect(store.bytes()).toBe(0)
 })
 
-test('a manifest is accepted only for the content that was sent', async () => {
+test('accepts a manifest only if it matches the uploaded content', async () => {
   const id = await started()
   const verify = (change = {}) => uploads.with(id, upload => upload.verify(manifestOf(REFS, change), signal))
   await put(id, record(0))

@@ -67,7 +67,7 @@ test('skips a scheduled run while the previous run is still active', () => {
   expect(host.missed(FIRST + 2 * HOUR)).toEqual([[1, 1]])
 })
 
-test('starts a run whose claim reply was lost, once a quorum confirms the claim', () => {
+test('starts a job run once a quorum confirms that this host claimed it, even if the first reply was lost', () => {
   const host = hostOf()
   host.hears = false
   host.step(FIRST)
@@ -79,7 +79,7 @@ test('starts a run whose claim reply was lost, once a quorum confirms the claim'
   expect(host.hours()).toEqual([0])
 })
 
-test('reports a run that was claimed before a restart as lost instead of starting it', () => {
+test('after a restart, a host reports a job run that it had claimed as lost, and does not start it', () => {
   const before = hostOf()
   before.hears = false
   before.step(FIRST)

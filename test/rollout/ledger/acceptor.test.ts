@@ -160,7 +160,7 @@ describe('transition validation', () => {
     expect(vote(one.state(), again, strict).reply).toEqual({ type: 'accepted' })
   })
 
-  test('replies need-plan to an accept for an unknown plan', () => {
+  test('replies "need-plan" to a Paxos accept request for an unknown plan', () => {
     const one = installed()
     const grant: LedgerAction = { type: 'grant', app: 'app', node: self, zone: 'z', unavailable: [], now: NOW }
     const request = accept(ballot(1), applied(first, start), grant)

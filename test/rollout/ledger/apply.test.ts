@@ -41,7 +41,7 @@ describe('reboot permits', () => {
   const over = plan({ roster: [a], maxUnavailable: 2 })
   const done = (of = over): LedgerValue => applied(first, start(of), grant(a), release(a, 1))
 
-  test("limits reboots to the last plan's budget, with a default of 1", () => {
+  test("limits concurrent reboots to the last plan's maxUnavailable, or to 1 by default", () => {
     const fresh = attempt(first, reboot(a)) as LedgerValue
     expect(attempt(fresh, reboot(b))).toMatchObject({ refused: 'budget' })
     const two = applied(done(), reboot(b), reboot(c))
@@ -144,7 +144,7 @@ describe('drain permits', () => {
     [1, 'phase'],
     [2, 'allowed'],
   ])(
-    'a skipped host may catch up only while failures are below the limit (one failure, maxFailed %i)',
+    'a skipped host may update later only if the failure limit has not been reached (one failure, maxFailed %i)',
     (maxFailed, outcome) => {
       const limited = plan({ roster, maxUnavailable: 3, maxFailed, previous: image('v1') })
       const begun = applied(ledgerWith({ app: image('v1') }), start(limited))
@@ -379,7 +379,7 @@ describe('operator commands', () => {
     expect(refused(promoted, meaning('promote'))).toBe('unchanged')
   })
 
-  test('undo reverts only the updated nodes, and each needs a permit', () => {
+  test('undo reverts only the nodes that were updated, and each node needs a permit to revert', () => {
     const value = applied(rolling, grant(a), release(a, 1), grant(b), order('undo'))
     expect(view(value).phase).toBe('reversing')
     expect(refused(value, grant(c))).toBe('unchanged')
@@ -405,7 +405,7 @@ describe('operator commands', () => {
     expect(refused(undone, order('undo'))).toBe('unchanged')
   })
 
-  test("a write-off frees the node's permit, fences it and lets the rollout finish", () => {
+  test('writing off a node releases its permit, fences the node and lets the rollout finish', () => {
     const small = plan({ roster: [a, b] })
     const value = applied(first, start(small), grant(a), grant(b), release(b, 2), writeOff(a))
     expect(view(value)).toMatchObject({ phase: 'done', permits: [], fenced: [a] })
@@ -428,7 +428,7 @@ describe('operator commands', () => {
     ).toBe('unchanged')
   })
 
-  test('completes on resume if the last host finished during the pause', () => {
+  test('resuming a paused rollout completes it if the last host finished during the pause', () => {
     const q = plan({ roster: [a], previous: image('v1') })
     const paused = applied(ran, start(q), grant(a), order('pause'), release(a, 1))
     expect(view(paused).phase).toBe('paused')
@@ -445,7 +445,7 @@ describe('operator commands', () => {
     expect(refused(fenced, start(none))).toBe('fenced')
   })
 
-  test('rejects an already-updated report with the wrong generation or image', () => {
+  test("rejects a host's report that it is already updated if the generation or image is wrong", () => {
     const word = (generation: number, name: string): LedgerAction => ({
       ...{ type: 'already', node: a, generation, image: image(name), now: NOW },
     })

@@ -88,7 +88,7 @@ test('a sole proposer skips the prepare phase after its first write', async () =
   expect(rounds).toEqual(['read', 'prepare', 'accept', 'accept', 'accept'])
 })
 
-test('runs both Paxos phases for every write if voters do not promise the next ballot', async () => {
+test('runs both Paxos phases for every write if the voters are too old to skip the prepare phase', async () => {
   const { rounds, clientAt } = register(started('legacy'), { isOld: true })
   const client = clientAt(0)
   for (const at of [0, 1]) await client.propose(grant(at), signal)
@@ -177,14 +177,14 @@ test('splits a batch without retrying when a required plan is missing', async ()
   done.abort()
 })
 
-test('batches unhealthy-host reports, and writes an operator command first', () => {
+test('batches reports of unhealthy hosts into one write, but gives priority to an operator command', () => {
   const reports = NODES.slice(0, 3).map(node => ({ action: { type: 'unwell', node } as LedgerAction }))
   const pause = { action: { type: 'pause', reason: '', now: NOW } } as const
   expect(nextWrite(reports, started())).toEqual(reports)
   expect(nextWrite([...reports, pause], started())).toEqual([pause])
 })
 
-test('writes an operator command alone, ahead of queued permit requests', () => {
+test('commits an operator command in its own write, ahead of queued permit requests', () => {
   const pause = { action: { type: 'pause', reason: '', now: NOW } } as const
   expect(nextWrite([{ action: grant(0) }, pause, { action: grant(1) }], started())).toEqual([pause])
 })
@@ -259,7 +259,7 @@ test.each([
   expect(noticeDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
 })
 
-test('waits for a larger batch when more permits are in use', () => {
+test('waits to batch more ledger requests when more hosts hold permits', () => {
   const waitOf = (requests: number, permits: number) =>
     lingerMs(Array(requests).fill({ action: grant(0) }), requests, withPermits(permits))
   expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])
@@ -277,7 +277,7 @@ test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])(
   },
 )
 
-test('writes immediately for an operator command, a retried action or a backlog', () => {
+test('skips the batching delay for operator commands, for retries, and when there is a backlog', () => {
   const busy = withPermits(12)
   expect(lingerMs([{ action: { type: 'pause', reason: '', now: NOW } }], 1, busy)).toBe(0)
   expect(lingerMs([{ action: grant(0), isSuspect: true }], 1, busy)).toBe(0)

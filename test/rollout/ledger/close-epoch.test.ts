@@ -22,8 +22,8 @@ test('refuses to close an epoch once half of the available epoch numbers are use
   expect(apply({ ...value, epoch }, { ...action, of: epoch }, undefined)).toMatchObject({ refused: 'phase' })
 })
 
-test('only a voter may propose close-epoch', () => {
-  expect(forbidden('web', action, {} as never)).toBe('only a voter may propose close-epoch')
+test("rejects a non-voter's proposal to end the ledger's current epoch", () => {
+  expect(forbidden('web', action, {} as never)).toBe('only a voter may propose the ledger operation "close-epoch"')
 })
 
 test('fleetd 0.1 and 0.2 decode a close-epoch request as an empty write', () => {

@@ -35,13 +35,13 @@ test('the next host takes over as canary when the canary leaves', () => {
   expect(view(ledger.step(b, 'rolledback', a).value).phase).toBe('rolled-back')
 })
 
-test('a rollout whose hosts are all gone waits for a new member to try the image', () => {
+test('if every host in a rollout is gone, the rollout waits for a new member to install the image', () => {
   const ledger = group().roll('v1').start('v2')
   expect(seatFor(ledger, outsider, [a, b, c])).toBe(a)
   expect(view(ledger.step(outsider, 'ok', a).act(skip(b, c)).value).phase).toBe('done')
 })
 
-test("unavailable members do not block an unhealthy member's permit", () => {
+test('an unhealthy member gets a permit even if unavailable members have used up the disruption budget', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 })
   const unavailable = [{ node: b, zone: 'z' }]
   expect(ledger.attempt(grant(a, { unavailable }))).toMatchObject({ refused: 'budget' })
@@ -73,12 +73,12 @@ test("encodes an outdated host's permit request in a field that fleetd 0.1 ignor
   expect(decodeProposal(encodeProposal('web', action))).toEqual({ group: 'web', action })
 })
 
-test('does not choose a written-off host as a substitute canary', () => {
+test('does not replace a missing canary with a host that was declared lost', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 }).act({ type: 'write-off', node: b, reason: 'gone' })
   expect(seatFor(ledger, c, [a])).toBe(a)
 })
 
-test('a substitute host gives up its place in the rollout when the original host returns', () => {
+test('a host stops standing in for an absent canary once the canary returns', () => {
   const ledger = group()
     .roll('v1')
     .start('v2', { canary: 1 })

@@ -13,7 +13,7 @@ import { grant, group } from './group.ts'
 
 const [a, b, dead] = NODES as [NodeId, NodeId, NodeId]
 
-test('a read falls back to prepare after one timeout if live voters disagree and one is dead', () => {
+test('a read falls back to a Paxos prepare after one timeout if two voters disagree and the third is dead', () => {
   const value = genesis('web', [a, b, dead])
   const proposer = createProposer({
     ...{ self: a, first: value, round: 0, action: null },

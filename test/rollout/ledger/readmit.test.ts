@@ -61,7 +61,7 @@ test('a readmission must be signed', () => {
   expect(ledger.attempt({ type: 'readmit', node: a, reason: '' })).toMatchObject({ refused: 'phase' })
 })
 
-test('readmits only the named host, even if the ledger keeps just a hash of its write-off', () => {
+test('readmits only the specified host, even if the ledger stores that written-off host only as a hash', () => {
   const ledger = group()
   const others = Array.from({ length: MAX_LISTED.fenced + 1 }, (_, n) => `node${n}`)
   ledger.value = { ...ledger.value, ...fence(ledger.value, [b, a, ...others]) }

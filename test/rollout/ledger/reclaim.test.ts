@@ -13,7 +13,7 @@ const reclaim = ({ value }: Group, node) => ({
 })
 const holding = (ledger = group()) => ledger.roll('v1').start('v2').act(grant(a))
 
-test("reclaiming a host's permit, even repeatedly, neither writes off the host nor denies the image", () => {
+test("reclaiming a host's permit, even repeatedly, does not write off the host or denylist the image", () => {
   const ledger = holding()
   ledger.act(reclaim(ledger, a)).step(a).act(reclaim(ledger, a)).act(reclaim(ledger, a)).finish()
   expect(ledger.app()).toMatchObject({ phase: 'done', denied: [], fenced: [] })
@@ -30,7 +30,7 @@ test('a legacy ledger refuses to reclaim a permit', () => {
   expect(ledger.attempt(reclaim(ledger, a))).toMatchObject({ refused: 'phase' })
 })
 
-test.each([1, 2])('with a budget of %i, an image that kills hosts takes down at most twice that many', k => {
+test.each([1, 2])('with max-unavailable %i, a bad image crashes at most twice that many hosts', k => {
   for (let seed = 0; seed < 30; seed++) {
     const random = seededRandom(seed)
     const ledger = group().roll('v1').start('v2', { roster: NODES, maxUnavailable: k })

@@ -31,7 +31,7 @@ const draft: Recovery = draftRecovery(base, {
 })
 const first = recovered(draft)
 
-test('a recovery starts a new epoch and gives each survivor a permit', () => {
+test('a recovery starts a new epoch and grants a permit to each surviving host', () => {
   expect(recoverySchema.parse(draft)).toEqual(draft)
   expect(view(first)).toMatchObject({
     epoch: 9 * ERA,
@@ -47,7 +47,7 @@ test('a recovery starts a new epoch and gives each survivor a permit', () => {
   expect(recovered(draft)).toEqual(first)
 })
 
-test('recovery permits count against the budget until released', () => {
+test('permits created by a ledger recovery count against the disruption budget until released', () => {
   const next = plan({ maxUnavailable: 2, roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const step = (value: LedgerValue, action: LedgerAction) => attempt(value, action)
   const ok = (value: LedgerValue, action: LedgerAction): LedgerValue => {
@@ -95,7 +95,7 @@ const prepare = (epoch: number): VoterRequest => ({
   ballot: { round: 1, node: NODES[6]! },
 })
 
-test('an old voter that knows of the recovery redirects requests for earlier epochs', () => {
+test('after learning of a recovery, a former voter redirects requests for earlier epochs', () => {
   for (const request of [read(1), prepare(1)]) {
     expect(vote(old, request, context(0, undefined)).reply.type).not.toBe('moved')
     expect(vote(old, request, context(0, first)).reply).toEqual({ type: 'moved', first })
@@ -108,7 +108,7 @@ test('an old voter that knows of the recovery redirects requests for earlier epo
   expect(late).toEqual({ state: old, reply: { type: 'moved', first } })
 })
 
-test('a voter named in a recovery starts voting as soon as it receives the recovery', () => {
+test('a new voter starts voting as soon as it receives the ledger recovery that appoints it', () => {
   const { state, reply } = vote(null, prepare(first.epoch), context(3, first))
   expect(reply).toMatchObject({ type: 'promised', value: first })
   expect(state).toMatchObject({ first, value: first, promised: { round: 1 } })
@@ -131,7 +131,7 @@ test("refuses to install a recovered epoch without the operator's signed recover
   expect(vote(null, after, context(5, higher)).reply).toEqual({ type: 'moved', first: higher })
 })
 
-test('a node that got its permit from a ledger recovery releases it without updating', () => {
+test('a node releases a permit that a ledger recovery assigned to it, instead of using it to update', () => {
   const next = plan({ roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const machine = createReplacement({
     ...{ node: NODES[3]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
@@ -150,7 +150,7 @@ test('a node that got its permit from a ledger recovery releases it without upda
   )
 })
 
-test('converts a permit issued by a ledger recovery to a drain permit if the host is already drained', () => {
+test("after a ledger recovery, a drained host's recovery permit is converted to a drain permit", () => {
   const [held] = first.permits as [(typeof first.permits)[number]]
   const asked = { type: 'grant', node: held.node, zone: 'z', unavailable: [], drain: true, now: NOW } as const
   expect(attempt(first, asked), 'it may only now be asked to').toMatchObject({ refused: 'turn' })

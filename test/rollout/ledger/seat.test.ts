@@ -16,7 +16,7 @@ const release = (node: typeof old, token: number): LedgerAction => ({
 })
 const begun = applied(ledgerWith({ app: image('v1') }), { type: 'start', plan: p, now: NOW })
 
-test('a host cannot be replaced in a rollout while holding a permit', () => {
+test('a replacement host gets no permit while the host that it replaces still holds one', () => {
   const held = applied(begun, grant(old))
   const { generation } = held
   expect(attempt(held, grant(fresh, old))).toMatchObject({ refused: 'turn' })

@@ -90,7 +90,7 @@ describe('waves', () => {
     expect(view(l.value())).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
   })
 
-  test('skips a wave that is already updated, and skips the soak if no host remains', () => {
+  test('skips a wave whose hosts are already updated, and skips the soak time if all hosts are updated', () => {
     const l = ledger(plan({ ...WAVES, soak: 0 }))
     for (const at of [1, 2, 0])
       l.did({ type: 'already', node: NODES[at]!, generation: 1, image: image('v2'), now: NOW })
@@ -168,7 +168,7 @@ describe('health monitoring of updated hosts', () => {
     expect(view(l.value()).phase).toBe('reversing')
   })
 
-  test('rejects unhealthy reports once the rollout is done or rolling back', () => {
+  test('rejects a report that a host is unhealthy once the rollout is done or rolling back', () => {
     const l = ledger(plan({ roster: NODES.slice(0, 1), previous: image('v1') }))
     l.replace(0)
     expect(l.refused(unwell(0))).toMatchObject({ refused: 'phase' })
@@ -203,7 +203,7 @@ describe('per-zone limit', () => {
     expect(l.refused(beside('c'))).toBeUndefined()
   })
 
-  test('enforces the limit during a rollback', () => {
+  test('enforces the per-zone limit during a rollback', () => {
     const l = ledger(plan({ zones, maxUnavailable: 3, previous: image('v1') }))
     l.replace(0)
     l.replace(1)
@@ -261,7 +261,7 @@ describe('stall detection', () => {
     const value = attempt(ran, { type: 'start', plan: plan({ ...rest, previous: image('v1') }), now: NOW })
     return stalled({ ...view(value as LedgerValue), ...change }, p.body, later(after))
   }
-  test('reports a stall after no progress for deadline plus progressDeadline', () => {
+  test('reports a stall once a rollout has made no progress for deadline + progressDeadline', () => {
     expect(of({}, patience - 1)).toBeUndefined()
     expect(of({}, patience)).toMatch(/nothing has moved for 10 minutes/)
     expect(of({ progressDeadline: 1_000 }, 11_000)).toMatch(/11 seconds/)

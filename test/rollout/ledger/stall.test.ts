@@ -19,7 +19,7 @@ const moveOf = (ledger: Group) =>
   })
 
 describe('a rollout that stalled while waiting for a host to request its permit', () => {
-  test('resumes when the host requests its permit, and completes', () => {
+  test('the rollout resumes and completes once the host requests its permit', () => {
     const ledger = stalled()
     expect(moveOf(ledger)).toMatchObject({ type: 'replace', wanted: { open: true } })
     expect(ledger.act(grant(b)).app().phase).toBe('rolling')
@@ -37,13 +37,13 @@ describe('a rollout that stalled while waiting for a host to request its permit'
     expect(ledger.app().phase).toBe('done')
   })
 
-  test('treats resume after completion as a no-op only if the rollout had stalled', () => {
+  test('resuming a completed rollout is a no-op if it had stalled, and is refused otherwise', () => {
     const ledger = stalled().finish()
     expect(ledger.attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'unchanged' })
     expect(ledger.roll('v3').attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'phase' })
   })
 
-  test('completes when the last host is written off', () => {
+  test('a stalled rollout completes when its last pending host is written off', () => {
     const ledger = stalled(group().roll('v1').start('v2').step(a).step(b))
     expect(ledger.act({ type: 'write-off', node: c, reason: 'gone' }).app().phase).toBe('done')
   })
@@ -57,7 +57,7 @@ describe('a rollout that stalled while waiting for a host to request its permit'
     expect(stalled().act(grant(d, { converge: 'app', failing: true })).value.permits).toMatchObject([{ node: d }])
   })
 
-  test('stays paused when a host takes a drain permit', () => {
+  test('a stalled rollout stays paused when a host is drained', () => {
     expect(
       stalled()
         .act(grant(d, { drain: true }))

@@ -142,7 +142,7 @@ function run(seed: number, accepts: typeof mayExtend): string | undefined {
 
 const violations = (accepts: typeof mayExtend): string[] => SEEDS.flatMap(seed => run(seed, accepts) ?? [])
 
-test('when the initial voter role changes hands, all nodes agree on who has it and no ledger is created twice', () => {
+test('nodes agree on the initial voter after every handover, and never create a ledger twice', () => {
   expect(violations(mayExtend)).toEqual([])
 })
 

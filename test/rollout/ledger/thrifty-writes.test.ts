@@ -96,7 +96,7 @@ test('falls back to all voters if a preferred voter is slow, and then avoids tha
   expect(ledger.release(0)).toEqual({ asked: [0, 2, 3], tookMs: 0 })
 })
 
-test('writes to every voter once only three permits are still held', () => {
+test('writes to all voters instead of just a quorum when the number of active permits drops to three', () => {
   const ledger = busyLedger()
   expect(ledger.release(0).asked).toEqual([0, 1, 2])
   expect(ledger.release(1).asked).toEqual([0, 1, 2, 3, 4])
@@ -122,7 +122,7 @@ test('a busy ledger reads only from the voters that accepted the last write', ()
   expect(busyLedger().read()).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 
-test('a read from the preferred majority sees a write to a different majority', () => {
+test('a read that starts with the preferred voters sees a write that a different majority accepted', () => {
   const ledger = busyLedger()
   for (const voter of VOTERS.slice(0, 2)) ledger.down.add(voter)
   ledger.writeElsewhere(grantTo(5))

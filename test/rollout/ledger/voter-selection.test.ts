@@ -120,7 +120,7 @@ test('adds only stable members to a healthy voter set', () => {
   )
 })
 
-test('a reachable intermittent voter does not prevent adding voters', () => {
+test('adds voters even if the current voter is often offline, as long as it is reachable now', () => {
   const laptop = { ...steady(0), steady: false }
   expect(grow('web', one, [laptop, steady(1), steady(2)])).toEqual(NODES.slice(0, 3))
 })
@@ -133,7 +133,7 @@ test('the voter set shrinks when a voter is gone and no member can replace it', 
   expect(grow('web', THREE, all(0, 1), [2])).toEqual(one)
 })
 
-test('shrinking drops the least suitable voters first', () => {
+test('removes the least suitable voters first when the voter set shrinks', () => {
   expect(grow('web', THREE, [{ ...steady(0), intermittent: true }, steady(1, 'z', 'db')], [2])).toEqual(nodes(1))
   expect(grow('web', THREE, [steady(0, 'z', 'db'), steady(1)], [2])).toEqual(nodes(1))
   const zoned = [steady(0, 'a'), steady(1, 'a'), steady(2, 'b'), steady(3, 'c')]

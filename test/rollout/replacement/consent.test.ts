@@ -47,7 +47,7 @@ test.runIf(FORMAT === 'per-app')("a host with no image needs an operator's conse
   expect(world.run(() => host.machine.view().awaitsPreDeploy !== undefined, 120)).toBe(true)
 })
 
-test('consent does not apply to another plan or after it expires', () => {
+test("a host's consent to an update is valid only for the named plan, and only until it expires", () => {
   const world = guarded()
   const first = planFor(world, { image: v2 })
   for (const host of world.hosts) world.consent(host, { ...until(world, 3_600), plan: first.id })
@@ -60,7 +60,7 @@ test('consent does not apply to another plan or after it expires', () => {
   expect(ran(world)).toEqual([v2, v2, v2])
 })
 
-test('cancels an update if consent ends during the drain, but rolls back without consent', () => {
+test('cancels an update if the operator withdraws consent during the drain; a rollback needs no consent', () => {
   const world = guarded()
   const [host] = world.hosts as [World['hosts'][number]]
   world.submit(planFor(world, { image: v2 }))

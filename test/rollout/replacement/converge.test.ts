@@ -74,7 +74,7 @@ function straggler(version: string | null = 'v1') {
   return { ledger, machine, input, run, pending, all: (type: string) => done.filter(effect => effect.type === type) }
 }
 
-test('a host that fails to converge rolls back and retries with increasing backoff', () => {
+test('a host that fails to catch up to the target image rolls back and retries with increasing backoff', () => {
   const host = straggler()
   host.run(120 * MINUTE)
   expect(host.all('drain').map(({ now }) => Math.floor((now - NOW) / MINUTE))).toEqual([0, 10, 50])
@@ -101,7 +101,7 @@ describe('a host that leaves', () => {
     },
   )
 
-  test('releases the permit only after recording that decision on disk', () => {
+  test('a leaving host does not release its permit until it has saved the decision to disk', () => {
     const host = straggler()
     host.run(MINUTE, 'persist-intent')
     host.input({ type: 'leaving' })
@@ -164,7 +164,7 @@ describe('a permit that is granted after its request timed out', () => {
     expect(host.pending.find(({ type }) => type === 'persist-intent')).toMatchObject({ intent: { act } })
   })
 
-  test('the late grant does not end the backoff', () => {
+  test('receiving the permit late does not cut the retry backoff short', () => {
     const host = straggler()
     host.run(5 * MINUTE)
     grantLate(host)
@@ -176,7 +176,7 @@ describe('a permit that is granted after its request timed out', () => {
     ['is about to ask again', 'v1', answer('ask-permit', { type: 'not-granted', refusal: 'no-quorum', reason: '' })],
     ['has asked again', 'v1', answer('ask-permit')],
     ['is starting its first image', null, answer('flip')],
-  ])('the late grant does not interrupt a layer that %s', (_, current, advance) => {
+  ])('a permit that arrives late does not interrupt a layer that %s', (_, current, advance) => {
     const host = straggler(current)
     advance(host)
     grantLate(host)
@@ -184,7 +184,7 @@ describe('a permit that is granted after its request timed out', () => {
   })
 })
 
-test('a host does not update to an image after an undo of its rollout is started and then aborted', () => {
+test('a host does not install an image whose rollout was undone, even if the undo was aborted', () => {
   const host = straggler()
   host.ledger.order('undo').order('abort')
   host.input({ type: 'ledger', value: host.ledger.value, plans: knownPlans, host: labels })

@@ -109,7 +109,7 @@ test.each([
   expect(ledger.app()).toMatchObject({ phase, denied: [] })
 })
 
-test('an updated host waits one health deadline after a partition before reporting a failure', () => {
+test('after a partition, an updated host gets the full health deadline to recover before it reports failure', () => {
   const { step, observe, flip, release } = firstHost()
   flip()
   step(PASSING, 5_000, { type: 'confirmed', enough: true, reason: '' })

@@ -27,7 +27,7 @@ function fetchesAfter(at: number, value: LedgerValue, current = 'v1'): number | 
   }
 }
 
-test('staggers downloads in roster order, by a quarter of minHealthy per batch', () => {
+test('each batch of hosts starts downloading a quarter of minHealthy after the previous batch', () => {
   expect(NODES.map((_, at) => fetchesAfter(at, begun))).toEqual([0, 0, 10_000, 10_000, 20_000, 20_000, 30_000])
 })
 

@@ -38,7 +38,7 @@ test('sends no second permit request while one is in flight, even if the target 
   expect(step({ type: 'wake' })).toContain('ask-permit')
 })
 
-test("an image deployed during a layer's first install needs a permit", () => {
+test('if a second image is deployed during the initial install, switching to it requires a permit', () => {
   const { step, observe, prepare } = outsider(null)
   const ledger = group().roll('v1')
   observe(ledger)

@@ -108,7 +108,7 @@ test.each<[string, LedgerValue, RegExp]>([
 test.each([
   ['another plan', next],
   ['an unknown plan', undefined],
-])('undrains if the ledger moves to %s during the quorum read', (_, plan) => {
+])('a host returns to service without updating if %s takes over during its quorum read', (_, plan) => {
   const followed = applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW })
   const late = millis(NOW + 1_000)
   const machine = restarted()
@@ -251,7 +251,7 @@ test('a forward clock jump does not shorten the health deadline', () => {
   expect(after({ type: 'clock-jumped', by: hour })).toBe('verifying')
 })
 
-test('ignores a delayed duplicate grant of a permit that it has released', () => {
+test('ignores a delayed duplicate grant after the permit has been released', () => {
   const machine = createReplacement({
     ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
   })

@@ -35,7 +35,7 @@ test.each([
   expect(machine.view()).toMatchObject({ stage: 'idle', current: null })
 })
 
-test('a failed rollout does not stop a release left by an aborted rollout', () => {
+test('keeps running a release from an aborted rollout when the next rollout fails', () => {
   const aborted = group().start('v1').step(a).step(b, 'rolledback').order('abort')
   expect(stepper().observe(aborted.start('v2', { onFailure: 'stop' }).step(b, 'rolledback'))).toEqual([])
 })
@@ -44,7 +44,7 @@ test('keeps an app running until the plan that moves it to another host is done'
   expect(stepper().observe(group().roll('v1', placedOn(a)).start('v1', placedOn(b)))).toEqual([])
 })
 
-test('keeps the app and retries the ledger read when there is no quorum', () => {
+test('postpones removing an app and retries the ledger read when there is no quorum', () => {
   const { step, observe } = stepper()
   observe(moved())
   expect(step(read(null))).toEqual([])
@@ -59,7 +59,7 @@ test("cancels an app's removal if a quorum read shows that it was moved back to 
   expect(machine.view()).toMatchObject({ stage: 'idle', current: image('v1') })
 })
 
-test('an outdated quorum read neither stops the app nor cancels its removal', () => {
+test('a stale ledger read neither triggers nor cancels the pending removal of an app', () => {
   const { step, observe } = stepper()
   const movedAgain = failedOver(movedBack())
   observe(moved())
@@ -108,7 +108,7 @@ test('a host in a protected group waits for operator consent before removing an 
   expect(step({ type: 'consent', consent: { ...consent, until: later(1_000) } })).toEqual(['reread'])
 })
 
-test("a replica assignment overrides the plan's host selection", () => {
+test("a host that is assigned a replica installs the app even if the plan's selector excludes it", () => {
   const { step, observe } = stepper()
   step({ type: 'removed' })
   const ledger = group().roll('v1', { ...placedOn(b), select: [['rack', 'b']] })

@@ -135,7 +135,7 @@ test('tainted nodes reinstall their image within the budget when no rollout is a
   expect(world.violations).toEqual([])
 })
 
-test('a slot marked for a later reinstall is reinstalled by the next rollout, even of the same image', () => {
+test('the next rollout performs a deferred reinstall, even if the image is unchanged', () => {
   const world = settled(12)
   world.mark(world.hosts[2]!, { reason: 'hotfix: by hand', due: false, ordered: true })
   expect(world.run(() => world.hosts[2]!.mark === null, 120)).toBe(false)
@@ -145,7 +145,7 @@ test('a slot marked for a later reinstall is reinstalled by the next rollout, ev
   expect(world.violations).toEqual([])
 })
 
-test('a rollout that starts during a reinstall waits for it and respects the budget', () => {
+test('a rollout that starts during a reinstall waits for it and respects the disruption budget', () => {
   const world = settled(13)
   world.mark(world.hosts[1]!, drift)
   expect(world.run(() => world.hosts[1]!.machine.view().stage === 'verifying', 300)).toBe(true)

@@ -33,7 +33,7 @@ describe('surge replacement', () => {
     expect(cloud.violations).toEqual([])
   })
 
-  it('keeps the old hosts and denies the image if a new instance is unhealthy', () => {
+  it('keeps the old hosts and denylists the image if a new instance is unhealthy', () => {
     const cloud = createCloud(HOSTS, 2, v1, image => image !== v2)
     const old = [...cloud.instances]
     cloud.submit(planned(cloud, v2, 1))
@@ -88,7 +88,7 @@ describe('surge replacement', () => {
     )
   }, 120_000)
 
-  it('the checker detects a host that is terminated before its successor is healthy', () => {
+  it('the test harness detects a host that is terminated before its replacement is healthy', () => {
     const cloud = createCloud(HOSTS, 5, v1, () => true, true)
     cloud.submit(planned(cloud, v2, 1, { minHealthy: 0 }))
     cloud.run(() => cloud.rollout.phase === 'done', 300)

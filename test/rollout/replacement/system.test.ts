@@ -68,7 +68,7 @@ test('ignores a boot report for a different permit', () => {
   expect(machine.view().stage).toBe('resuming')
 })
 
-test('rolls back once, without blaming the image, if the old and new systems are both unhealthy', () => {
+test('rolls back once and reports an inconclusive result if the old and new OS images are both unhealthy', () => {
   const { step } = hostWith('v1', {}, intentOf({ failure: 'not healthy' }))
   const effects = step(FAILING, 0, NO_QUORUM, PERSISTED, { type: 'undrained' }, DEADLINE_MS, PERSISTED)
   expect(effects.filter(({ type }) => type === 'flip')).toEqual([])
@@ -78,7 +78,7 @@ test('rolls back once, without blaming the image, if the old and new systems are
 test.each([
   ['fails if going back restores contact', IN_CONTACT, 'rolledback', expect.any(String)],
   ['is tried again if the old system is cut off too', CUT_OFF, 'skipped', null],
-])('a system image that lost connectivity %s', (_, contact, outcome, failure) => {
+])('an OS update that disconnects the host %s', (_, contact, outcome, failure) => {
   const { step } = hostWith('v1', {}, intentOf({ failure: 'cut off', inconclusiveAt: NOW }))
   const waiting = step(PASSING, 0, NO_QUORUM, PERSISTED, { type: 'undrained' }, 5 * DEADLINE_MS)
   expect(waiting).toContainEqual({ type: 'check-contact', waitMs: 90_000 })
@@ -194,7 +194,7 @@ test('a host that cannot roll back its system releases its permit', () => {
   )
 })
 
-test('a new host stages the system image of a fleetd 0.1 plan', () => {
+test('a new host prepares to install a system image that was rolled out by fleetd 0.1', () => {
   const { step, observe, machine } = hostWith(null)
   observe(group('per-app').roll('v1', { roster: NODES.slice(1, 3), select: undefined }))
   step(0)

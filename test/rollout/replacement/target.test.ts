@@ -35,21 +35,21 @@ const stays = (reason: RegExp) => ({ type: 'nothing', reason: expect.stringMatch
 const waits = (reason: RegExp) => ({ wanted: { open: false, waitingFor: expect.stringMatching(reason) } })
 
 describe('a host that the plan does not list', () => {
-  test('converges to the target, also after the plan has expired', () => {
+  test('converges to the target image even after the plan has expired', () => {
     const ledger = group().roll('v1').roll('v2')
     expect(moveOf(ledger, 'v1')).toMatchObject(goesTo('v2', { kind: 'replace' }))
     expect(moveOf(ledger, 'v1', { now: millis(NOW + 1e11) })).toMatchObject(goesTo('v2'))
     expect(moveOf(ledger, 'v2')).toMatchObject(stays(/generation 2 is done/))
   })
 
-  test('reverts during and after an undo', () => {
+  test('reverts to the previous image whether the undo is in progress or finished', () => {
     const ledger = group().roll('v1').roll('v2').order('undo')
     expect(moveOf(ledger, 'v2')).toMatchObject(goesTo('v1', { kind: 'revert' }))
     expect(moveOf(ledger.finish(), 'v2')).toMatchObject(goesTo('v1', { kind: 'revert' }))
     expect(moveOf(ledger, 'v0')).toMatchObject(goesTo('v1', { kind: 'replace' }))
   })
 
-  test('waits for an active rollout to finish, unless the host is unhealthy', () => {
+  test('a host waits for the active rollout to finish before updating, unless it is unhealthy', () => {
     const ledger = group().roll('v1').start('v2', { canary: 1 })
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/will update after the rollout finishes/))
     expect(moveOf(ledger, 'v1', { failing: true })).toMatchObject(goesTo('v2', { failing: true }))
@@ -63,7 +63,7 @@ describe('a host that the plan does not list', () => {
     if (FORMAT === 'legacy') expect(ledger.value.older!.length).toBeLessThanOrEqual(3)
   })
 
-  test("keeps its image if fleetd 0.1 has dropped the target's plan from the history", () => {
+  test("a host keeps its image if fleetd 0.1 dropped the target image's plan from the rollout history", () => {
     const ledger = group('legacy').roll('v1').roll('v2')
     for (let count = 0; count < 20; count++) ledger.roll(`other-${count}`, { layer: 'other' })
     const { older: _, ...value } = ledger.value
@@ -72,14 +72,14 @@ describe('a host that the plan does not list', () => {
     )
   })
 
-  test('upgrades through the remaining required images, even from an image that was rolled back', () => {
+  test('a host still running a rolled-back image does not skip required intermediate images', () => {
     const lineage = ['v1', 'v2', 'v4'].map(version => ({ image: image(version), version, barrier: version !== 'v2' }))
     const ledger = group().roll('v1').roll('v2').roll('v3').order('undo').finish().roll('v4').roll('v5', { lineage })
     expect(moveOf(ledger, 'v3')).toMatchObject(goesTo('v4', { passing: true }))
     expect(moveOf(ledger, 'v4')).toMatchObject(goesTo('v5', { passing: false }))
   })
 
-  test('reinstalls a tainted slot, also during the rollout of another layer', () => {
+  test('reinstalls an image marked as tainted, even while another layer is being rolled out', () => {
     const mark = { reason: 'drift', due: true, ordered: false }
     const ledger = group().roll('v1')
     expect(moveOf(ledger, 'v1', { mark })).toMatchObject(goesTo('v1', { kind: 'renew' }))
@@ -113,7 +113,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(aborted().start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(goesTo('v1'))
   })
 
-  test('an aborted undo blocks convergence until the next rollout ends', () => {
+  test('after an undo is aborted, outdated hosts do not catch up until the next rollout ends', () => {
     const ledger = group('per-app').roll('v1').roll('v2').order('undo').order('abort')
     expect(moveOf(ledger, 'v0')).toMatchObject(stays(/was aborted/))
     expect(moveOf(ledger.start('v3').step(NODES[1]!, 'rolledback'), 'v0')).toMatchObject(goesTo('v2'))
@@ -124,7 +124,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(ledger.start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(stays(/irreversible/))
   })
 
-  test("in a legacy ledger, another layer's pause or rollback blocks convergence", () => {
+  test("with a legacy ledger, an outdated host waits while another layer's rollout is paused or rolling back", () => {
     const ledger = group('legacy').roll('v1').roll('v2').roll('os1', { layer: 'base' }).start('os2', { layer: 'base' })
     expect(moveOf(ledger.step(NODES[0]!), 'v1')).toMatchObject(goesTo('v2'))
     expect(moveOf(ledger.order('pause'), 'v1')).toMatchObject(waits(/paused/))
@@ -180,7 +180,7 @@ test('an unhealthy host in the plan updates without waiting for the canary', () 
   expect(moveOf(ledger, 'v1', { node: NODES[2], failing: true })).toMatchObject(goesTo('v2', { converges: false }))
 })
 
-test("another app's pause or rollback does not block convergence", () => {
+test("an outdated host catches up even while another app's rollout is paused or rolling back", () => {
   const ledger = group('per-app').roll('v1').roll('v2').roll('db1', { layer: 'db' }).start('db2', { layer: 'db' })
   expect(moveOf(ledger.step(NODES[0]!).order('pause'), 'v1')).toMatchObject(goesTo('v2'))
   expect(moveOf(ledger.order('undo'), 'v1')).toMatchObject(goesTo('v2'))

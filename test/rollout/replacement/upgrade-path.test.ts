@@ -52,7 +52,7 @@ describe('nodes several versions behind', () => {
     expect(waiting()).toMatch(/^the rollout is paused: lunch; shop:\S+ must be installed before shop:x/)
   })
 
-  it('reaches the target within the budget despite daemon crashes', () => {
+  it('every host reaches the target image within the disruption budget despite daemon crashes', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const world = behind({ noQuorum: 0.2, crash: 0.05, flipFails: 0.1 }, seed)
       expect(world.run(() => world.rollout.phase === 'done', 3_000)).toBe(true)
@@ -90,7 +90,7 @@ describe('an image that depends on another layer', () => {
     expect(world.run(() => world.rollout.phase === 'done', 120)).toBe(true)
   })
 
-  it('reports that the host lacks the required layer', () => {
+  it('reports that the host lacks a layer that the image depends on', () => {
     const world = createWorld(1, 4, { healthy: () => true, faults: calm, initial: v1, conditions })
     world.submit(planFor(world, { image: v3, maxUnavailable: 1 }))
     const says = () => /this host has no such layer/.test(world.hosts[0]!.machine.view().waitingFor)

@@ -23,7 +23,7 @@ test('finds delta bases at both ends of a long run of changed chunks', () => {
   expect(namesOf(like(6))).toContain('g')
 })
 
-test('finds delta bases for the first and last chunks of an image', () => {
+test('finds old chunks to diff against when the first and last chunks of an image change', () => {
   const like = createDeltaBases(image('XbcY'), [image('abcd')])
   expect([namesOf(like(0)), namesOf(like(3))]).toEqual(['a', 'd'])
 })

@@ -44,7 +44,7 @@ async function locate(location: string, directory: string): Promise<{ path: stri
   for (const candidate of candidates) {
     const info = await stat(candidate.path).catch(() => undefined)
     if (info?.isFile()) return candidate
-    if (info !== undefined) throw new FleetError('bad-input', `${candidate.path} is not a file; name a tar archive`)
+    if (info !== undefined) throw new FleetError('bad-input', `${candidate.path} is not a file; pass a tar archive`)
   }
   throw new FleetError('bad-input', `there is no file ${resolve(directory, file)}`)
 }

@@ -42,7 +42,7 @@ const order: Read<Order> = ({ verb, group, generation, reason }) => ({
   reason,
 })
 const policy: Read<Policy> = ({ version, operators, publishers, threshold }) => ({
-  says: `Policy ${version}: ${plural(operators.length, 'operator')}, of whom ${threshold} must sign, and ${plural(publishers.length, 'publisher')}`,
+  says: `Policy ${version}: ${plural(operators.length, 'operator')} (${threshold} must sign each change) and ${plural(publishers.length, 'publisher')}`,
   reason: '',
 })
 const KINDS: Readonly<Record<string, { readonly path: string; readonly read: Read<never> }>> = {

@@ -56,7 +56,7 @@ export async function foreignAnswer(program: CheckedProgram, check: CheckConfig)
   if (finding === undefined || !isMistaken(program, check, finding)) return undefined
   const { name, app, pid } = finding.holder
   const holder = `${name} (pid ${pid})${app === undefined ? '' : ` of app ${app}`}`
-  return `port ${endpoint!.port} is answered by ${holder}, not by this program; stop that process, or use a different port`
+  return `port ${endpoint!.port} is in use by ${holder}, not by this program; stop that process, or use a different port`
 }
 
 async function investigate(

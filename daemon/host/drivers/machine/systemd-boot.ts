@@ -67,7 +67,7 @@ export class SystemdBoot implements BootLoader {
     // Refuse if a default entry is set explicitly: systemd-boot would boot that entry even with no tries left.
     const settings = join(this.root, 'loader/loader.conf')
     if (valuesOf(parseLines(await readFile(settings, 'utf8').catch(() => '')), 'default').length > 0)
-      throw notReady(`${settings} chooses a default entry; remove that line to let fleetd choose the boot entry`)
+      throw notReady(`${settings} sets a default entry; remove that line to let fleetd choose the boot entry`)
     for (const [name, verb] of Object.entries(OVERRIDES))
       if (existsSync(variablePath(name)))
         throw notReady(`a boot entry was chosen by hand; to let fleetd choose, run: bootctl ${verb} ""`)

@@ -14,7 +14,9 @@ export async function readAppFile(path: string, directories: readonly string[], 
   try {
     const opened = `/proc/self/fd/${file.fd}`
     if (isInAny(path, directories) && !(await mayLeadTo(await readlink(opened), directories)))
-      throw new Error("the path is a link out of the app's directories; specify the link's target instead")
+      throw new Error(
+        "the path is a symbolic link that points outside the app's directories; specify the link's target instead",
+      )
     const info = await file.stat()
     if (!info.isFile() || info.size > maxBytes)
       throw new Error(`the path is not a file, or is larger than ${maxMiB} MiB`)

@@ -116,7 +116,7 @@ export async function assertReachable(path: string, { name, uid, gid }: Account)
     if ((info.mode & search) === 0)
       throw new FleetError(
         'refused',
-        `user ${name} cannot enter ${above}, which holds the data directory; run "chmod o+x ${above}", or use another --data-dir`,
+        `user ${name} cannot enter ${above}, a parent of the data directory; run "chmod o+x ${above}", or use another --data-dir`,
       )
   }
 }

@@ -53,7 +53,7 @@ test('picks a free host port when another service already publishes the same one
   expect(apps.db!.run.ports).toEqual([`${OWN}:10080:80`])
 })
 
-test("moves a dependency's loopback port binding to the host's address", async () => {
+test("publishes a dependency's port on the host's address instead of on loopback", async () => {
   const { apps } = await withDb(['environment: [PGHOST=db]'], 'image: postgres, ports: ["127.0.0.1:5432:5432"]')
   expect(apps.db!.run.ports).toEqual([`${OWN}:5432:5432`])
 })

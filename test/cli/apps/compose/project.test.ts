@@ -146,7 +146,10 @@ test('reports every dropped key with its line number', async () => {
 test.each([
   ['', 'compose.yaml:1: the Compose file has no services'],
   ['services: [web]', 'compose.yaml:1: services: expected a mapping'],
-  ['services:\n  web:\n    user: a', 'compose.yaml:2: services.web: the service has neither image nor build'],
+  [
+    'services:\n  web:\n    user: a',
+    'compose.yaml:2: services.web: the service has neither an "image" nor a "build" setting',
+  ],
   ['services:\n  ../web: { image: a }', 'expected a name of letters'],
   ['services:\n\tweb:', 'compose.yaml:2: not valid YAML'],
   [web('ports: "80:80"'), 'compose.yaml:4: services.web.ports: expected a list'],

@@ -75,7 +75,7 @@ test('stores and removes contexts in a private file', async () => {
 test.each([
   ['context use constructor', 'there is no context "constructor"; choose one of: local, lab, prod'],
   ['members --context nope', 'there is no context "nope"'],
-  ['context add lab --api ssh://other', 'exists already'],
+  ['context add lab --api ssh://other', 'already exists'],
   ['context add new', 'needs an address'],
   ['context add new --api ssh://-v', 'not an SSH address'],
   ['context add a/b --api ssh://other', 'not a context name'],

@@ -54,7 +54,7 @@ test.each([
   ['head -c 100 fleetd.tar.gz > cut.tgz', 'cut.tgz', /download or build it again/],
   [`echo {} > ${PROGRAMS}/package.json`, PROGRAMS, /no package.json with a version/],
   [`chmod -x ${PROGRAMS}/fleetd.js`, PROGRAMS, /is not executable/],
-])('after the command "%s" is run, rejects the package %s with a specific error', async (script, name, message) => {
+])('rejects an invalid package and explains why (setup: "%s", package: %s)', async (script, name, message) => {
   const dir = packages()
   sh(dir, script)
   await expect(openPackage(join(dir, name), signal)).rejects.toMatchObject({
@@ -63,7 +63,7 @@ test.each([
   })
 })
 
-test("defaults to fleetctl's own installation only if Node is bundled", () => {
+test("uses fleetctl's own installation as the default upgrade package only if it bundles Node", () => {
   const dir = packages()
   const program = join(dir, 'root/usr/bin/fleetctl')
   expect(installationOf(program)).toBe(join(dir, PROGRAMS))

@@ -86,7 +86,7 @@ with zipfile.ZipFile('release', 'w') as z:
     }
   })
 
-  test.each(COMPRESSED)('rejects an archive from "%s" with one flipped bit', async command => {
+  test.each(COMPRESSED)('detects a single flipped bit in an archive created by "%s"', async command => {
     const [file, bytes] = packed(command)
     bytes[150_000]! ^= 1
     writeFileSync(file, bytes)

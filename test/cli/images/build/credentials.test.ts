@@ -27,7 +27,7 @@ test.each([
   }
 })
 
-test.each(['file', 'tree'] as const)('a script that holds a key is refused as a source of kind %s', async kind => {
+test.each(['file', 'tree'] as const)('rejects a script that contains a private key (source kind: %s)', async kind => {
   const path = join(workspace(), 'run')
   writeFileSync(path, `#!/bin/sh\nFLEETCTL_KEY='${KEY}' fleetctl deploy\n`)
   await expect(openSource(path, { kind }, signal)).rejects.toThrow(`cannot hold "run": it contains a fleet's private`)

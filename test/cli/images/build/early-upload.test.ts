@@ -58,7 +58,7 @@ test('sends only the chunks that the daemon lacks, and closes its upload', async
   expect(routes.at(-1)).toBe('POST /v1/uploads/:id/cancel')
 })
 
-test('uploads nothing if the daemon would have to evict an image', async () => {
+test('skips uploading during the build if the daemon would have to evict an image to make room', async () => {
   expect((await send({ quota: TREE_BYTES - 1 })).routes).toEqual(['POST /v1/uploads/open'])
 })
 

@@ -32,7 +32,7 @@ test('at the connection limit, evicts idle connections first, then GET requests,
   expect(change.socket.closed).toBe(false)
 })
 
-test('with sparesBusy, refuses a connection over the limit instead of evicting a busy one', async () => {
+test('can be configured to refuse new connections at the limit instead of closing busy ones', async () => {
   const open = await serve(true)
   const busy = [await open('GET'), await open('GET'), await open('GET')]
   await (await open()).closed

@@ -25,7 +25,7 @@ describe('manifest expiry', () => {
     expect([0, 1, 3].map(keep => expired(all, keep))).toEqual([['c', 'a', 'b'], ['a', 'b'], []])
   })
 
-  test('an index expires along with its unshared manifests and signatures', () => {
+  test('an expired image index is removed with its signatures and the manifests that no other index uses', () => {
     const all = [
       ...[held('shared', 1, byDigest), held('arm', 1, byDigest), held('old', 2, { lists: ['shared', 'arm'] })],
       held('new', 3, { lists: ['shared'] }),

@@ -45,7 +45,7 @@ async function fetch(image: StoredImage): Promise<void> {
 const expectSentOnce = (bytes = layer.length): void =>
   expect(origin.images.traffic().sent).toBeLessThan(bytes + DOCUMENT_BYTES)
 
-test('transfers a layer once when a pull overlaps a fetch of its image', async () => {
+test('downloads a layer only once when a registry pull and an image fetch run concurrently', async () => {
   const image = await published('shop', [layer])
   await Promise.all([fetch(image), pull('shop'), pull('shop')])
   expectSentOnce()
@@ -69,7 +69,7 @@ test('deduplicates chunk transfers between overlapping partial fetches and a rep
   expectSentOnce()
 })
 
-test('a pull takes over the chunk requests of a cancelled fetch', async () => {
+test('a registry pull completes when a concurrent fetch of the same image is cancelled', async () => {
   const image = await published('shop', [layer])
   const cancel = new AbortController()
   const onProgress = ({ done }: { done: number }): void => void (done > 0 && cancel.abort())

@@ -378,7 +378,7 @@ describe('queries', () => {
     expect(['web', 'webserver', 'my web', 'we'].map(value => whole.test(value))).toEqual([true, true, true, false])
   })
 
-  test("returns a rejected query's error in the reply and keeps the connection open", async () => {
+  test('replies with an error to a rejected query and keeps the connection open', async () => {
     fake.answer = async () => {
       throw new Error('the payload is too large')
     }

@@ -74,7 +74,7 @@ describe.runIf(endianness() === 'LE')('peer uid lookup in a fake /proc', () => {
       { 'net/tcp': row(PEER, NOBODY), 'self/uid_map': '0 100000 65536\n' },
       undefined,
     ],
-  ])('finds %s', async (_title, files, uid) => {
+  ])('the socket owner lookup finds %s', async (_title, files, uid) => {
     const proc = mkdtempSync(join(tmpdir(), 'fleetd-proc-'))
     onTestFinished(() => rmSync(proc, { recursive: true }))
     for (const [path, content] of Object.entries<string>(files)) {

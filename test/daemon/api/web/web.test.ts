@@ -111,7 +111,7 @@ test('rejects a forged Host header and cross-origin requests with 403', async ()
   expect((await ask('/v1/info', { headers: { host: own, 'sec-fetch-site': 'same-origin' } })).status).toBe(200)
 })
 
-test('handles an unbuilt page and an unusable listen address', async () => {
+test('returns 503 if the web page was not built, and rejects an unusable listen address', async () => {
   const init = { api: { answer: () => undefined }, log: pino({ level: 'silent' }) }
   const bare = (await serveWeb({ ...init, address: '127.0.0.1:0', directory: '/nonexistent' }))!
   const answer = await fetch(`http://${bare.address}/`)

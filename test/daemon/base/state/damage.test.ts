@@ -67,7 +67,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     }
   })
 
-  it('recovers from damage to the format and accepts-releases files', async () => {
+  it('recovers when the files "format" and "accepts-releases" are damaged', async () => {
     const key = readFileSync(at('node.key'))
     for (const file of ['format', 'accepts-releases']) damage(at(file))
     expect(await visit(dir => dir.acceptsReleases)).toBe(true)
@@ -98,7 +98,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
   )
 })
 
-it.each(['state/intent/app', 'state/local/web'])('reports %s as lost if it was deleted with its copy', async file => {
+it.each(['state/intent/app', 'state/local/web'])('reports %s as lost if its backup was deleted too', async file => {
   for (const each of [file, `spare/${file.replaceAll('/', '+')}`]) rmSync(at(each))
   expect(await visit(dir => dir.damage.hasLost(file))).toBe(true)
 })
@@ -109,7 +109,7 @@ it('does not restore a file that was deleted deliberately', async () => {
   expect(await visit(found)).toEqual({})
 })
 
-it('ignores stale spare copies after running a fleetd version that does not update them', async () => {
+it('ignores backup copies of state files that an older fleetd did not keep up to date', async () => {
   cpSync(at('spare'), at('stale'), { recursive: true })
   await visit(dir => dir.intent.save('app', null))
   cpSync(at('stale'), at('spare'), { recursive: true })

@@ -145,7 +145,7 @@ test('reports a flipped bit in synced data as corruption and names the file', as
   }
 })
 
-test('truncates the journal at a hole in unsynced data', async () => {
+test('truncates the journal at a zero-filled gap in data that was never fsynced', async () => {
   const first = await open()
   await first.append([delivered(1)], SYNC)
   const [name] = await readdir(folder)

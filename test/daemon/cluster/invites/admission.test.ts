@@ -80,7 +80,7 @@ test.each([
   expect(joiner.state.rejections).toEqual([told])
 })
 
-test('lists an unregistered invite found in member certificates', async () => {
+test('lists an invite that is known only from the certificates of the members that used it', async () => {
   const [member, old] = [await host(), token({ group: 'web' })]
   member.state.now = at(24 * 365 * HOUR)
   member.state.members = new Map([newcomer(old), newcomer(old)])

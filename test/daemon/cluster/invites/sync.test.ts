@@ -43,7 +43,7 @@ test('a one-use invite admits one host on each side of a partition', async () =>
     .toEqual([2, 2])
 })
 
-test('syncs an invite list that spans several replies', async () => {
+test('syncs an invite list that is too large for one reply', async () => {
   const [a, b] = [await host(), await host()]
   await Promise.all(Array.from({ length: 150 }, () => a.invites.submit('invite', token().invite.bytes)))
   link(a, b)

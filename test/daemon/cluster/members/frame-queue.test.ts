@@ -67,7 +67,7 @@ test('splits a large frame at member boundaries and delivers one piece per event
   expect(pieces.findIndex(({ continues }) => !continues)).toBe(pieces.length - 1)
 })
 
-test('a probe overtakes queued frames, but the last frame of a sync reply does not', async () => {
+test('a probe skips ahead of queued frames, but the frames of a sync reply stay in order', async () => {
   const { send, drain, delivered } = setUp()
   const [start, end] = [itemsOf(50, false), itemsOf(1, true)]
   for (const frame of [start, end, PROBE]) send(frame)

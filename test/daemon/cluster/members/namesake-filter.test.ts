@@ -34,7 +34,7 @@ test('suppresses the reap event of a member whose name was reused', () => {
   ])
 })
 
-test('reports a join for the older of two members with the same name when the newer one leaves', () => {
+test('if two members share a name and the newer one leaves, emits a join event for the older one', () => {
   expect(reported('join web1', 'join web2', 'leave web2')).toEqual(['join web1', 'join web2', 'join web1'])
 })
 

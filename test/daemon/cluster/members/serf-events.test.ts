@@ -31,7 +31,7 @@ test('emits no event for a suspicion', () => {
   expect(told('join', 'suspect', 'failed', 'join')).toEqual(['join', undefined, 'failed', 'join'])
 })
 
-test('emits no event when a member becomes away, and a "failed" event when it becomes overdue', () => {
+test('reports an offline intermittent member as failed only once it is overdue', () => {
   expect(told('join', 'away', 'join')).toEqual(['join', undefined, undefined])
   expect(told('join', 'away', 'overdue', 'join')).toEqual(['join', undefined, 'failed', 'join'])
 })
@@ -42,7 +42,7 @@ test('emits join for a member first seen as suspect or away', () => {
   expect(told('failed', 'update', 'join')).toEqual(['failed', undefined, 'join'])
 })
 
-test('suppresses a failure from before the daemon started, but emits the rejoin', () => {
+test('emits no event for a member that failed before the daemon started, but emits one when it rejoins', () => {
   const words = createSerfEventMapper(millis(100))
   const member = (since: number): MemberSnapshot => ({ id: 'x', since }) as unknown as MemberSnapshot
   expect(words('failed', member(99))).toBeUndefined()

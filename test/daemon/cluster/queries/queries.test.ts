@@ -217,7 +217,7 @@ describe('queries in a large fleet', () => {
     }
   })
 
-  test('the originator receives all acks through its direct neighbour', async () => {
+  test("all acks are relayed to the query's sender through its direct neighbour", async () => {
     const [a] = peers as [Peer]
     const requests = peers.map(({ network }) => vi.spyOn(network, 'request'))
     expect(await asked(a, { name: '_ping' }).ended).toEqual({ acks: SIZE, responses: 0 })

@@ -22,7 +22,7 @@ test.each([
   ['many', withChain(MAX_CHAIN.policies)],
   ['large', withChain(240, () => new Uint8Array(64_000))],
   ['varied', withChain(4, () => randomBytes(60_000))],
-])('allows only key removals once policies are too %s for an invite', async (_, authority) => {
+])('accepts only policies that remove keys once past policies are too %s to fit in an invite', async (_, authority) => {
   await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(/room only for policies that remove/)
   await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
 })

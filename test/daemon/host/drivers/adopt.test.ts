@@ -141,7 +141,7 @@ describe('program adoption after a daemon restart', () => {
     expect(runningIn(place.directory)).toEqual([Number(pid)])
   })
 
-  it('stops a leftover program when no slot is current', async () => {
+  it('stops a leftover program if the saved state lists no installed image', async () => {
     await runAndKill('run', /pid (\d+)/)
     await writeFile(join(place.directory, 'slots.json'), '{"slots":{},"current":null,"previous":null}')
     const driver = await open()

@@ -44,7 +44,7 @@ describe('layer configuration', () => {
     })
   })
 
-  it('requires only a driver and a command', () => {
+  it("a layer's config requires only a driver and a command", () => {
     expect(parse(base)).toMatchObject({ keep: 1, checks: [], env: {}, stopTimeout: 10_000 })
   })
 

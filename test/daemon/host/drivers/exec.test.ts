@@ -144,7 +144,7 @@ test('retries a failed undo command, and runs the switch command to return to th
   ])
 })
 
-test('fails the undrain until the undrain hook succeeds', async () => {
+test('undrain keeps failing until the undrain hook succeeds', async () => {
   await started({ switch: 'true', hooks: { drain: 'true', undrain: `echo the balancer is away; . ${at('how')}` } })
   await stage('v1')
   await driver.flip(image('v1'), never)

@@ -111,7 +111,7 @@ test('reports the new host healthy once it has joined, runs the image and passes
   expect(driver.surge!.successor()).toMatchObject({ health: 'failing' })
 })
 
-test('a rollback terminates the new host, and retiring terminates the old one', async () => {
+test('terminates the new host on rollback, and the old host when it is retired', async () => {
   await started({ hooks: { drain: says('drain'), undrain: says('undrain') } })
   await stage('v2')
   await driver.flip(image('v2'), never)
@@ -127,7 +127,7 @@ test('a rollback terminates the new host, and retiring terminates the old one', 
   ])
 })
 
-test('a launched host takes its current image from the launch token and becomes healthy', async () => {
+test('a replacement host learns from its launch token which image it runs, and becomes healthy', async () => {
   await started({ image: image('v0') }, { image: image('v2'), previous: image('v1') })
   expect(driver.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
   await eventually('it to be well', () => driver.health().health === 'passing')

@@ -81,7 +81,7 @@ describe('handler filters', () => {
     expect(is('user:b,user:a=./x', { type: 'user', name: 'a' })).toBe(true)
   })
 
-  it('never matches an internal name that begins with _', () => {
+  it('never matches internal events or queries, whose names begin with _', () => {
     expect(is('./x', { type: 'query', name: '_serf_ping' })).toBe(false)
     expect(is('user=./x', { type: 'user', name: '_x' })).toBe(false)
   })

@@ -120,7 +120,7 @@ test('rolls back an upgrade that is confirmed too late', async () => {
   expect(await launch(program('first', `[ -e launch/refused ] && exit 5; ${SWITCH}`))).toBe(5)
 })
 
-test('clears a leftover trial file when the version switch never happened', async () => {
+test('clears the marker file of a trial upgrade that never switched versions', async () => {
   slot('a', 'exit 4')
   symlinkSync('../slots/a/fleetd', at('launch/current'))
   writeFileSync(at('launch/trial'), '60 ../slots/a/fleetd\n')

@@ -99,7 +99,7 @@ test('runs a repair even when the disk is full', async () => {
   await reaches('kept')
 })
 
-test('suspends a host promise while its layer has nothing installed', async () => {
+test('suspends a promise (host check) until an image is installed in its layer', async () => {
   const { promises, state, notes, reaches } = await host('true', { suspended: 'nothing is installed in layer app yet' })
   expect(promises.states()).toMatchObject([{ state: 'suspended', reason: 'nothing is installed in layer app yet' }])
   state.suspended = null
@@ -135,7 +135,7 @@ test('kills a running repair when the host is taken out of service or fleetd sto
   expect(other.told('repair').at(-1)).toBe('repair attempt 1 of 3 for promise it was cancelled: fleetd is stopping')
 })
 
-test('taints the slot when all repair attempts fail, and does not retry after a restart', async () => {
+test('marks the layer for reinstallation when all repairs fail, and does not retry them after a restart', async () => {
   const repair = { run: 'exit 3', attempts: 2, backoff: '10ms' }
   const config = { layer: 'app', replace: true }
   const { promises, state, marks, told } = await host(repair, { config })

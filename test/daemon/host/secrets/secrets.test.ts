@@ -183,7 +183,7 @@ describe('secret sync between hosts', () => {
 })
 
 describe('secret resolution', () => {
-  test('resolves a secret from disk before the network starts', async () => {
+  test('loads a secret from disk before networking has started', async () => {
     const entry = await published('first-value')
     await site.stop(a)
     a.group = 'default'

@@ -28,7 +28,7 @@ test('retains the last eight versions and any that the ledger references', () =>
   expect(keep).toEqual([...all.slice(-9, -1).reverse(), all[0]])
 })
 
-test('retains the maximum number of versions while the ledger is unreadable', () => {
+test('keeps as many versions of a secret as the limit allows while the ledger is unreadable', () => {
   const { all, keep } = afterManySets(false)
   expect(keep).toHaveLength(LIMITS.secretVersions)
   expect(keep).toContain(all[0])

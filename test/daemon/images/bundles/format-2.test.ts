@@ -71,7 +71,7 @@ test('a truncated, altered or extended bundle is refused', async () => {
   await expect(take(Buffer.concat([whole, Buffer.alloc(1)]))).rejects.toThrow(/trailing data/)
 })
 
-test('exports format 1 only on request or for members on fleetd 0.1', () => {
+test('exports bundle format 1 only if it is requested or a member runs fleetd 0.1', () => {
   const [plain, release] = [{ manifest: {} as Manifest }, { manifest: { release: {} } as Manifest }]
   const current = { status: 'alive', features: ['releases'] }
   expect(formatFor(plain, [current], false)).toBe(2)

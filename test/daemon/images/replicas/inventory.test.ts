@@ -49,7 +49,7 @@ async function keptBy(replicator: Replicator): Promise<readonly Digest[]> {
   return replicator.kept()
 }
 
-test('the host that built images keeps only those that the replica host still lacks', async () => {
+test('a build host keeps only the images that have not been replicated yet', async () => {
   start('server', ALL.toReversed(), [version(150)])
   const laptop = start('laptop', ALL)
   expect(await keptBy(laptop)).toEqual([version(150).image])
@@ -61,7 +61,7 @@ test('does not assume that a host has a copy of an image it has never heard of',
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test('counts no replicas on a host that lacks more images than it can report', async () => {
+test("ignores all of a host's image replicas if its list of missing images is too long to send", async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })

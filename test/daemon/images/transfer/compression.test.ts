@@ -27,7 +27,7 @@ const words = fc
   .map(parts => Buffer.from(parts.join(' ')))
 
 describe('chunk compression', () => {
-  test('shrinks text and round-trips it', async () => {
+  test('compresses text to a smaller size and decompresses it unchanged', async () => {
     await fc.assert(
       fc.asyncProperty(words, async bytes => {
         expect(looksCompressible(bytes)).toBe(true)
@@ -72,7 +72,7 @@ describe('chunk compression', () => {
     )
   })
 
-  test('skips random and already compressed data', async () => {
+  test('does not compress random or already compressed data', async () => {
     expect(looksCompressible(randomBytes(64 * 1024))).toBe(false)
     const text = Buffer.from(randomBytes(48 * 1024).toString('base64'))
     expect(looksCompressible(text)).toBe(true)

@@ -76,7 +76,7 @@ test('a download without peers completes when a bundle import supplies the chunk
   expect(told.toSorted()).toEqual([0, 1, 2])
 })
 
-test('downloads a chunk that occurs twice in an image only once, and announces both positions', async () => {
+test('downloads a duplicated chunk once, and announces it at both of its positions in the image', async () => {
   const chunk = (index: number, text: string): SwarmMessage => ({ type: 'chunk', index, bytes: Buffer.from(text) })
   const whole: SwarmMessage = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
   const { done, told } = fetched(['zeros', 'b', 'zeros'], [whole, chunk(0, 'zeros'), chunk(1, 'b')])

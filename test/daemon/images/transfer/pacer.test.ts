@@ -81,7 +81,7 @@ test('immediately gives bandwidth saved by compression to other senders', async 
   closing.abort()
 })
 
-test('grants credit for a new request while an earlier grant is being sent', async () => {
+test('grants flow-control credit for a new request while an earlier grant is still being sent', async () => {
   for (let moment = 0; moment < 40; moment++) {
     const asked = { bytes: 0, chunks: 0 }
     const credits: (number | null)[] = []

@@ -145,7 +145,7 @@ test('under a download limit, the sender never exceeds its granted credit', asyn
   }
 })
 
-test('starts a new link with little send credit, and stops pacing once the link proves fast', async () => {
+test('throttles a new connection at first, and lifts the limit once the connection proves fast', async () => {
   const many = Array.from({ length: 40 }, () => randomBytes(40_000))
   const { said, held } = await transfer(
     unthrottled,

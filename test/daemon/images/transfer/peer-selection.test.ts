@@ -44,12 +44,12 @@ test('dials a seed first, ramps up to eight peers and replaces a lost peer', () 
   expect(look(5_500)).toHaveLength(1)
 })
 
-test('prefers neighbours to a seed in a large swarm or for a small download', () => {
+test('prefers downloading from neighbours over a seed if the swarm is large or the download is small', () => {
   expect(downloading([...nodes(50), SEED]).look(0)).not.toContain(SEED)
   expect(downloading([...nodes(5), SEED]).look(0, { missing: 2 ** 20 })).not.toContain(SEED)
 })
 
-test('a small download falls back to a seed when its neighbours send no chunks', () => {
+test('downloads a small image from a seed if the neighbours send no chunks', () => {
   const { look } = downloading([...nodes(15), SEED])
   look(0, { missing: 2 ** 20 })
   expect(look(1_500, { missing: 2 ** 20, idle: 3 })[0]).toBe(SEED)
@@ -87,7 +87,7 @@ test('requests the last chunk from a neighbour first, even if that neighbour is 
   expect(downloading([SEED, ...downloaders]).look(0, { downloaders, missing: 1 })).toEqual(downloaders)
 })
 
-test('a stalled small download dials extra seeds at increasing intervals', () => {
+test('dials more seeds at increasing intervals while a small download is stalled', () => {
   const [providers, open] = [nodes(30), new Set<NodeId>()]
   const select = createPeerSelector({
     ...{ random: seededRandom(1), backoff: createPeerBackoff(), isNear: () => true, isSeed: () => true },

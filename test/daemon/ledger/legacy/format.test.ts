@@ -10,7 +10,7 @@ const value = ledgerWith({}, 'legacy')
 const members = NODES.map((id, at) => ({ id, name: `n${at}`, group: 'web', status: 'alive', features: ['app-ledger'] }))
 const withOld = (at: number, change: object) => members.with(at, { ...members[at]!, features: [], ...change })
 
-test('a ledger with upgraded members changes format for an app rollout, but not for a fleetd upgrade', () => {
+test('with all members upgraded, an app rollout may convert the ledger format, but a fleetd upgrade may not', () => {
   expect(['app', AGENT_LAYER].map(layer => mayConvert(value, layer, members))).toEqual([true, false])
 })
 

@@ -42,17 +42,17 @@ describe('offline devices that block a rollout', () => {
   }
   const begun = () => group().roll('v1').start('v2').step(a)
 
-  test('lists the pending devices only when all of them are offline', () => {
+  test('lists the devices that a rollout is waiting for only if all of them are offline', () => {
     expect(awaitedIn(begun(), 'online away silent')).toEqual([b, c])
     expect(awaitedIn(begun(), 'online away online')).toEqual([])
   })
 
-  test('lists no devices if the roster has a cloud host or unknown hosts', () => {
+  test('lists no devices if the rollout is also waiting for a cloud host, or its hosts are unknown', () => {
     expect(awaitedIn(begun(), 'cloud away away')).toEqual([])
     expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
   })
 
-  test('lists the only permit holder if its status is "away", but not if it is just unresponsive', () => {
+  test('lists a device that holds the only permit if it is marked "away", but not if it is just unresponsive', () => {
     expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
     expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
   })
@@ -83,7 +83,7 @@ describe('a device that updates under a local plan', () => {
     expect(host.steps.map(({ stage }) => stage)).toEqual(stages)
   })
 
-  test('while the device is offline, its release is compared with the target of its local plan', async () => {
+  test('an offline device counts as up to date if it runs the release of its locally coordinated plan', async () => {
     const rollouts = {
       groups: { read: async () => null, known: () => group().roll('v1').value },
       localLedgers: () => new Map([['app', { value: group().roll('v1').roll('v2').value, plans: knownPlans }]]),

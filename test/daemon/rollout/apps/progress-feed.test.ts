@@ -109,7 +109,7 @@ test('subscribes to a slow host once and uses its late reply', async () => {
   expect(await read()).toMatchObject({ stage: 'fetching' })
 })
 
-test('a slow host delays readers only for the first two seconds', async () => {
+test('requests for rollout progress stop waiting for a slow host after two seconds', async () => {
   const { link, read } = following()
   link.delayMs = 10_000
   const returned = vi.fn()
@@ -144,7 +144,7 @@ test('retries an unreachable host with backoff and resubscribes when it recovers
 test.each([
   ['has a new outcome', 'failed', 1],
   ['has restarted', '', 2],
-])('skips the backoff for a host that %s', async (_, occasion, epoch) => {
+])('requests progress again without a backoff delay if the host %s', async (_, occasion, epoch) => {
   const { link, step, read } = following()
   link.isUp = false
   await keepReading(read, 20)

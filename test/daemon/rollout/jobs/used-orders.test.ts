@@ -12,7 +12,7 @@ function disk() {
   }
 }
 
-test('rejects a replayed run order even after its id was evicted from the list of used orders', async () => {
+test('rejects a replayed run request even after its ID is evicted from the replay history', async () => {
   const use = await openUsedOrders(disk() as never, () => millis(0))
   for (let clock = 1; clock <= 1_026; clock++) await use(order(clock))
   for (const clock of [1, 2, 3, 1_026]) await expect(use(order(clock))).rejects.toMatchObject({ code: 'refused' })

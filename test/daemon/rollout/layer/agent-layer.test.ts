@@ -16,7 +16,7 @@ const LAUNCHER = '/nonexistent/fleetd/layers/agent'
 const agent = layerSchema.parse({ driver: 'agent', patience: '5s' })
 const app = layerSchema.parse({ driver: 'process', command: ['true'] })
 
-test('a daemon started by the launcher offers self-upgrades', () => {
+test('a daemon started by the launcher advertises that it can upgrade itself', () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'fleetd-agent-'))
   onTestFinished(() => rmSync(dataDir, { recursive: true }))
   const find = () => builtInAgent({ ...HOST, dataDir }, `${dataDir}/layers/agent/`, [])

@@ -28,12 +28,12 @@ test("requires two peers to confirm a node's health, not counting unreachable pe
   expect(await asks([], false)).toBe(true)
 })
 
-test('an isolated host is confirmed healthy only under a local plan', async () => {
+test('an isolated host is confirmed healthy only if its plan uses local coordination', async () => {
   expect(await asks([], false, false)).toBe(false)
   expect(await asks([], true, false)).toBe(true)
 })
 
-test('under a local plan, health confirmation ignores unreachable peers but fails if a peer objects', async () => {
+test('with local coordination, a host is confirmed healthy unless a reachable peer disagrees', async () => {
   expect(await asks(['away', 'away'], true)).toBe(true)
   expect(await asks([true, 'away'], true)).toBe(true)
   expect(await asks([false, 'away'], true)).toBe(false)

@@ -3,7 +3,7 @@ import { createConsents } from '../../../../daemon/rollout/layer/consents.ts'
 import { sha256 } from '../../../../protocol/index.ts'
 import { at, HOUR, NOW, policy } from '../../../protocol/fleet.ts'
 
-test('when two plans race for one operator consent, only the first gets it', async () => {
+test('when two plans try to use the same operator consent concurrently, only the first succeeds', async () => {
   const consents = await createConsents({
     name: 'db-1',
     policy: () => policy([], { groups: { db: { protected: true, genesisVoters: [] } } }),

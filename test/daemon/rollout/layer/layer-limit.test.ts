@@ -8,7 +8,7 @@ function layer(name: string, state: 'running' | 'installing' | 'gone') {
 }
 const running = (count: number) => Array.from({ length: count }, (_, at) => layer(`app${at}`, 'running'))
 
-test('a host at the layer limit can update its apps, but installs another only after one is removed', () => {
+test('a host at the layer limit can update its apps, but cannot add an app until one is removed', () => {
   const apps = running(LIMITS.layers)
   const reserve = createLayerLimit([layer('new', 'installing'), ...apps])
   expect(() => reserve('app0')).not.toThrow()
@@ -17,7 +17,7 @@ test('a host at the layer limit can update its apps, but installs another only a
   expect(() => reserve('new')).not.toThrow()
 })
 
-test('only one of two apps that install at the same time gets the last free layer', () => {
+test('when a host has room for one more layer, only one of two concurrent app installs succeeds', () => {
   const [a, b] = [layer('a', 'installing'), layer('b', 'installing')]
   const reserve = createLayerLimit([a, b, ...running(LIMITS.layers - 1)])
   reserve('a')
@@ -28,7 +28,7 @@ test('only one of two apps that install at the same time gets the last free laye
   expect(() => reserve('a')).toThrow('maximum')
 })
 
-test('a pending app or the agent layer never displaces a running app from a full health report', () => {
+test('a health report at the layer limit omits pending apps and the agent layer, not running apps', () => {
   const apps = running(LIMITS.layers)
   expect(listedLayers([layer('agent', 'running'), layer('new', 'installing'), ...apps])).toEqual(apps)
 })

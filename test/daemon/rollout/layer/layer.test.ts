@@ -100,7 +100,7 @@ const BOUND: Intent = {
   ...{ minHealthy: 1_000, deadline: 10_000, failure: null },
 }
 
-test('a layer does not use a legacy permit that another layer of its host holds', async () => {
+test('with a legacy ledger, a layer waits while another layer on the same host holds the permit', async () => {
   const { layer, asked, begin, hold } = host('legacy')
   const value = begin()
   hold()
@@ -112,7 +112,7 @@ test('a layer does not use a legacy permit that another layer of its host holds'
   expect(app.idle()).toBe(false)
 })
 
-test('with a permit per app, a layer does not wait for another layer of its host', async () => {
+test('when permits are per app, an app update does not wait for another layer on the same host', async () => {
   const { layer, begin } = host()
   layer('os', { ...BOUND, token: 9 }, image('o1'))
   const app = layer('app', null, image('v1'))
@@ -120,7 +120,7 @@ test('with a permit per app, a layer does not wait for another layer of its host
   await eventually('it to drain', () => /draining under permit 1/.test(app.explain()))
 })
 
-test("a host's only layer requests a permit and drains once it is granted", async () => {
+test('a host with a single layer requests a permit, and drains once the permit is granted', async () => {
   const { layer, asked, begin } = host()
   const value = begin()
   const app = layer('app', null, image('v1'))
@@ -132,7 +132,7 @@ test("a host's only layer requests a permit and drains once it is granted", asyn
 test.each([
   ['be drained', HOST],
   ['reboot', RESTART],
-])('a host that has asked to %s starts no new app', async (_, holder) => {
+])('a host does not start a new app after it has asked to %s', async (_, holder) => {
   const { layer, turns } = host()
   turns.take(holder)
   const app = layer('app', null, undefined)

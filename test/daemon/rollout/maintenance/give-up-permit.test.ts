@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { createHostLock } from '../../../../daemon/rollout/host-lock.ts'
 import { giveUpPermit } from '../../../../daemon/rollout/maintenance/give-up-permit.ts'
 
-test('a leaving host releases permits that the ledger granted but its layers never received', async () => {
+test('a leaving host releases its permits even if it never received the replies that granted them', async () => {
   const waiting = { name: 'web', leave() {}, idle: () => true, holdsPermit: () => false, wanted: () => 'image' }
   const permits = [
     { token: 1, node: 'self', kind: 'replace', app: 'web' },

@@ -38,7 +38,7 @@ function hostWithEarlierPermit(purpose: object) {
 test('a reboot does not reuse a permit that was granted before an app was added to the host', async () => {
   const { ledger, init } = hostWithEarlierPermit({ reboot: 'zincati' })
   const reboots = await createReboots(init)
-  await expect(reboots.lock('zincati', soon())).rejects.toThrow('reboot permit does not cover; try again')
+  await expect(reboots.lock('zincati', soon())).rejects.toThrow('reboot permit was granted; try again')
   await reboots.lock('zincati', soon())
   expect(ledger.value.permits).toMatchObject([{ kind: 'reboot', apps: ['app', 'db'] }])
 })
@@ -47,6 +47,6 @@ test('a drain does not reuse a permit that was granted before an app was added t
   const { ledger, init } = hostWithEarlierPermit({ drain: true })
   const drains = await createDrains(init)
   onTestFinished(() => drains.stop())
-  await expect(drains.drain('new disk', '', soon())).rejects.toThrow('to go down does not cover; try again')
+  await expect(drains.drain('new disk', '', soon())).rejects.toThrow('as the drain was starting; try again')
   await expect.poll(() => ledger.value.permits).toEqual([])
 })

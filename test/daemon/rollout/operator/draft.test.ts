@@ -8,20 +8,20 @@ const draftFor = ({ value }: Group, version: string, members: Member[] = []) =>
     hosts: new Set(NODES),
   })
 
-test('lists the irreversible image of an aborted rollout', async () => {
+test('a draft plan lists the irreversible images whose rollouts were aborted', async () => {
   const ledger = group().roll('v1').start('v2', { reversible: false }).order('abort')
   const draft = await draftFor(ledger, 'v1')
   expect(draft.abortedIrreversible).toEqual([image('v2')])
 })
 
-test('detects a rollback past an aborted irreversible rollout', async () => {
+test('detects a downgrade past an irreversible image, even if the rollout of that image was aborted', async () => {
   const ledger = group().roll('v1').start('v2', { reversible: false }).step(NODES[0]!).order('abort').roll('v3')
   ledger.start('v4').order('abort').roll('v5')
   expect((await draftFor(ledger, 'v1')).goesBackPast).toBe('v2')
   for (const version of ['v2', 'v3', 'v5', 'v6']) expect((await draftFor(ledger, version)).goesBackPast).toBeUndefined()
 })
 
-test('names hosts that have yet to install a --barrier image, even after it leaves the history', async () => {
+test('lists the hosts that still need a --barrier image, even after it drops out of the rollout history', async () => {
   const ledger = group()
   const devices = ['v1', 'v2', 'v3', null].map((version, at) => ({
     ...{ id: NODES[at], name: `on-${version}`, group: ledger.value.group, status: 'away', features: [] },

@@ -35,7 +35,7 @@ test('failover skips a host at the layer limit', () => {
   expect(reassignment(viewOf(LOST, FULL), ledger.app())).toBeUndefined()
 })
 
-test('reassigns a replica away from a host at the layer limit only if it is not installed there', () => {
+test('moves a replica off a host that is at its layer limit, unless the replica is already installed', () => {
   const running = { layers: [...ONE_FREE.layers, { layer: 'app', digest: image('v1') }] }
   expect(reassignment(viewOf(running, {}), ledger.app())).toBeUndefined()
   expect(reassignment(viewOf(FULL, {}), ledger.app())).toEqual([NODES[1]])

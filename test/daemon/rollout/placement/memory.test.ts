@@ -66,7 +66,7 @@ test("reserves an app's memory from the start of its rollout until it is undeplo
   await expect(deploy(undeployed, 900, null)).resolves.toBeDefined()
 })
 
-test('counts the memory of the old release on a host that rollout.select excludes', async () => {
+test('an old release still counts towards memory usage on a host that rollout.select excludes', async () => {
   const ledger = withDatabase({ roster: [A], select: [['disk', 'ssd']] })
   const hosts = { a: { tags: { disk: 'ssd' } }, b: { layers: [{ layer: 'db', digest: image('db-900') }] } }
   await expect(deploy(ledger, 600, null, hosts)).rejects.toThrow(

@@ -132,7 +132,7 @@ test('never drains under a permit that is being released, even after a restart',
   expect(disk()!.act).toBe('release')
 })
 
-test('keeps a permit only while the drain needs one', () => {
+test('a host keeps its drain permit only as long as the drain needs it', () => {
   const forgotten = host()
   expect(forgotten.give(ledger(permit(7)))).toEqual(['release'])
   const out = host({ act: 'stay', token: 7, since: NOW, reason: '', by: '', failure: '' })
@@ -144,7 +144,7 @@ test('keeps a permit only while the drain needs one', () => {
   expect(out.disk()!.token).toBe(900)
 })
 
-test('always saves its intent before draining and runs one step at a time', () => {
+test('a host always records a drain on disk before starting it, and runs one step at a time', () => {
   const inputs = fc.constantFrom<DrainInput>(
     ORDER,
     { type: 'undrain' },

@@ -58,7 +58,7 @@ describe('convergenceOf', () => {
     expect(convergence(DONE, null, { status: undefined })?.state).toBe('converging')
   })
 
-  test('reports a host as stuck if it cannot fetch, is idle, or the budget is exhausted', () => {
+  test('reports an outdated host as stuck if it cannot fetch the image, is idle, or is blocked by the budget', () => {
     expect(convergence(DONE, v1, { report: report('no holder') })?.state).toBe('stuck')
     expect(convergence(DONE, v1, { report: report(null), status: { digest: v1, state: 'running' } })?.state).toBe(
       'stuck',
@@ -128,11 +128,11 @@ describe('divergenceOf', () => {
     expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3, v1)).toEqual(['n2'])
   })
 
-  test.each(['rolled-back', 'aborted'] as const)('treats the new image as divergent once its rollout is %s', phase => {
+  test.each(['rolled-back', 'aborted'] as const)('reports hosts left on the image of a rollout that is %s', phase => {
     expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3)).toEqual(['n1'])
   })
 
-  test('reports no stragglers for a layer that has never had a plan', () => {
+  test('reports no hosts as out of date if the layer has never been rolled out', () => {
     const idle = appState(ledgerWith(), 'app')
     expect(divergenceOf(idle, [runs(idle, 0, v1), runs(idle, 1, v2)])).toMatchObject({
       ...{ wanted: null, stragglers: [] },

@@ -41,7 +41,7 @@ test('a hotfix postpones automatic reinstalls, but not those that an operator re
   )
 })
 
-test('jitters the maximum slot age across nodes by up to 10%', () => {
+test('adds up to 10% of per-node jitter to the age at which an image is reinstalled', () => {
   const day = 86_400_000
   const ends = Array.from(
     { length: 200 },

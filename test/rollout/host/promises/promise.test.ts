@@ -126,7 +126,7 @@ test('enforces the attempt limit across restarts when the repair reboots the hos
   expect(attempts).toEqual([1, 2, 3])
 })
 
-test('reinstalls the slot once per outage after all repairs have failed', () => {
+test('reinstalls the image when all repair attempts fail, but only once per outage', () => {
   const it = host({ rules: { ...RULES, replace: true } })
   it.seen('failing')
   it.pass(HOUR)
@@ -267,7 +267,7 @@ const event = fc.oneof(
   fc.record({ type: fc.constant('crash' as const), away: fc.integer({ min: 1, max: HOUR }) }),
 )
 
-test('repair limits hold across crashes', () => {
+test('enforces the limits on repair attempts across daemon crashes', () => {
   fc.assert(
     fc.property(fc.array(event, { maxLength: 60 }), fc.integer({ min: 1, max: 20 * MINUTE }), (events, takes) => {
       const given: Given = { rules: { ...RULES, replace: true }, repair: { takes, helps: false } }

@@ -131,7 +131,7 @@ test('writes an index table for a damaged pack so that it is scanned only once',
   expect(await Promise.all([0, 1, 2].map(at => given(last.packs, at)))).toEqual(['right', undefined, 'right'])
 })
 
-test('a full pack ends with its index table despite earlier zero padding', async () => {
+test('a full pack file ends with its index, even if the file was previously padded with zeros', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put(CHUNKS.slice(7), true)
   const [name, before] = [...disk.files()][0]!
@@ -273,7 +273,7 @@ test('a corrupt chunk in the active pack does not affect later chunks', async ()
   ])
 })
 
-test('rejects the writes that overlap a failed sync', async () => {
+test('rejects the writes that are in progress when an fsync fails', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put([CHUNKS[0]!])
   let syncs = 0

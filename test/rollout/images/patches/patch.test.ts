@@ -64,7 +64,7 @@ test('a patch includes repeated new content only once, even if the copies are fa
   expect((await patch.apply()).equals(after)).toBe(true)
 })
 
-test('omits content that is unrelated to the base, unless a full patch is requested', async () => {
+test('skips patching content that shares nothing with the base image, unless a full patch is requested', async () => {
   const [before, after] = [text(128 * KIB, 4), text(128 * KIB, 5)]
   expect((await patchOf(before, after)).windows).toEqual([])
   const whole = await patchOf(before, after, false)
@@ -83,7 +83,7 @@ test('treats a base that starts with the zstd dictionary magic as raw content', 
   expect((await (await patchOf(before, after)).apply()).equals(after)).toBe(true)
 })
 
-test('rejects an invalid patch window without storing any chunk', async () => {
+test('rejects an invalid block of a patch and stores none of its chunks', async () => {
   const before = noise(128 * KIB, 8)
   const { windows, apply, receiver } = await patchOf(before, edited(before))
   const good = windows[0]!

@@ -38,7 +38,7 @@ describe("two apps in one group's ledger", () => {
     expect(view(ledger.value).targets).toEqual({ app: image('v1'), db: image('db2') })
   })
 
-  test('a pause affects only the rollout of the generation that it names', () => {
+  test("pausing one app's rollout does not pause another app's rollout", () => {
     const ledger = rolling()
       .act({ type: 'pause', reason: '', meant: { generation: 3, wave: 0 } })
       .finish()
@@ -59,7 +59,7 @@ describe("two apps in one group's ledger", () => {
     expect(refused(value, grant(b, { app: 'db', cap: 2 }))).toBe('allowed')
   })
 
-  test('a write-off unblocks the rollouts of both apps', () => {
+  test('writing off a lost host unblocks every app rollout that was waiting for it', () => {
     const ledger = rolling()
     for (const app of ['app', 'db']) {
       for (const node of [a, b]) ledger.act(grant(node, { app })).release(node, app)
@@ -70,7 +70,7 @@ describe("two apps in one group's ledger", () => {
   })
 })
 
-test('a drain needs room in the budget of every app on the host', () => {
+test('a host can be drained only if the disruption budgets of all its apps allow it', () => {
   const drain = (node: NodeId, ...apps: string[]) => grant(node, { drain: true, apps })
   const ledger = group()
     .roll('db1', DB)
@@ -92,7 +92,7 @@ describe('OS rollouts', () => {
       .roll('db1', DB)
       .start('os2', { ...OS, ...rest })
 
-  test('an OS update needs room in the budget of every app on the host', () => {
+  test('an OS update must stay within the disruption budget of every app on the host', () => {
     const ledger = rolling().act(system(a))
     expect(ledger.attempt(system(b))).toMatchObject({ refused: 'budget', reason: expect.stringMatching(/^db: /) })
     expect(refused(ledger.value, system(b, { apps: ['os'] }))).toBe('allowed')
@@ -134,7 +134,7 @@ test('rejects a permit request that names no app, and advises an upgrade', () =>
   })
 })
 
-test('a host may reinstall layers that have had no rollout, one at a time', () => {
+test('a host may reinstall layers that were never rolled out, but only one at a time', () => {
   const { value } = group()
     .roll('v1')
     .act(grant(a, { converge: 'base' }))
@@ -150,7 +150,7 @@ test("onFailure: stop applies only to an app's first rollout", () => {
 })
 
 describe('placement', () => {
-  test("a completed rollout's placement persists until a plan replaces it", () => {
+  test('replicas stay assigned to the same hosts until a rollout with a new placement completes', () => {
     const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b))
     expect(ledger.app().assignment).toEqual([a])
     expect(
@@ -161,7 +161,7 @@ describe('placement', () => {
     ).toEqual([b])
   })
 
-  test("draining a replica's new host counts against the budget", () => {
+  test('draining the host that a replica is moving to counts against the disruption budget', () => {
     const moving = () => group().roll('v1', placedOn(a)).start('v2', placedOn(b, c)).step(b)
     const drain = (node: NodeId) => grant(node, { drain: true, apps: ['app'] })
     const ledger = moving().act(drain(b))
@@ -218,7 +218,7 @@ describe('placement', () => {
   })
 })
 
-test('a recovery that truncates history keeps the completed releases', () => {
+test('a ledger recovery keeps successful releases when it has to truncate the history', () => {
   const ledger = group()
   for (let app = 0; app < 15; app++) {
     const layer = `app-${app}`
@@ -242,7 +242,7 @@ describe('moving a replica to another host', () => {
     ['is skipped', () => moving().act({ type: 'skip', nodes: [b], generation: 2 })],
     ['is written off', () => moving().act({ type: 'write-off', node: b, reason: 'gone' })],
     ['fails within the limit', () => moving({ maxFailed: 2 }).step(b, 'rolledback')],
-  ])('keeps the old host if the new one %s', (_, ended) => {
+  ])('a replica stays on its old host if the new host %s', (_, ended) => {
     expect(ended().app()).toMatchObject({ phase: 'rolled-back', assignment: [a], reason: { code: 'no-host' } })
   })
 

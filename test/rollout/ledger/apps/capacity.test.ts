@@ -78,7 +78,7 @@ test('the ledger has room for 1,024 permits in a group of 4,096 hosts', () => {
   expect(decodeValue(encodeValue(ledger.value)).permits).toHaveLength(1_024)
 })
 
-test('still enforces old image denials and host write-offs after their lists overflow', () => {
+test("failed images and written-off hosts stay blocked after the ledger's lists of them overflow", () => {
   const ledger = group().roll('v1')
   for (let at = 0; at < 70; at++) ledger.start(`bad ${at}`).step(node, 'rolledback')
   for (let at = 0; at < 260; at++) ledger.act({ type: 'write-off', node: host(at), reason: 'gone' })

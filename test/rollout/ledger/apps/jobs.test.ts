@@ -56,7 +56,7 @@ describe('scheduled jobs', () => {
     expect([NOW, NOW + MINUTE].map(due => refused(ledger.value, claim(b, due)))).toEqual(['unchanged', 'allowed'])
   })
 
-  test('does not repeat a run that has been trimmed from the history', () => {
+  test('does not repeat a job run after its history entry is pruned', () => {
     const ledger = group().roll('v1')
     const times = Array.from({ length: 30 }, (_, at) => NOW + at * MINUTE)
     expect(new Set(times.map(due => runAt(ledger, due)))).toEqual(new Set(['ran']))
@@ -64,7 +64,7 @@ describe('scheduled jobs', () => {
     expect(decodeValue(encodeValue(ledger.value))).toEqual(ledger.value)
   })
 
-  test('keeps scheduling after runs granted by a voter whose clock was a year ahead', () => {
+  test("keeps scheduling jobs after a voter's clock was temporarily a year ahead", () => {
     const ledger = group().roll('v1')
     const ahead = Array.from({ length: 20 }, (_, at) => NOW + 525_600 * MINUTE + at * 120 * MINUTE)
     const present = Array.from({ length: 20 }, (_, at) => NOW + (at + 1) * 120 * MINUTE)
@@ -92,7 +92,7 @@ describe('scheduled jobs', () => {
     expect(ledger.app().jobs).toHaveLength(33)
   })
 
-  test('after a ledger recovery, rejects runs that the lost voters may already have granted', () => {
+  test('after a ledger recovery, rejects job runs that the lost voters may already have approved', () => {
     const found = { voters: [a], lost: [], members: [], planned: 1, now: later(MINUTE), chance: 0 }
     const ledger = group().roll('v1')
     ledger.value = recovered(draftRecovery(ledger.value, found))
@@ -106,7 +106,7 @@ describe('scheduled jobs', () => {
     expect(lostAfter(ledger, { status: 'failed' }, 0)).toBe(1)
   })
 
-  test('marks an unreported run on a live host as lost at the timeout', () => {
+  test('marks a job run as lost if its host is alive but reports no result before the timeout', () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
     expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'alive' }, ms))).toEqual([0, 1])
   })
@@ -118,7 +118,7 @@ describe('pre-deploy commands', () => {
       .roll('v1')
       .start('v2', { preDeploy: true, ...rest })
 
-  test('grants no permit until the command has succeeded', () => {
+  test('grants no permit until the pre-deploy command has succeeded', () => {
     const ledger = deploying()
     expect(refused(ledger.value, grant(a, { app: 'app' }))).toBe('turn')
     ledger.act(claim(a, 2, PRE_DEPLOY))
@@ -133,7 +133,7 @@ describe('pre-deploy commands', () => {
     expect(refused(ledger.value, claim(b, 2, PRE_DEPLOY))).toBe('unchanged')
   })
 
-  test('refuses to run the command on a host outside the roster, during a pause, or if the plan has none', () => {
+  test('refuses a pre-deploy run if the host is not in the plan, the rollout is paused, or none is defined', () => {
     expect(refused(deploying().value, claim(outsider, 2, PRE_DEPLOY))).toBe('not-in-roster')
     expect(refused(deploying().order('pause').value, claim(a, 2, PRE_DEPLOY))).toBe('phase')
     expect(refused(group().roll('v1').start('v2').value, claim(a, 2, PRE_DEPLOY))).toBe('stale')
@@ -142,7 +142,7 @@ describe('pre-deploy commands', () => {
   test.each([
     ['rolled-back', {}],
     ['aborted', { reversible: false }],
-  ])('a failed command leaves the rollout %s without denylisting the image', (phase, rest) => {
+  ])('a failed preDeploy ends the rollout in phase %s without denylisting the image', (phase, rest) => {
     const ledger = deploying(rest)
       .act(claim(a, 2, PRE_DEPLOY))
       .act(finish(a, 2, PRE_DEPLOY, 1))
@@ -158,7 +158,7 @@ describe('pre-deploy commands', () => {
     expect(ledger.app()).toMatchObject({ phase: 'rolled-back', jobs: [{ runs: [{ end: { code: 0 } }] }] })
   })
 
-  test("the next deploy waits for an aborted deploy's command, then runs its own", () => {
+  test('a deploy runs its pre-deploy command only after that of an aborted deploy has finished', () => {
     const ledger = deploying()
       .act(claim(a, 2, PRE_DEPLOY))
       .order('abort')
@@ -178,7 +178,7 @@ describe('pre-deploy commands', () => {
   test.each([
     ['rolled-back', () => deploying({ roster: [b], canary: 0 })],
     ['aborted', () => group().start('v2', { preDeploy: true, roster: [b], canary: 0 })],
-  ])('the rollout ends as %s if no host is left to run the command', (phase, start) => {
+  ])('the rollout ends as %s if no host is left to run the pre-deploy command', (phase, start) => {
     const app = start().act({ type: 'write-off', node: b, reason: '' }).app()
     expect(app).toMatchObject({ phase, reason: { code: 'no-host' } })
     expect(app.target?.image).not.toBe(image('v2'))

@@ -71,7 +71,7 @@ test("keeps the denied and fenced lists within fleetd 0.1's limits, and adds `ov
   expect(failRollout(applied(empty, writeOff(host(0))), image('bad'))).not.toHaveProperty('overflow')
 })
 
-test('still enforces the oldest image denial and host write-off', () => {
+test('still rejects the oldest denied image and written-off host after their lists overflow', () => {
   const next = aged.generation + 1
   const run = (signed: ReturnType<typeof plan>) => attempt(aged, start(signed))
   expect(run(planOf(image('bad 0'), next))).toMatchObject({ refused: 'denied' })
@@ -82,7 +82,7 @@ test('still enforces the oldest image denial and host write-off', () => {
   })
 })
 
-test('a recovery preserves all denials and write-offs through a JSON round trip', () => {
+test('a ledger recovery encoded as JSON keeps all denylisted images and written-off hosts', () => {
   const lost = NODES.slice(1, 3)
   const draft = draftRecovery(aged, { voters: [NODES[0]!], lost, members: [], planned: 0, now: NOW, chance: 1 })
   expectNothingForgotten(recovered(recoverySchema.parse(JSON.parse(JSON.stringify(draft)))))

@@ -107,7 +107,7 @@ test("the group's ledger grants no permit for a local plan", () => {
   expect(world.act({ type: 'grant', node: VOTER, zone: 'z', unavailable: [], now: NOW })).toBe(false)
 })
 
-test('a device starts missed plans for two apps independently', () => {
+test('a device that reconnects runs the rollouts it missed for two apps independently', () => {
   const world = deviceAndGroup()
   world.start(true, 'v1')
   world.start(true, 'v2')
@@ -131,7 +131,7 @@ test("another app's newer plan does not block a resumed plan", () => {
   expect(world.began()).toEqual([2, 1])
 })
 
-test("a plan coordinated by the group stops a device's local coordination only for that plan's app", () => {
+test("switching one app to group coordination leaves a device's other apps under local coordination", () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, 'v1', name)
   connected(world)
@@ -172,7 +172,7 @@ test('a device keeps following a plan imported offline when other apps get new p
   expect(world.followed()).toEqual(['app'])
 })
 
-test("a layer with no plan uses another layer's local ledger only while offline", () => {
+test("a layer that has no plan falls back to another layer's local ledger only while the device is offline", () => {
   const world = deviceAndGroup()
   world.start(true, 'v1', 'base')
   world.start(false, 'v1')
@@ -183,7 +183,7 @@ test("a layer with no plan uses another layer's local ledger only while offline"
   expect(layers.map(world.keyOf)).toEqual(['base', undefined, 'base'])
 })
 
-test('the local ledger that an older fleetd reads has the denylist and token counter of all apps', () => {
+test('saves the denied images and permit counter of all apps where an older fleetd can read them', () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, name, name)
   connected(world)
@@ -201,7 +201,7 @@ test.each([
   ['has no selector', true, undefined, []],
   ['selects it, but it is not intermittent', false, [], []],
 ])(
-  'a host outside the roster starts a local plan only if selected and intermittent (the plan %s)',
+  'an unlisted host starts a local plan only if it is intermittent and matches the selector (the plan %s)',
   (_, isIntermittent, select, began) => {
     const world = perApp()
     world.device.isIntermittent = isIntermittent
@@ -211,7 +211,7 @@ test.each([
   },
 )
 
-test("a device excluded from the next plan returns to the group's ledger", () => {
+test("a device that is left out of the next plan switches from its local ledger back to the group's", () => {
   const world = perApp()
   world.start(true, 'v1')
   world.start(true, 'v2', 'app', OTHERS_ONLY)
@@ -227,7 +227,7 @@ test("a device excluded from the next plan returns to the group's ledger", () =>
   expect([world.began(), world.followed()]).toEqual([[1, 3], ['app']])
 })
 
-test('a device outside the roster rolls back locally on undo', () => {
+test('undo rolls back a device locally even if the plan does not list that device', () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { ...OTHERS_ONLY, select: [] })
   connected(world)
@@ -242,7 +242,7 @@ test('a device outside the roster rolls back locally on undo', () => {
 test.each([
   ['rolled-back', ['v1', 'v2']],
   ['paused', ['v2']],
-])('a rollout that fails offline stays %s until the device reconnects', (phase, versions) => {
+])('a rollout that fails while the device is offline stays %s until it reconnects', (phase, versions) => {
   const world = perApp()
   for (const version of versions) world.start(true, version, 'app', { maxFailed: 1 })
   connected(world)

@@ -77,7 +77,7 @@ test('keeps the latest push of each reference, and finds it by every lookup key'
   )
 })
 
-test('take() reports exactly which pushes it added and dropped', () => {
+test('take() reports exactly which tag pushes it stored and which it evicted', () => {
   fc.assert(
     fc.property(pushes, fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 5 }), (all, most, ofNode) => {
       const register = createTagRegister({ pushes: most, ofNode })
@@ -107,7 +107,7 @@ test('enforces the per-node and total limits on stored pushes', () => {
   )
 })
 
-test('evicts the records of deleted digests before a tag, even if the tag is older', () => {
+test('evicts records of deleted digests first, even if a tag record is older', () => {
   const record = (serial: number, reference: string, deleted = false) =>
     push(serial, { repository: 'shop', reference, node: 'a' as NodeId, at: millis(serial) }, deleted)
   const base = record(1, 'v1')

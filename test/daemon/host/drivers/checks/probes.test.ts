@@ -81,7 +81,7 @@ describe('an http check', () => {
 })
 
 describe('a tcp check', () => {
-  it('passes when a connection is accepted, and closes it', async () => {
+  it('a TCP check passes if it can connect, and then closes the connection', async () => {
     let closed: () => void
     const over = new Promise<void>(resolve => {
       closed = resolve

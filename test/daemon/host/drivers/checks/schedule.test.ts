@@ -41,7 +41,7 @@ test('does not count extra startup probes toward the failure threshold', () => {
   )
 })
 
-test('waits the full interval between successes when several are required', () => {
+test('waits the full interval between probes when a check needs several successes to pass', () => {
   expect(simulate({ ...CHECK, successes: 3 }, at => at >= 250).reached).toEqual({ passing: 20_300 })
 })
 

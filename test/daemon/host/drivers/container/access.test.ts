@@ -60,7 +60,7 @@ describe.skipIf(lacks('root'))('app data ownership', () => {
     expect((await lstat(join(dir, 'data/setuid'))).mode & 0o7777).toBe(0o755)
   })
 
-  it('keeps ownership when the container user is unchanged or root', async () => {
+  it('does not chown app data when the container user is unchanged or is root', async () => {
     await data.takeOver(as(7))
     await writeFile(join(dir, 'data/operator'), '')
     await data.share(as(7))

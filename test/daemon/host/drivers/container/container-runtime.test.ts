@@ -83,7 +83,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     ['a file that is mounted', 'app', './volumes/db/file:/db/file', 'volumes/db/file'],
     ['a volume that a root container has opened to all', '0', 'db:/db', 'volumes/db'],
   ])(
-    'mounts the source that it validated, even if a symlink later replaces %s',
+    'mounts the originally validated path, even if a symlink later replaces %s',
     async (_what, user, volume, replaced) => {
       await writeFiles(data, { 'volumes/db/file': "the app's" })
       await writeFiles(join(dir, 'outside'), { 'volumes/db/file': "the host's" })
@@ -153,7 +153,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     expect(existsSync(join(dir, 'container/env'))).toBe(false)
   })
 
-  it("reloads a pruned image and unloads only this node's tag", async () => {
+  it("reloads an image that was pruned from podman, and removes only this node's tag on unload", async () => {
     const [mine, other] = [runtimeOf(), runtimeOf({ node: 'n2' })]
     const names = (): Promise<string> => run('podman', 'images', '--format={{.Repository}}:{{.Tag}}')
     await mine.load(image, slot, signal)

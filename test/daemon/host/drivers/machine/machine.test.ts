@@ -122,7 +122,7 @@ afterEach(async () => {
   await place.close()
 })
 
-test('boots with trial kernel arguments until the system is committed', async () => {
+test("uses the trial boot's kernel arguments only until the new system is made the default", async () => {
   await tryOut('v1')
   expect(kernel.cmdline).toMatch(
     /ro quiet panic=1 systemd.mask=systemd-bless-boot.service init=\/bin\/sh -- -c ".*sleep 240;.*exec \/sbin\/init"$/,
@@ -147,7 +147,7 @@ test("leftover state from a failed trial boot does not affect the next image's t
   expect(driver.system!.report()).toEqual({ token, state: 'on-trial' })
 })
 
-test('does not roll back on a reboot after the commit', async () => {
+test('a reboot does not roll back once the new system has been made the default', async () => {
   await tryOut('v1')
   await driver.system!.trial!.commit()
   expect(await boot()).toBe('v1')
@@ -163,7 +163,7 @@ test('keeps booting the known-good system after repeated power cuts', async () =
   expect(boots).toEqual(['v2', 'v1', 'v1', 'v1', 'v1'])
 })
 
-test('an update after a fallback overwrites the abandoned slot, not the running one', async () => {
+test('after a boot loader fallback, the next update overwrites the failed slot, not the running one', async () => {
   await install('v1')
   await install('v2')
   expect(await boot({ chosen: 'fleetd-b' })).toBe('v1')
@@ -185,7 +185,7 @@ test('refuses to stage an image while loader.conf pins a default entry', async (
   await install('v1')
   writeFileSync(join(disk.esp, 'loader/loader.conf'), 'timeout 0\r\ndefault  fleetd-a.conf\r\n')
   await boot({ chosen: 'fleetd-a' })
-  await expect(stage('v1')).rejects.toThrow('loader.conf chooses a default entry')
+  await expect(stage('v1')).rejects.toThrow('loader.conf sets a default entry')
   writeFileSync(join(disk.esp, 'loader/loader.conf'), '#default fleetd-a.conf\n')
   await install('v1')
 })
@@ -193,7 +193,7 @@ test('refuses to stage an image while loader.conf pins a default entry', async (
 test('refuses to start a trial boot if a default boot entry was set after staging', async () => {
   await stage('v1')
   writeFileSync(join(disk.esp, 'loader/loader.conf'), 'default fleetd-*\n')
-  await expect(flip('v1')).rejects.toThrow('chooses a default entry')
+  await expect(flip('v1')).rejects.toThrow('sets a default entry')
   expect(readdirSync(disk.entries).filter(file => file.includes('+'))).toEqual([])
 })
 

@@ -34,7 +34,7 @@ test('invalidates the cache when a local account file changes', async () => {
   expect(await lookUp('id', '-u', 'shop')).toBeUndefined()
 })
 
-test('does not cache a failure', async () => {
+test('does not cache a failed account lookup', async () => {
   answer = undefined
   await lookUp('id', '-u', 'shop')
   answer = '1000'

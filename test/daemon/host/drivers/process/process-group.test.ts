@@ -49,7 +49,7 @@ describe('a process group', () => {
     expect(isGroupAlive(identity)).toBe(false)
   })
 
-  it("finds a group's leader, not its children, by an environment variable", async () => {
+  it('a search by environment variable finds the process group leader, not its children', async () => {
     const value = randomUUID()
     const [, identity] = await leader('sleep 600 & wait', { ...process.env, TEST_RUN: value })
     expect(await findByEnvironment('TEST_RUN', value)).toEqual(identity)

@@ -86,7 +86,7 @@ test("unshare replaces the current slot's hard links with copies", async () => {
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
 
-test('assumes that a slot may have non-world-readable files unless it was just unpacked without any', async () => {
+test('treats a slot as free of private files only if it was just unpacked and fully world-readable', async () => {
   const fill = (name: string, mode: number): Promise<void> =>
     slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
   await fill('v1', 0o644)

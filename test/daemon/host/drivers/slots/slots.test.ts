@@ -59,7 +59,7 @@ describe('slots', () => {
     expect(slots.find(image('v1'))).toBe('a')
   })
 
-  it("reinstalls a tainted slot's image into another slot, which starts untainted", async () => {
+  it('reinstalls a tainted image into a different slot, without carrying over the taint', async () => {
     const drift = { why: 'drift', reason: 'data (content)', by: '', at: 1 as Millis, due: 0 as Millis } as const
     const slots = await open()
     await install(slots, 'v1')
@@ -74,7 +74,7 @@ describe('slots', () => {
     expect(again.current().since).toBeGreaterThan(0)
   })
 
-  it('rolls back to a tainted slot if no other slot has the image, and keeps the taint', async () => {
+  it('rolls back to an image copy marked for reinstall if it is the only copy, and keeps the mark', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await slots.mark(() => [{ why: 'manual', reason: 'x', by: '', at: 1 as Millis, due: 0 as Millis }])

@@ -59,7 +59,7 @@ test('a restarted program falls back to loopback only in a long network outage',
   expect(await program.restart()).toBe('127.0.0.1')
 })
 
-test('moves a program to another interface only if the first stays down', async () => {
+test('rebinds a program to another network interface only if its current interface stays down', async () => {
   const program = await started([OLD, VPN])
   for (let flap = 0; flap < 5; flap++) {
     expect(await program.during(25, [VPN])).toBe('nothing')
@@ -68,19 +68,19 @@ test('moves a program to another interface only if the first stays down', async 
   expect(await program.during(35, [VPN])).toBe('restart')
 })
 
-test('restarting on a new address needs a permit, unless the old address has stopped working', async () => {
+test('a program needs a permit to restart on a new host address, unless the old address is gone', async () => {
   const program = await started([OLD])
   expect(await program.during(100, [NEW, OLD])).toBe('permit')
   expect(await program.during(10, [NEW])).toBe('restart')
 })
 
-test('restarts an adopted program whose original address is gone', async () => {
+test('restarts a program left running by the previous daemon if its IP address is gone', async () => {
   const program = await started([NEW], undefined, { FLEET_ADDRESS: OLD })
   expect(program.given).toEqual({ FLEET_ADDRESS: OLD })
   expect(await program.during(35, [NEW])).toBe('restart')
 })
 
-test('requests a restart permit for a changed tag, but not for a removed tag', async () => {
+test('requests a restart permit when a tag used by the program changes, but not when it is removed', async () => {
   const program = await started([OLD], 'serve $FLEET_TAG_PORT')
   delete program.tags.FLEET_TAG_PORT
   expect(await program.during(100, [OLD])).toBe('nothing')
