@@ -116,7 +116,10 @@ test.concurrent('runs each scheduled job on one host, and skips runs that would 
   await expect.poll(() => linesOf('report', 'slow').length, POLL).toBeGreaterThan(1)
 
   await expect.poll(listed, POLL).toMatch(/slow .* succeeded\n[\s\S]*tick .* n\d .* failed with exit code 3/)
-  expect((await hosts[1]!.ctl('logs', 'report')).stdout).toMatch(/^n\d tick +\| tick says hello$/m)
+  // Poll, because this host learns of the run by gossip, and `logs` skips a host that is too busy to answer in time.
+  await expect
+    .poll(() => hosts[1]!.ctl('logs', 'report'), POLL)
+    .toMatchObject({ code: 0, stderr: '', stdout: expect.stringMatching(/^n\d tick +\| tick says hello$/m) })
 
   const started = linesOf('report', 'ticks').length
   const times = (await jobsOf('report'))[1]!.runs.map(({ scheduled }) => scheduled!)
