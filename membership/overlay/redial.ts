@@ -144,8 +144,8 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     soon(attempt.nextAt)
   }
   /**
-   * Returns when a join address may be dialled again. An address that has already answered is still worth redialling,
-   * because its DNS name may now resolve to nodes that this one does not know.
+   * Returns the earliest time to dial a join address again. An address that has already answered is still worth
+   * redialling, because its DNS name may now resolve to unknown nodes.
    */
   const restsUntil = ({ peer, restsUntil }: JoinTarget): number => {
     if (init.cutOff()) return 0

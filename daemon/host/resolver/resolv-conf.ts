@@ -2,7 +2,7 @@
 import { isIP } from 'node:net'
 import { LOOPBACK_ADDRESS, RESOLVER_ADDRESS } from './address.ts'
 
-const NOTE = '# fleetd-resolver keeps the next line first. To stop that: /usr/share/fleetd/set-resolver off'
+const NOTE = '# fleetd-resolver keeps this name server at the top. To disable it: /usr/share/fleetd/set-resolver off'
 const ENTRY = `nameserver ${RESOLVER_ADDRESS}`
 const REPLACED = '# fleetd-resolver replaced: '
 /** systemd-resolved's own listeners. */

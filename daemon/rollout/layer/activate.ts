@@ -98,8 +98,8 @@ export function createActivation(
           why: 'late',
           reason: 'the update is delayed until this host has confirmed that it still holds its permit',
         }
-      // Delay an app's first install while the host is out of service. The ledger would not stop it: a first install
-      // needs no permit, and the host's drain or reboot permit does not count against this app's disruption budget.
+      // Delay an app's first install while the host is out of service. The host has to check this itself, because a
+      // first install starts without asking the voters for a permit.
       if (driver.current().digest === undefined && init.hostLock.keepsDown(layer))
         return { type: 'flip-failed', image, why: 'busy', reason: 'waiting for the host to return to service' }
       try {

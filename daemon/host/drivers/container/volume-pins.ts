@@ -24,7 +24,7 @@ const CAP_SYS_ADMIN = 1n << 21n
  */
 const PIN = `
   path=$1 checked=$2 pin=$3
-  assert_checked() { [ "$1" -ef "$checked" ] || { echo "$path was replaced meanwhile" >&2; exit 1; }; }
+  assert_checked() { [ "$1" -ef "$checked" ] || { echo "$path changed after it was checked" >&2; exit 1; }; }
   umask 077
   mkdir -p "$(dirname "$pin")"
   if [ -d "$checked" ]; then

@@ -84,7 +84,7 @@ test('rejects a delta that was altered in transit', () => {
 })
 
 test.each([false, true])(
-  'delivers the audit log head with a report delta (report already synced by anti-entropy: %s)',
+  'a peer receives the audit log checkpoint attached to a health report (peer already has the report: %s)',
   wasSynced => {
     const { report, seen } = pair()
     report().deliver()

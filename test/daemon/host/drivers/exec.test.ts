@@ -191,7 +191,7 @@ test('resumes an interrupted rollback after a daemon restart', async () => {
   expect(await said()).toHaveLength(2)
 })
 
-test('fails the switch when its command cannot be started', async () => {
+test('activating an image fails if the configured switch command cannot be started', async () => {
   await started({ switch: 'true' })
   await stage('v1')
   await unseal(at('slots'))

@@ -189,7 +189,7 @@ test('switches to unsplit chunks when the rate limit is lifted mid-transfer', as
   expect(said.some(({ type }) => type === 'chunk')).toBe(true)
 })
 
-test('rejects oversized, empty and non-chunk multi-part messages', () => {
+test('rejects a message sent in parts if it is too large, has an empty part or is not a chunk', () => {
   const half = new Uint8Array(CHUNK.max / 2 + 32)
   const endless = createPartReader()
   expect(endless.take({ type: 'part', last: false, bytes: half })).toBeUndefined()
