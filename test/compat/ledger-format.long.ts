@@ -76,7 +76,7 @@ async function expectOldFleetctlsToRead(): Promise<void> {
   }
 }
 
-test('a group with 0.2 members rejects concurrent rollouts and placements', async () => {
+test('a group with hosts on fleetd 0.2 rejects replica placement and concurrent rollouts', async () => {
   await upgrade(0)
   expectExit(await ctl.run(...deployOf(box, 'cart', 'v1')), 6)
   for (const args of [deployOf(box, 'cart', 'v1', { placement: { replicas: 1 } }), ['scale', 'shop', '2']]) {
@@ -87,7 +87,7 @@ test('a group with 0.2 members rejects concurrent rollouts and placements', asyn
   expect(await state()).toEqual(before)
 })
 
-test('the upgrade restarts no program and keeps the paused rollout, permit and ledger format', async () => {
+test('the upgrade does not restart programs, and keeps the paused rollout, permit and ledger format', async () => {
   await upgrade(1)
   await upgrade(2)
   await expectOldFleetctlsToRead()

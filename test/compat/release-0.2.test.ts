@@ -127,14 +127,14 @@ test('an upgrade from 0.2 preserves releases, secrets, invites, deployers and me
   expect(await newCtl().json('audit', 'verify', 'n0')).toMatchObject({ logs: [{ error: null, problems: [] }] })
 })
 
-test('the upgraded daemon adopts the running release with its slot and log', async () => {
+test('the upgraded daemon adopts the running release and keeps its files and log', async () => {
   expect(startsOn(upgraded)).toEqual([`1 ${SECRET}`, `2 ${SECRET}`])
   expect(await newCtl().run('drift', '--scan')).toMatchObject({ code: 0 })
   for (const ctl of [oldCtl(upgraded), newCtl(other)])
     expect((await ctl.run('logs', 'shop')).stdout.match(/serving 2/g)).toHaveLength(2)
 })
 
-test('repeating a 0.2 deploy or build reuses the image and warns about credentials in it', async () => {
+test('repeating a deploy or build from fleetd 0.2 reuses the image and warns about credentials in it', async () => {
   const repeated = await newCtl().run(...deployOf('2'))
   expect(repeated).toMatchObject({ code: 0, stdout: expect.stringContaining('nothing to do') })
   expect(repeated.stderr).toMatch(/shop:2 .* still holds/)

@@ -43,13 +43,13 @@ test('a machine that is reset while writing an image boots the old system and wr
   await runs(null)
 })
 
-test('a machine boots the new system if it is reset after the trial boot was scheduled', async () => {
+test('a machine boots the new OS if it is reset after a trial boot of that OS was scheduled', async () => {
   await resetAt('command reboot')
   expect(machine.vm.boots().slice(2)).toEqual(['root-b'])
   await machine.runs('1')
 })
 
-test('a reset during the trial boot falls back to the old system and fails the rollout', async () => {
+test("a reset during a new system's first boot restores the old system and fails the rollout", async () => {
   const { vm, ends, runs } = machine
   await reset()
   expect((await ends('rolled-back')).reason).toContain('the machine was reset during the trial')

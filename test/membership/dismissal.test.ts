@@ -24,7 +24,7 @@ test('force-leave marks a failed member as left, and prune removes it', () => {
   expect(at.machine.invariants()).toEqual([])
 })
 
-test('a pruned member rejoins on a newer record but not on stale gossip', () => {
+test('a newer member record restores a pruned member, but stale gossip does not', () => {
   const at = failed()
   at.hear({ kind: 'dismissal', statement: dismissal(a, { prune: true }) })
   at.hear({ kind: 'record', statement: record(a) })

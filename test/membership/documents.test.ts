@@ -50,7 +50,7 @@ test('requests a document from other peers after one peer sends a forgery', () =
   })
 })
 
-test('a policy change allows refetching rejected documents and triggers a sync', () => {
+test('after a policy change, a node syncs with a peer and can refetch documents that it had rejected', () => {
   const { one, frame } = linked()
   const offer: Frame = { type: 'offer', members: [], documents: [documentId(good)] }
   const want = { type: 'want', members: [], documents: [documentId(good)] }

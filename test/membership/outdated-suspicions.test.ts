@@ -26,13 +26,13 @@ const recordsIn = (effect: MembershipEffect): Uint8Array[] => {
 }
 
 test.each(['suspicion', 'dismissal'] as const)(
-  'sends the current record to a peer that has a %s of an old incarnation',
+  'sends its current member record to a peer whose %s refers to an old incarnation',
   kind => {
     expect(answers(kind, { epoch: 1, seq: 9 })).toHaveLength(1)
   },
 )
 
-test('sends no direct reply to a suspicion of the current incarnation', () => {
+test("does not reply directly to a peer that suspects this node's current incarnation", () => {
   expect(answers('suspicion', { epoch: 2, seq: 1 })).toEqual([])
 })
 

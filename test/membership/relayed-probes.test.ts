@@ -28,7 +28,7 @@ test('acks a probe immediately with the local coordinate', () => {
   expect(answer).toMatchObject({ type: 'ack', serial: 9, coordinate: { error: 1.5 } })
 })
 
-test("forwards an indirect probe and returns the ack with the requester's serial", () => {
+test("forwards an indirect probe and returns the ack with the requester's sequence number", () => {
   const one = known(PEER, SUBJECT)
   const [probe] = frames(hear(one, PEER, { type: 'relay', serial: 5, subject: SUBJECT }), SUBJECT)
   expect(probe).toMatchObject({ type: 'probe' })
@@ -37,7 +37,7 @@ test("forwards an indirect probe and returns the ack with the requester's serial
   expect(frames(effects, PEER)).toContainEqual({ type: 'relayed', serial: 5, alive: true })
 })
 
-test('nacks an indirect probe if the subject is not connected or does not reply', () => {
+test('nacks an indirect probe if the node to be probed is not connected or does not reply', () => {
   const unlinked = known(PEER)
   expect(frames(hear(unlinked, PEER, { type: 'relay', serial: 5, subject: SUBJECT }), PEER)).toContainEqual({
     type: 'relayed',

@@ -8,7 +8,7 @@ test.each([
   [0, 1],
   [1, 1],
   [2, 0],
-])('if %i peers already reported a refused connection, a node publishes %i suspicions of its own', (others, times) => {
+])('if %i peers already reported that a member refuses connections, a node adds %i such reports', (others, times) => {
   const at = bench()
   for (const node of [subject, ...observers]) at.hear({ kind: 'record', statement: record(node) })
   at.give({ type: 'linkUp', peer: subject })

@@ -43,7 +43,7 @@ test('never grants more than burst plus refill, and take() succeeds exactly when
   )
 })
 
-test('take always succeeds at the time that readyAt returns', () => {
+test('take() always succeeds at the time that readyAt() returns', () => {
   const bucket = createTokenBucket(4, 4)
   let now = T0
   for (let times = 0; times < 50; times++) {
@@ -53,7 +53,7 @@ test('take always succeeds at the time that readyAt returns', () => {
   expect(now - T0).toBeGreaterThan(30_000)
 })
 
-test('rate-limits replies to a neighbour that floods digests', () => {
+test('rate-limits replies to a neighbour that floods the node with state digests', () => {
   const one = bench()
   one.hear({ kind: 'record', statement: record(A) })
   one.give({ type: 'linkUp', peer: A })

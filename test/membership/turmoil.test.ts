@@ -16,7 +16,7 @@ function storm(it: Bench): void {
   for (let count = 0; count < 150; count++) it.hear({ kind: 'vitals', statement: vitals(NOISY, { seq: ++seq }) })
 }
 
-test('syncs over a new link immediately, unless it must wait for a gossip storm to end', () => {
+test('syncs with a newly connected peer immediately, except during a burst of gossip', () => {
   expect(sentTo(PEER, bench().give({ type: 'linkUp', peer: PEER }))).toEqual(['digest'])
   const it = bench()
   storm(it)

@@ -48,7 +48,7 @@ describe.skipIf(lacks(...NAMESPACES))('IP address families', () => {
     }
   }, 180_000)
 
-  test('marks no member failed in a mix of IPv4-only, IPv6-only and dual-stack hosts', async () => {
+  test('does not mark any member as failed in a mix of IPv4-only, IPv6-only and dual-stack hosts', async () => {
     const { daemons } = await fleet(
       ['10.77.0.1/24', 'fd77::1/64'],
       ['10.77.0.2/24', 'fd77::2/64'],

@@ -13,7 +13,7 @@ describe.skipIf(lacks(...NAMESPACES))('30% packet loss', () => {
   })
 
   const seconds = lasting(300, 10)
-  test(`marks no member failed during ${seconds} s of packet loss`, async () => {
+  test(`does not mark any member as failed during ${seconds} s of packet loss`, async () => {
     world = createWorld()
     box = await sandbox()
     const hosts = hostsOn(world, world.lan(), 4)

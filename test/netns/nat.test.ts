@@ -102,7 +102,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two pu
     expect(result.code, `${result.stderr}${result.stdout}`).toBe(0)
   }, 120_000)
 
-  test('marks no member failed while connections are relayed', async () => {
+  test('does not mark any member as failed while connections are relayed', async () => {
     await passed(lasting(60, 0))
     await allSeeAlive(daemons)
     for (const daemon of daemons) expect({ [daemon.name]: everFailed(daemon) }).toEqual({ [daemon.name]: [] })

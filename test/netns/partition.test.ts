@@ -22,7 +22,7 @@ describe.skipIf(lacks(...NAMESPACES))('network faults among four hosts', () => {
     world?.close()
   })
 
-  test('marks no member failed when a link drops packets in one direction', async () => {
+  test('does not mark any member as failed when a link drops packets in one direction', async () => {
     hosts[0]!.deafTo(addressOf(1))
     await passed(lasting(30, 6))
     for (const daemon of daemons) expect(everFailed(daemon)).toEqual([])

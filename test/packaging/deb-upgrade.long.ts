@@ -110,7 +110,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { tim
     expect(debian.run('find', '/var/lib/fleetd', '-user', 'fleetd')).toBe('')
   })
 
-  test('an install over an unpurged fleetd 0.1 stays unprivileged', () => {
+  test('the daemon stays unprivileged if it is installed after fleetd 0.1 was removed but not purged', () => {
     debian.run('dpkg', '-P', 'fleetd')
     installOld()
     debian.run('dpkg', '-r', 'fleetd')

@@ -97,7 +97,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output)?.[1]), output).toBeLessThan(3.5)
   })
 
-  test('set-mode switches the user of a daemon that is not yet in a fleet', () => {
+  test('set-mode changes which user the daemon runs as if it has not yet joined a fleet', () => {
     expect(debian.attempt(SET_MODE, 'rooot')).toMatchObject({ code: 2, output: expect.stringMatching(/^usage/) })
     for (const [mode, user] of Object.entries({ unprivileged: 'fleetd', root: 'root' })) {
       debian.run(SET_MODE, mode)

@@ -123,7 +123,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       debian.run('systemctl', 'start', 'fleetd')
     })
 
-    test('doctor reports a stopped resolver, and names outside .fleet still resolve', async () => {
+    test('if the resolver is stopped, doctor reports it and names outside .fleet still resolve', async () => {
       debian.run('systemctl', 'stop', 'fleetd-resolver')
       expect([resolvConf(), ...both()]).toEqual([RESOLV_CONF, '', OUTSIDE])
       expect(doctor()).toContain('names under .fleet do not resolve on alpha')

@@ -213,7 +213,7 @@ describe("damage to a voter's data directory", () => {
     await run(peer, 'node', 'drain', 'n1', '--reason', 'maintenance')
   })
 
-  test('reinstalls a slot whose files are damaged', SLOW, async () => {
+  test('reinstalls an image whose unpacked files are damaged', SLOW, async () => {
     const slot = (): string =>
       join(
         victim.dir,
@@ -298,7 +298,7 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('resource exhaustion', () => 
     },
   )
 
-  test('answers fleetctl while a client leaks connections', SLOW, async () => {
+  test('still responds to fleetctl while another client leaks connections', SLOW, async () => {
     const leaked: Socket[] = []
     for (let count = 0; count < 300; count++)
       await new Promise(done => leaked.push(connect(victim.socket, () => done(0)).on('error', done)))

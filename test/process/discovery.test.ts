@@ -106,7 +106,7 @@ test("publishes a peer's service and health through the API, Prometheus discover
   await expect(resolver.resolve4('shop.service.fleet')).rejects.toMatchObject({ code: 'ENODATA' })
 }, 120_000)
 
-test('a host reports its promises (host checks) to peers, and runs repairs even when it is isolated', async () => {
+test('a host reports the results of its host checks to peers, and runs repairs even when isolated', async () => {
   const told = async (on: Daemon): Promise<HostPromiseView | undefined> => {
     const { stdout } = await on.ctl('--format', 'json', 'promises', first.name)
     return (JSON.parse(stdout) as PromisesView).promises[0]

@@ -92,7 +92,7 @@ describe('ignored or adjusted input', () => {
     expect(result.stderr).toContain(warning)
   })
 
-  test('prints no warning for repeatable flags, or for the same value twice', async () => {
+  test('does not warn if a repeatable flag is repeated, or a flag is given the same value twice', async () => {
     const line = 'members --status alive --status left --tag a= --tag b= --tag a= --group web --group web'
     expect(await daemon.ctl(...line.split(' '))).toMatchObject({ code: 0, stderr: '' })
   })
@@ -133,7 +133,7 @@ describe('ignored or adjusted input', () => {
     expect(result.stderr).toContain('deploy.yaml:4: ! is a YAML tag')
   })
 
-  test('rollback --sign saves the undo order and leaves the rollout running', { timeout: 120_000 }, async () => {
+  test('rollback --sign saves a signed request and leaves the rollout running', { timeout: 120_000 }, async () => {
     const app = (seconds: string) => ({ name: 'shop', run: { command: ['sleep', seconds] } })
     expectExit(await deploy(daemon, file('shop'), app('600')), 0)
     const slow = { ...app('601'), rollout: { minHealthy: '10m' } }

@@ -82,7 +82,7 @@ test('reinstalls the image if a failing host check cannot be repaired, and repor
   ])
 }, 120_000)
 
-test('suspends host promises and their repairs while the host is drained', async () => {
+test('suspends host checks and their repair commands while the host is drained', async () => {
   expect(await host.ctl('node', 'drain', host.name, '--reason', 'new memory')).toMatchObject({ code: 0 })
   await reaches(host, 'mount', 'suspended')
   const before = (await entries('repair')).length

@@ -129,7 +129,7 @@ describe('the audit log', () => {
     expect(shop.disruptions()).toEqual([])
   }, 180_000)
 
-  test('verifies every log against the signed log heads stored on peers, and detects an edited export', async () => {
+  test('verifies every audit log against signed checkpoints held by peers, and detects an edited export', async () => {
     await eventually('every log to be known to others', async () => {
       const { code, logs } = await verify()
       return code === 0 && logs.length === NAMES.length && logs.every(log => log.witnesses >= 3 && log.heads >= 1)
@@ -142,7 +142,7 @@ describe('the audit log', () => {
     expect((await daemons[0]!.ctl('audit', 'verify', '--file', file)).code).toBe(1)
   }, 60_000)
 
-  test('audit verify reports the node and entry of a corrupt byte', async () => {
+  test('audit verify reports which node and which log entry has a corrupt byte', async () => {
     const [, n1] = daemons as [Daemon, Daemon]
     const { entries } = await audit(n1)
     const chosen = entries.find(({ kind }) => kind === 'permit-taken')!
@@ -170,7 +170,7 @@ describe('the audit log', () => {
     expect((await verify('n2')).logs[0]).toMatchObject({ name: 'n2', problems: [] })
   }, 60_000)
 
-  test('detects a truncated log using the log heads stored on peers', async () => {
+  test('detects a truncated audit log by comparing it with the checkpoints stored on peers', async () => {
     const n3 = daemons[3]!
     const last = (await audit(n3)).entries.at(-1)!.seq
     await eventually('others to keep its end', async () => (await keptHead('n3')) >= last)
@@ -232,7 +232,7 @@ describe('drift, taints and hotfixes', () => {
     expect(shop.disruptions().map(({ name }) => name)).toEqual(['n1'])
   }, 90_000)
 
-  test('reinstalls a node that an operator taints, and rejects a taint from a non-operator', async () => {
+  test("fleetctl taint reinstalls a node's image, but only when an operator runs it", async () => {
     const n2 = daemons[2]!
     const slot = slotOf(n2)
     const other = join(shop.box.dir, 'other.key')
@@ -296,7 +296,7 @@ describe('drift, taints and hotfixes', () => {
     expect((await fix('list')).stdout).toMatch(/no node has a hotfix/)
   }, 90_000)
 
-  test('a rollout updates a tainted node first, and reinstalls it even if the image is unchanged', async () => {
+  test('a rollout updates a hotfixed node first, and reinstalls it even if the image is unchanged', async () => {
     const { image } = await shop.status()
     const hotfix = async (name: string): Promise<void> => {
       const { code } = await daemons[0]!.ctl('hotfix', 'start', name, '--layer', 'app', '--ttl', '1h', '--reason', 'x')
@@ -353,7 +353,7 @@ describe('drift, taints and hotfixes', () => {
     daemons[2] = await daemons[2]!.restart()
   }, 120_000)
 
-  test("fleetctl divergence reports a node that does not run its group's target image", async () => {
+  test('fleetctl divergence reports a node that does not run the image deployed to its group', async () => {
     await eventually('all to run what they should', async () => (await daemons[0]!.ctl('divergence')).code === 0)
     daemons[3]!.kill('SIGTERM')
     await daemons[3]!.exited()

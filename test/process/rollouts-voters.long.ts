@@ -166,7 +166,7 @@ describe('permanent loss of three of five voters', () => {
     expect(await recover('--key', other, ...named())).toMatchObject({ code: 5 })
   }, 120_000)
 
-  test('a signed recovery fences the lost voters and rebuilds the ledger on the survivors', async () => {
+  test('a signed recovery locks out the lost voters and rebuilds the ledger on the surviving hosts', async () => {
     const recovered = await recover(...named())
     expect(recovered.code, recovered.stderr).toBe(0)
     await eventually('all to have given back their permits', async () => (await all.ledger()).permits.length === 0)

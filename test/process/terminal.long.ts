@@ -214,7 +214,7 @@ describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, v
     if (table === true) expect(unaligned(shown.lines), said).toEqual([])
   })
 
-  test('prints no escape codes to a terminal with NO_COLOR', async () => {
+  test('does not print escape codes to a terminal when NO_COLOR is set', async () => {
     expect((await inTerminal(args(), 80, { NO_COLOR: '1' })).raw).not.toContain(ESCAPE)
     expect((await inTerminal(['--no-color', ...args()], 80)).raw).not.toContain(ESCAPE)
   })

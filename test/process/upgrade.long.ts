@@ -70,7 +70,7 @@ async function expectNoAgentLayer(): Promise<void> {
   expect((await first.ctl('status')).stdout).not.toMatch(/^agent /m)
 }
 
-test('hides the layer for fleetd itself until the first upgrade', expectNoAgentLayer)
+test('hides the layer that manages fleetd itself until the first upgrade', expectNoAgentLayer)
 
 test('upgrading to the already installed version is a no-op', async () => {
   const { code, stdout } = await upgrade(packageOf((await versions())[0]!, 'exit 9'))
@@ -121,7 +121,7 @@ test('upgrading from a directory of identical files is a no-op, and a downgrade 
   })
 })
 
-test('a failed later upgrade reverts to the previous image', async () => {
+test('if a later upgrade fails, the daemon reverts to the previous image', async () => {
   expect(await upgrade(packageOf('9.0.1', 'exit 9'), '--group', 'web')).toMatchObject({ code: 3 })
   expect(await versions()).toEqual([NEXT, NEXT, NEXT])
   expect(starts()).toEqual(programs)

@@ -26,7 +26,7 @@ async function rollOut(from: Daemon, version: string): Promise<void> {
 }
 
 test(
-  'the last host can still roll out after the others leave by fleetctl, Serf RPC and Ctrl-C',
+  'the last host can still roll out an image after the others leave via fleetctl, Serf RPC and Ctrl-C',
   async () => {
     const port = await freePort()
     const hosts = await box.fleet(5, at => ({ ...HOST, flags: at === 3 ? ['--serf-rpc', `127.0.0.1:${port}`] : [] }))
@@ -89,7 +89,7 @@ test(
 )
 
 test(
-  'a host that joins after quorum loss shows how to recover',
+  'a host that joins after quorum is lost shows instructions for recovering the ledger',
   async () => {
     const hosts = await box.fleet(3, () => HOST)
     await votersBecome(hosts[2]!, 3)
@@ -117,7 +117,7 @@ test(
 )
 
 test(
-  'voter replacement and handover work alongside fleetd 0.1 voters',
+  'failed and leaving voters are replaced even if some voters run fleetd 0.1',
   async () => {
     await buildOldRelease()
     const old = { ...HOST, program: OLD_FLEETD }

@@ -12,7 +12,7 @@ afterEach(() => box.close())
 const votersOf = async (from: Daemon, group: string): Promise<string[]> =>
   (await from.json<LedgerView>('ledger', 'show', group)).voters.map(({ name }) => name)
 
-test('a leaving founder transfers its vote in every group', async () => {
+test("when the fleet's first node leaves, another member replaces it as voter in every group", async () => {
   const [founder, other] = (await box.fleet(2, at => ({ group: at === 0 ? 'db' : 'web' }))) as [Daemon, Daemon]
   await votersBecome(other, [founder])
   expect(await founder.ctl('leave')).toMatchObject({ code: 0, stdout: expect.not.stringContaining('warning') })

@@ -51,7 +51,7 @@ function examine(lines: readonly string[], heads: readonly SignedHead[] = []): A
 }
 
 describe('an audit log', () => {
-  it('verifies an unmodified log without problems', () => {
+  it('finds no problems in an unmodified audit log', () => {
     fc.assert(
       fc.property(log(), ({ lines, heads }) => {
         const report = examine(lines, heads)

@@ -229,7 +229,7 @@ describe('extension types', () => {
     refused(Uint8Array.from(shared.encode([{ a: 1 }, { a: 2 }])))
   })
 
-  it('never compiles code from an untrusted record definition', () => {
+  it('never compiles code from a msgpackr record definition in an untrusted message', () => {
     const real = globalThis.Function
     let compiled = 0
     globalThis.Function = new Proxy(real, {

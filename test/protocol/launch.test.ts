@@ -36,7 +36,7 @@ const says = (who: typeof fresh, claim: ReturnType<typeof replaces>) => () =>
   openRecord(home.authority, signedRecord(home, who, claim), NOW)
 
 describe("a new host's claim to replace another", () => {
-  it("accepts a new host's claim to replace an old host if it has that host's launch request and launch key", () => {
+  it("accepts a host as a replacement if it has the old host's launch request and launch key", () => {
     expect(says(fresh, replaces())().body.replaces).toMatchObject({ node: old.id, host: 'web-1-0a1b2c' })
   })
 
@@ -46,7 +46,7 @@ describe("a new host's claim to replace another", () => {
     ['whose launch request another node signed', says(fresh, replaces(asked(stranger)))],
     ['signed with the wrong launch key', says(fresh, replaces(asked(), fresh.id, old.id, generateKeyPair()))],
     ['from a host whose name differs from the requested name', says(fresh, replaces(asked(old, { host: 'web-2' })))],
-  ])("rejects a replacement host's claim %s", (_, claim) => {
+  ])('rejects a host replacement request %s', (_, claim) => {
     expect(thrown(claim)).toEqual(refusal('unauthorized'))
   })
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { check, decode, decodeList, encode, fields, joinList } from '../../protocol/index.ts'
 
-test.each([0, 15, 16, 65_536])('element-wise and whole-list encoding agree for a list of %i items', length => {
+test.each([0, 15, 16, 65_536])('a list of %i items can be encoded and decoded one item at a time', length => {
   const list = Array.from({ length }, (_, at) => (at % 1_000 === 1 ? ['text', { at }] : at))
   expect([...decodeList(encode(list))]).toEqual(list)
   expect(decode(joinList(list.map(encode)), 2 ** 20)).toEqual(list)

@@ -53,7 +53,7 @@ describe.each(BODIES)('critical fields of a %s', (_, kind, body) => {
   })
 })
 
-test('checks critical field paths inside maps, lists and optional objects', () => {
+test('checks that fields marked critical are known, even inside maps, lists and optional objects', () => {
   const known = ['groups.*.protected', 'deployers.*.secrets']
   expect(reopened(POLICY, markCritical(POLICY_BODY, ...known)).version).toBe(1)
   expect(reopened(PLAN, markCritical(plan().body, 'zones.cap', 'windows.*.cron')).generation).toBeGreaterThan(0)
@@ -88,7 +88,7 @@ test.each<[StatementKind<unknown>, object, string]>([
   [PLAN, plan().body, 'purpose'],
   [POLICY, POLICY_BODY, 'pushes'],
   [MARK_ORDER, { node: host.id, layer: null, until: NOW, reason: '' }, 'act'],
-])('asks for an upgrade when a plan, policy or order has an unknown enum value (%#)', (kind, body, field) => {
+])('asks for an upgrade when a signed document has an unknown enum value (%#)', (kind, body, field) => {
   expect(thrown(() => reopened(kind, { ...body, [field]: 'later' }))).toEqual(
     upgrade(`the value "later" for "${field}"`),
   )
@@ -136,7 +136,7 @@ describe('unknown enum values from a newer member', () => {
     expect(reopened(SUSPICION, body).evidence).toBe('silence')
   })
 
-  test('accepts an evidence bundle with an unknown cause', () => {
+  test('accepts an evidence bundle whose "cause" field has an unrecognized value', () => {
     const evidence = {
       ...{ format: 'fleetd/evidence/1', node: host.id, name: 'n1', layer: 'app', image: home.first.id, version: null },
       ...{ slot: 'a', at: NOW, cause: 'migrated', reason: '', log: '', drift: null },

@@ -15,7 +15,7 @@ test('reports only the first validation issue, in one short line', () => {
   expect(issueText(long.issue).length).toBeLessThanOrEqual(512)
 })
 
-test('rejects an array-like object with a non-coercible length without throwing', () => {
+test('rejects, without throwing, an array-like object whose length cannot be converted to a number', () => {
   for (const value of [{ length: { toString: 1 } }, { length: { valueOf: null, toString: null } }])
     for (const schema of [z.array(z.string()).max(3), z.string().max(3), z.object({ length: z.string() })])
       expect(check<unknown>(schema, value).success).toBe(false)

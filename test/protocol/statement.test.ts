@@ -209,7 +209,7 @@ describe('a cosigned statement', () => {
     expect(three.signers).toEqual(opened.signers)
   })
 
-  it('cosigning again with the same key adds no duplicate signature', () => {
+  it('signing twice with the same key does not add a duplicate signature', () => {
     const [a, b] = keys(2)
     const twice = cosign(NOTE, cosign(NOTE, sign(NOTE, FLEET, NOW, note(), [a!]), b!), a!)
     expect(open(NOTE, FLEET, twice.bytes).signers).toEqual([b!.publicKey, a!.publicKey])

@@ -51,7 +51,7 @@ describe('an invite token', () => {
     expect(token.key.publicKey).toBe(token.invite.body.key)
   })
 
-  it('lets the holder create a valid membership certificate', () => {
+  it('an invite token lets its holder create a valid membership certificate', () => {
     const home = fleet()
     const token = parseToken(invite(home), NOW)
     const joining = nodeIdOf(generateKeyPair().publicKey)
@@ -72,7 +72,7 @@ describe('an invite token', () => {
     )
   })
 
-  it('stays under 128 KiB after 200 policy changes', () => {
+  it('an invite token stays under 128 KiB after 200 policy changes', () => {
     const home = fleet()
     const chain = [home.first]
     for (let count = 0; count < 200; count++)

@@ -76,7 +76,7 @@ describe('maintenance windows', () => {
     expect(windowsAt([unknown], at('2026-06-01T00:00:00Z'))).toEqual({ open: false, opens: null })
   })
 
-  test('any window opens at the predicted time and stays open for its duration', () => {
+  test('every maintenance window opens at the predicted time and stays open for its full duration', () => {
     const from = at('2026-01-01T00:00:00Z')
     const zone = fc.constantFrom('UTC', 'Europe/Berlin', 'America/New_York', 'Australia/Lord_Howe', 'Asia/Kolkata')
     const window = fc

@@ -72,7 +72,7 @@ test.each([10, 60])('the checker detects a pruned member that reappears (%i node
   expect(world.violations.some(sentence => sentence.startsWith('M3: '))).toBe(true)
 })
 
-test('the checker detects a lasting split if nodes never redial failed members', () => {
+test('the invariant checker detects a permanent partition if nodes never redial failed members', () => {
   const world = fleet(10, { fault: 'forgets-the-dead' })
   split(world)
   world.heal()
@@ -171,7 +171,7 @@ test('does not mark a process as failed during a ten-second pause if its host re
   agree(world)
 })
 
-test('marks no member as failed in ten minutes of 20% packet loss', () => {
+test('does not mark any member as failed during ten minutes of 20% packet loss', () => {
   const world = fleet(20, { loss: 0.2 })
   for (let seconds = 0; seconds < 600; seconds++) {
     world.run(1_000)
@@ -312,7 +312,7 @@ test('force-leave of a live member has no effect, even if that member fails late
   expect(world.violations).toEqual([])
 })
 
-test('a partition heals even after each side has force-left the other', () => {
+test("a partition heals even after each side has run force-leave on the other side's members", () => {
   const world = fleet(10)
   split(world)
   for (const [by, others] of [

@@ -10,7 +10,7 @@ const worker = (failover: number | null, ...reachable: boolean[]) =>
     hosts: reachable.map(reachable => ({ reachable, digest: 'a'.repeat(64) })),
   }) as unknown as AppView
 
-test('the missing-replica message says whether failover is automatic', () => {
+test('the message about a missing replica says whether failover is automatic', () => {
   expect(missingReplicas(worker(60_000, true, true))).toBeUndefined()
   expect(missingReplicas(worker(60_000, true, false))).toBe(
     'worker in web has 1 of 2 replicas; a replica moves after its host is down for 1m, if another host can take it',

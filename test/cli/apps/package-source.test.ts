@@ -49,7 +49,7 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
   test.each([
     ['app.jar', `printf '#!/bin/sh\\nexec python3 "$0"\\n'`],
     ['app.AppImage', 'cat /bin/true'],
-  ])('deploys %s as an executable file when a launcher precedes the zip data', async (name, prefix) => {
+  ])('deploys %s as an executable if it is a zip archive with a program prepended', async (name, prefix) => {
     const dir = workspace(`${ZIP}; { ${prefix}; cat app.zip; } >${name}`)
     const { slot } = await deployed(dir, name, { command: `./${name}` })
     expect(listingOf(slot)).toEqual([`755 ${name}`])

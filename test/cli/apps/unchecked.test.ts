@@ -40,7 +40,7 @@ it('warns if any platform lacks a HEALTHCHECK or the check is disabled', async (
   expect(await warningFor(await imageOf(CHECKED), { healthcheck: false })).toBe(WARNING)
 })
 
-it('the missing health check warning notes that an image stored in the fleet may have a HEALTHCHECK', async () => {
+it('the warning about a missing health check notes that an image in the fleet may have a HEALTHCHECK', async () => {
   expect(await warningFor({ fields: { kind: 'oci' }, stored: '' })).toBe(
     `${WARNING}, unless its image has a HEALTHCHECK`,
   )

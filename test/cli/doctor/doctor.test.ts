@@ -84,7 +84,7 @@ const rollout = (change: Partial<RolloutStatusView>): RolloutStatusView => ({
   ...change,
 })
 
-test('reports no findings and a summary of each check for a healthy fleet', () => {
+test('on a healthy fleet, doctor finds no problems and summarizes each check', () => {
   const checked = diagnose(facts())
   expect(checked.flatMap(({ findings }) => findings)).toEqual([])
   expect(checked.map(({ check, good }) => `${check}: ${good}`)).toEqual([

@@ -207,7 +207,7 @@ test('rejects a host that runs fleetd from a custom systemd unit, and installs n
   expect(installs(alpha)).toBe(0)
 })
 
-test('emits no Node.js warning when SSH logins are queued', async () => {
+test('does not trigger a Node.js warning when SSH logins are queued', async () => {
   const warnings: Error[] = []
   const onWarning = (warning: Error) => warnings.push(warning)
   process.on('warning', onWarning)

@@ -59,7 +59,7 @@ test('a single file becomes an image of kind "file"', async () => {
   expect(fake.images.get(digest)!.kind).toBe('file')
 })
 
-test("build stores no image if the key is not a publisher's or the input is invalid", async () => {
+test('build does not store an image if the key is not a publisher key or the input is invalid', async () => {
   const other = join(ctl.dir, 'other.key')
   await ctl.run(['key', 'new', '--key', other])
   const stranger = await ctl.run([...build(), '--key', other])
@@ -237,7 +237,7 @@ test('verify exits with 1 when a chunk is damaged', async () => {
   expect(bad.stderr).toMatch(/1 of 3 chunks are damaged \([0-9a-f]{12}\) and 0 are missing/)
 })
 
-test('peers lists the peers that served an image and marks banned peers', async () => {
+test('image peers lists the peers that served an image and marks the banned ones', async () => {
   await ctl.json(...build())
   expect(await ctl.json('image', 'peers', 'shop:v1')).toMatchObject({
     peers: [{ name: 'beta', bytes: 3072 }, { banned: true }],

@@ -64,7 +64,7 @@ test('fleetctl why traces the running image back to its permit and plan', async 
   )
 })
 
-test('taint and hotfix submit signed orders, and hotfix start requires --ttl', async () => {
+test('the taint and hotfix commands submit signed requests, and hotfix start requires --ttl', async () => {
   const began = Date.now()
   await ctl.json('taint', 'beta', '--reason', 'incident')
   await ctl.json('hotfix', 'start', 'beta', '--layer', 'app', '--ttl', '4h', '--reason', 'ticket 812')

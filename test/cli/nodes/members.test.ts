@@ -250,12 +250,12 @@ test('leave asks the daemon to leave the fleet', async () => {
   expect(fake.left).toBe(true)
 })
 
-test('leave advises keeping the data directory while replicas are still moving', async () => {
+test('fleetctl leave advises keeping the data directory until the replicas have moved to other hosts', async () => {
   fake.handlers['POST /v1/leave'] = async () => ({ moving: ['shop'] })
   expect((await ctl.run(['leave'])).stdout).toMatch(/once other hosts have taken over shop.*Keep the data directory/s)
 })
 
-test('leave on the last member does not advise running a command on another member', async () => {
+test('fleetctl leave does not suggest running a command on another member if none remains', async () => {
   fake.handlers['POST /v1/leave'] = async () => ({ keptVotes: [{ group: 'web', reason: 'alone' }], lastMember: true })
   const { stdout } = await ctl.run(['leave'])
   expect(stdout).toContain('This node was the last member')
@@ -288,7 +288,7 @@ test('revoke selects a node by full name, ID or ID prefix and rejects a partial 
   expect(await ctl.run(['revoke', 'web-1'])).toMatchObject({ code: 2 })
 })
 
-test("tags lists, sets and deletes the node's tags", async () => {
+test("the tags command lists, sets and deletes the node's tags", async () => {
   expect((await ctl.run(['tags'])).stdout).toBe('role=web\n')
   expect(await ctl.json('tags', '--set', 'a=1', '--set', 'b=x=y', '--delete', 'role')).toEqual({
     tags: { a: '1', b: 'x=y' },

@@ -47,7 +47,7 @@ test('measures the reconnect timeout from the disconnect', async () => {
 test.for([
   { hosts: 'quick', pollMs: 20, polls: 101 },
   { hosts: 'slow', pollMs: 2_000, polls: 2 },
-])('polls hosts $polls times in 100 updates if they are $hosts to respond', async ({ pollMs, polls }) => {
+])('polls hosts $polls times per 100 status updates if the hosts are $hosts to respond', async ({ pollMs, polls }) => {
   let clock = 0
   vi.spyOn(performance, 'now').mockImplementation(() => clock)
   let outcome = 'pending'

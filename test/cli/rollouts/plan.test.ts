@@ -110,7 +110,7 @@ test("requires --force to revert an aborted rollout's irreversible image", () =>
   expect(() => composePlan(drafted, {}, CONTEXT)).not.toThrow()
 })
 
-test("a single-host restart uses the whole app's budget", () => {
+test('restarting one host uses the disruption budget of the whole app', () => {
   const budget = (maxUnavailable: number, allowed?: number): number =>
     composePlan(draft(1), { maxUnavailable }, { ...CONTEXT, policy: policy(allowed), appSize: 6 }).maxUnavailable
   expect([budget(3), budget(3, 2), budget(9)]).toEqual([3, 2, 5])
@@ -188,7 +188,7 @@ test('computes a percentage budget from the whole group rather than the selected
   expect(compose(4, { maxUnavailable: 4 }, '25%', 4).maxUnavailable).toBe(1)
 })
 
-test('the roster lists each node once, ignores input order and interleaves zones', () => {
+test('a plan lists each node once and alternates between zones, regardless of the input order', () => {
   fc.assert(
     fc.property(fc.shuffledSubarray(NODES, { minLength: 1 }), nodes => {
       const from = draft(24)
@@ -210,7 +210,7 @@ test('the roster lists each node once, ignores input order and interleaves zones
   )
 })
 
-test('the first host in the roster varies with the image digest', () => {
+test('the host that is updated first varies with the image digest', () => {
   const context = { policy: policy(), groupSize: 24, now: 0 as Millis, tagOf, classOf }
   const firsts = ['a', 'b', 'c', 'd', 'e', 'f'].map(
     fill =>
@@ -265,7 +265,7 @@ test('orders hosts numerically by a tag and puts untagged hosts last', () => {
   expect(order).toEqual(expected)
 })
 
-test('the estimated duration is the sum of the host update rounds, the soak times and the final analysis', () => {
+test('the estimated duration includes the host updates, the soak times and the final analysis period', () => {
   const request = { maxUnavailable: 2, minHealthy: 20_000, deadline: 60_000, analysis: 7_000 }
   // Updating ten nodes two at a time takes five rounds. Each round takes 10 s to start plus 20 s of minHealthy.
   expect(estimate(compose(10, request), NOON)).toEqual({ likely: 157_000, atMost: 307_000, begins: NOON })

@@ -166,7 +166,7 @@ test.each([
   ],
   [{ phase: 'paused', reason: 'lunch' }, 4, 'generation 1 of group web is paused: lunch'],
   [{ generation: 2 }, 6, 'superseded by generation 2 of group web'],
-] as const)('start follows the rollout until its status is %j, then exits with %i', async (end, exit, message) => {
+] as const)('rollout start waits until the status is %j, then exits with %i', async (end, exit, message) => {
   const { code, stdout, stderr } = await followed(end)
   expect(code).toBe(exit)
   expect(stderr).toContain(message)
@@ -241,7 +241,7 @@ test('ledger show lists written-off hosts by name, unless another member has tha
 })
 
 test.each(['pause', 'resume', 'promote', 'abort', 'undo'])(
-  'rollout %s signs an order for the latest generation',
+  'rollout %s signs a request that applies to the latest rollout',
   async verb => {
     await ctl.json(...start('--detach'))
     expect((await ctl.run(['rollout', verb, '--group', 'web', '--reason', 'because'])).code).toBe(0)
@@ -267,7 +267,7 @@ test('undo needs --force to roll back past an aborted irreversible image', async
   expect((await ctl.run(['rollout', 'undo', '--force'])).code).toBe(0)
 })
 
-test.each(['pause', 'undo'])('rollout %s --sign writes the order to a file that the API accepts', async verb => {
+test.each(['pause', 'undo'])('rollout %s --sign saves a signed request that the API accepts', async verb => {
   await ctl.json(...start('--detach'))
   const file = join(ctl.dir, `${verb}.signed`)
   const order = ['rollout', verb, '--sign', file]
@@ -279,7 +279,7 @@ test.each(['pause', 'undo'])('rollout %s --sign writes the order to a file that 
   expect(await ctl.run(order)).toMatchObject({ code: 6, stderr: expect.stringContaining('already exists') })
 })
 
-test('pause exits with a conflict if there is no rollout or the ledger rejects the order', async () => {
+test('rollout pause exits with a conflict if there is no rollout or the ledger rejects the request', async () => {
   expect((await ctl.run(['rollout', 'pause'])).code).toBe(6)
   await ctl.json(...start('--detach'))
   fake.handlers['POST /v1/orders'] = async () => {

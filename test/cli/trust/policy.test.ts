@@ -143,7 +143,7 @@ test.each<[string, Record<string, unknown>, number, RegExp]>([
   expect(policy().version).toBe(1)
 })
 
-test('edit applies the edited policy and keeps the file if it cannot be applied', async () => {
+test('policy edit applies the changes, or keeps the edited file if they cannot be applied', async () => {
   const edit = (script: string) => ctl.run(['policy', 'edit'], { env: { EDITOR: script } })
   expect((await edit('true')).stdout).toBe('nothing was changed\n')
   expect((await edit("sed -i 's/^pushes: .*/pushes: publishers/'")).stdout).toMatch(/^policy 2 is in force/)
@@ -160,7 +160,7 @@ test('edit applies the edited policy and keeps the file if it cannot be applied'
   expect(policy().version).toBe(2)
 })
 
-test('edit fails with a conflict if the policy changed during editing', async () => {
+test('policy edit fails with a conflict if someone else changes the policy in the meantime', async () => {
   const go = join(ctl.dir, 'go')
   const editor = `while [ ! -e ${go} ]; do sleep 0.05; done; sed -i 's/^pushes: .*/pushes: publishers/'`
   const editing = ctl.run(['policy', 'edit'], { env: { EDITOR: editor } })
@@ -199,7 +199,7 @@ test('adds, shows and removes a deployer, and preserves it across other changes'
 test.each([
   ['adding an entry under a protected *', { '*': { protected: true } }, { '*': { protected: true }, db: {} }],
   ['deleting a protected entry', { '*': {}, db: { protected: true } }, { '*': {} }],
-])("tells signers that %s removes the group's protection", async (_, before, after) => {
+])('warns signers that %s lets hosts be updated without consent', async (_, before, after) => {
   await apply(await changed({ groups: before }))
   const { stdout } = await apply(await changed({ groups: after }), '--dry-run')
   expect(stdout).toContain('group db: hosts are updated without consent')

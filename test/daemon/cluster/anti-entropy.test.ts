@@ -41,7 +41,7 @@ test('queues sync requests until it is started, and waits briefly to batch them'
   expect(await finish()).toEqual(['a at 50', 'b at 60'])
 })
 
-test('a round skips a failing peer and ends once enough peers have replied', async () => {
+test('a sync round skips a failing peer and ends once enough peers have replied', async () => {
   const { rounds, finish } = setUp({ choose: () => [a, down, b, c], maxAnswers: 2 })
   rounds.start().request()
   expect(await finish()).toEqual(['a at 0', 'down at 10', 'b at 20'])
@@ -58,7 +58,7 @@ test('retries a failed sync a limited number of times', async () => {
   expect(await finish()).toHaveLength(10)
 })
 
-test('merges sync requests for a peer, and marks the result as a reply only if all of them were replies', async () => {
+test('merges queued syncs with a peer into one, which counts as a reply only if all of them did', async () => {
   const { rounds, finish } = setUp()
   rounds.request(a)
   for (const peer of [a, b, c]) rounds.request(peer, { isReply: true })

@@ -42,6 +42,6 @@ test.each([
   expect((await compare(2 * HOUR, answers)).lead).toBe(lead)
 })
 
-test('sends no time requests when the wall clock matches the trusted time', async () => {
+test('does not ask peers for the time when the system clock matches the trusted time', async () => {
   expect(await compare(0, [TODAY])).toEqual({ lead: 0, requests: 0 })
 })

@@ -77,7 +77,7 @@ test('ignores a ledger announcement if its delta is invalid or the neighbour can
   expect(await near.take({ ...announcement, delta }, NODES[0]!, true)).toBeUndefined()
 })
 
-test("a flood of non-voter announcements does not evict a voter's announcement", async () => {
+test("a flood of announcements from non-voters does not evict a voter's announcement", async () => {
   const { write } = nodes()
   const network = { request: () => new Promise(() => {}) }
   const node = new Announcements('web', { network } as never)

@@ -118,7 +118,7 @@ test('the first voter serializes concurrent forwarded proposals', async () => {
   expect(most).toBe(1)
 })
 
-test('uses a recently read ledger value to refuse a permit without a quorum round', async () => {
+test('refuses a permit based on a recent ledger read, without contacting the other voters', async () => {
   let letGo = (): void => undefined
   const held = new Promise<void>(resolve => {
     letGo = resolve
@@ -219,7 +219,7 @@ test('a voter forwards the release of its own permit only if the ledger format s
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('a voter releases its permit directly if forwarding stalls', async () => {
+test('a voter releases its permit itself if the voter that it forwarded the request to hangs', async () => {
   const release = { type: 'release', node: ids[2]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   cached = ledgerWith({}, 'per-app')
   peers[0]!.outcome = () => new Promise(() => undefined)

@@ -32,7 +32,7 @@ test("after the fleet's founder hands over its role, new ledgers start with the 
     expect(await peer.groups.read('db', soon())).toEqual(successor(closed as LedgerValue))
 })
 
-test('a founder handover does not change the voters of existing ledgers', async () => {
+test('existing ledgers keep their voters when another node becomes the initial voter for new groups', async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.read('a', soon())
   await handOver(founder, heir)
@@ -65,7 +65,7 @@ test("the fleet's first node creates no ledger if it cannot write or parse its v
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
 })
 
-test('an existing ledger keeps its voters even if the founder omits it when handing over its role', async () => {
+test('a ledger keeps its voters even if the founder fails to list it when appointing a successor', async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.propose('web', { type: 'reconfigure', voters: [third.id] }, soon())
   await founder.handovers.handTo(heir.id, async () => [])
@@ -75,7 +75,7 @@ test('an existing ledger keeps its voters even if the founder omits it when hand
   expect(await third.groups.read('web', soon())).toMatchObject({ voters: [third.id] })
 })
 
-test('rejects a handover that is replayed, or signed by the wrong node or a revoked node', async () => {
+test('rejects a replayed transfer of the initial voter role, or one signed by a wrong or revoked node', async () => {
   const { peers, founder, heir } = await threePeers()
   const { id, authority } = peers.fleet
   const by = ({ key }: Peer) => sign(HANDOVER, id, now(), { previous: null, heir: heir.id, except: [] }, [key])

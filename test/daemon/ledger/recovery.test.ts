@@ -110,7 +110,7 @@ test('a member cannot block a recovery by reporting a very long list of hosts', 
   expect(nodesOf((await a.draft()).recovery).sort()).toEqual([ids[1], ids[4], ids[5]].sort())
 })
 
-test('a host that has never reached a member neither suggests nor drafts a recovery', async () => {
+test('a host that has never reached another member does not suggest or prepare a ledger recovery', async () => {
   const alone = await host(5)
   await expect(alone.draft()).rejects.toThrow(/has never reached another member/)
   expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
@@ -134,7 +134,7 @@ test.each([
   },
 )
 
-test('a host that has reached no peer since startup treats all previously known peers as lost', async () => {
+test('a ledger recovery treats all known peers as lost if the host has not reached any since startup', async () => {
   const alone = await host(1, diskWith(last, first), { knew: [ids[2]!, ids[4]!] })
   const { silent, recovery } = await alone.draft()
   expect(silent.map(({ node }) => node).sort()).toEqual(ids.slice(2, 5).sort())
@@ -161,7 +161,7 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   ['drops image', () => ({ denied: [] })],
   ['would undo "fleetctl node write-off"', ({ lost }) => ({ fenced: lost })],
   ['would reuse permit tokens', () => ({ nextToken: 1 })],
-])('a voter will not vote after a recovery that %s, but can draft a valid one', async (fault, change) => {
+])('a voter abstains after a ledger recovery that %s, but can draft a valid one', async (fault, change) => {
   const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed({ ...recovery, ...change(recovery) }))

@@ -74,7 +74,7 @@ test('the initial voter role can be handed over repeatedly', async () => {
   expect(await last.groups.read('db', soon())).toMatchObject({ voters: [last.id], epoch: 4 })
 })
 
-test('a member with a stolen, revoked key cannot give a new host a forged handover chain', async () => {
+test('a member with a stolen, revoked key cannot mislead a new host about who the initial voter is', async () => {
   const { founder, second, join, joinAsThief, retire } = await fleetOfTwo()
   await retire(founder)
   const other = await join(2)
@@ -86,7 +86,7 @@ test('a member with a stolen, revoked key cannot give a new host a forged handov
   expect(await fresh.handovers.firstVoter()).toBe(second.id)
 })
 
-test("a member with a stolen, revoked key cannot forge the founder's first handover", async () => {
+test("the revoked key of the fleet's first node cannot be used to appoint the voter for new groups", async () => {
   const { founder, second, join, joinAsThief, revoke, passMinute } = await fleetOfTwo()
   await passMinute(second)
   await revoke(founder)
@@ -95,7 +95,7 @@ test("a member with a stolen, revoked key cannot forge the founder's first hando
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
-test('invalid replies from a peer delay a voter handover on a new host, but do not prevent it', async () => {
+test("a new host eventually learns the founder's successor, even if one peer sends invalid replies", async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]

@@ -25,7 +25,7 @@ test.each([
   ['lost-state', 'reworded', true],
   ['disputed-recovery', 'it has lost its ledger state', false],
   ['a-newer-cause', 'reworded', false],
-])('does not count a voter that abstains with code %s as lost', async (abstains, text, hasLostState) => {
+])('does not count a voter as lost if it abstains with code %s', async (abstains, text, hasLostState) => {
   expect(await surveyOf(text, { abstains })).toEqual({ lost: [], hasLostState })
 })
 

@@ -102,7 +102,7 @@ test.each([
   expect(world.value).toMatchObject({ voters: [A], epoch: 2 })
 })
 
-test('a member that becomes a voter while leaving hands off its vote', async () => {
+test('a member that becomes a voter while it is leaving passes that role to another member', async () => {
   const { world, resume, leave } = await delayedChange()
   setTimeout(resume, 1_000)
   expect((await leave(B)).kept).toEqual([])

@@ -37,7 +37,7 @@ const hostsOf = (...given: Parameters<typeof advertised>): string[] =>
 
 describe('advertised addresses', () => {
   test.each(['docker0', 'br-0123456789ab', 'podman0', 'cni0', 'cni-podman0', 'virbr0', 'lxdbr0', 'flannel.1'])(
-    'omits bridge %s even without a default route',
+    'does not advertise bridge %s, even without a default route',
     iface => expect(hostsOf(hostWith([`${iface} 172.17.0.1/16`, 'eth0 10.0.0.1/24']))).toEqual(['10.0.0.1']),
   )
 
@@ -58,7 +58,7 @@ describe('advertised addresses', () => {
     ])
   })
 
-  test('prefers the address in the gateway subnet of the lowest-metric default route', () => {
+  test('prefers the address on the same subnet as the default gateway with the lowest metric', () => {
     const lines = ['wlan0 10.1.0.1/24', 'eth0 10.9.0.1/32', 'eth0:1 10.0.0.1/24']
     const routes = [via('wlan0', { metric: 600 }), via('eth0', { metric: 100, gateway: '10.0.0.254' })]
     expect(hostsOf(hostWith(lines, routes))).toEqual(['10.0.0.1', '10.1.0.1', '10.9.0.1'])

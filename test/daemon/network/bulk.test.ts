@@ -162,7 +162,7 @@ describe('TLS-PSK bulk connections', () => {
     expect((await other.incoming.next()).done).toBe(true)
   })
 
-  test('fails the reader on a truncated or oversized frame', async () => {
+  test('reading a truncated or oversized frame throws an error', async () => {
     for (const bytes of [Buffer.of(100, 1, 2, 3), Buffer.of(0xff, 0xff, 0x7f)]) {
       const given = offer()
       const ends: TlsEndpoint[] = []
@@ -208,7 +208,7 @@ describe('TLS-PSK bulk connections', () => {
   })
 })
 
-test('round-trips a connection offer and throws only FleetError on invalid input', () => {
+test('a connection offer survives encoding and decoding, and invalid input throws only FleetError', () => {
   fc.assert(
     fc.property(
       fc.uint8Array({ minLength: 16, maxLength: 16 }),

@@ -129,14 +129,14 @@ test('handles heartbeats at the socket level, and delivers other messages of the
   expect(seen).toEqual({ beats: 2, pieces: [other, other] })
 })
 
-test('closes the connection on a forged heartbeat-sized message', async () => {
+test('closes the connection on a forged message that is the same size as a heartbeat', async () => {
   const { seen, reading, near } = await listening()
   near.write(Buffer.from([0, 28, ...Buffer.alloc(28)]))
   await expect(reading).rejects.toThrow()
   expect(seen).toEqual({ beats: 0, pieces: [] })
 })
 
-test('sends no heartbeat during a large write or after the stream ends', async () => {
+test('does not send heartbeats during a large write or after the stream ends', async () => {
   const { seen, reading, out, shortcut, near, far } = await listening()
   const large = Buffer.alloc(32 * 2 ** 20, 1)
   far.pause()

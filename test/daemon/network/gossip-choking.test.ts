@@ -66,20 +66,20 @@ describe('choking: asking neighbours that send duplicates to send only message i
     expect(taken('choke')).toEqual([])
   })
 
-  test('unchokes a neighbour that delivers a message first', async () => {
+  test('asks a neighbour to resume sending full messages if it is the first to deliver one', async () => {
     await receive(7, [0, 1, 2])
     await receive(8, [2])
     expect(taken('unchoke')).toEqual(['unchoke 2'])
   })
 
-  test('unchokes a neighbour when another, unchoked neighbour disconnects', async () => {
+  test('asks another neighbour for full messages when the one that was sending them disconnects', async () => {
     await receive(7, [0, 1, 2])
     pubsub.removePeer(peers[0])
     heartbeat()
     expect(taken('unchoke')).toEqual(['unchoke 1'])
   })
 
-  test('chokes a neighbour again after it has reconnected', async () => {
+  test('asks a neighbour again to stop sending full messages after it reconnects', async () => {
     await receive(7, [0, 1])
     pubsub.removePeer(peers[1])
     connect(1)
@@ -91,7 +91,7 @@ describe('choking: asking neighbours that send duplicates to send only message i
 describe('sending to a neighbour that has choked this node', () => {
   beforeEach(() => pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, true))
 
-  test('sends the neighbour message ids instead of full messages, and only after two heartbeats', async () => {
+  test('waits two heartbeats, then sends message IDs to the neighbour instead of full messages', async () => {
     await receive(7, [0])
     await receive(255, [0])
     heartbeat()
@@ -112,7 +112,7 @@ describe('sending to a neighbour that has choked this node', () => {
     expect(taken('to 3')).toEqual(['ids 9 to 3'])
   })
 
-  test('still sends full messages on topics that are not subject to choking', async () => {
+  test('still sends full messages on topics where neighbours cannot opt out of them', async () => {
     await receive(7, [0], 'other')
     expect(taken('to 3')).toEqual(['message 7 to 3'])
   })

@@ -101,7 +101,7 @@ describe('half-open connections', () => {
 })
 
 describe('connection loss during link setup', () => {
-  test('retries with a new connection instead of failing the dial', async () => {
+  test('a dial retries on a new connection if the existing connection breaks', async () => {
     const a = await member('fleet-one', { prepare: network => network.serve('any', async () => bytes('')) })
     const b = await member()
     const proxy = await createProxy(a.addresses)

@@ -53,7 +53,7 @@ describe('the memory hub', () => {
     expect(await a.network.tcpProbe(b.addresses, 1)).toBe('open')
   })
 
-  test('delivers only on step() in manual mode', async () => {
+  test('in manual mode, delivers messages only when step() is called', async () => {
     const hub = createMemoryHub('manual')
     const [a, b] = [await started(hub), await started(hub)]
     const connecting = a.network.connect(b.id, b.addresses, soon())

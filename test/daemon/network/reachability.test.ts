@@ -30,7 +30,7 @@ describe('reachability checks', () => {
     return { told, asked, reachability }
   }
 
-  test('runs no check before any peer has been dialled', async () => {
+  test('does not check reachability until a peer has been dialled', async () => {
     const { asked, reachability } = world(new Map())
     reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(3_600_000)
@@ -72,7 +72,7 @@ describe('reachability checks', () => {
     expect(told).toEqual([false])
   })
 
-  test('retries after a lost reply without reporting unreachable', async () => {
+  test('retries after a lost reply instead of reporting this node as unreachable', async () => {
     let lost = true
     const { told, asked, reachability } = world(
       new Map([
@@ -154,7 +154,7 @@ describe('reachability checks', () => {
     expect(told).toEqual([false, true])
   })
 
-  test('runs no reachability checks after being stopped', async () => {
+  test('does not check reachability after it has been stopped', async () => {
     const { asked, reachability } = world(new Map([[peer(), () => true]]))
     reachability.scheduleCheck()
     reachability.stop()

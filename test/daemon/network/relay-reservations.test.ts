@@ -101,7 +101,7 @@ describe('relay discovery', () => {
   const [self, relay] = [node(), node()]
   const state = { advertised: [through(self), through(relay)], linked: [], isUrgent: false }
 
-  test("dials a neighbour's relay, with backoff", () => {
+  test('backs off between attempts to dial the relay that a neighbour uses', () => {
     const search = createRelaySearch(self)
     const times = [0, 4_000, 5_000, 14_000, 15_000]
     expect(times.filter(now => search(now, state)?.relay === relay)).toEqual([0, 5_000, 15_000])

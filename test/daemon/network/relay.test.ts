@@ -77,7 +77,7 @@ describe('relaying for an undialable member', () => {
     expect(relay.events.frames).toEqual([])
   })
 
-  test('dialling through a relay fails if the target has no reservation on that relay', async () => {
+  test('dialling a peer through a relay fails if the peer has no reservation on that relay', async () => {
     const [other, apart] = [await member({ relay: true }), await member({ relay: true })]
     const through = [`${other.addresses[0]}/p2p/${other.id}/p2p-circuit` as Address]
     await other.network.connect(relay.id, relay.addresses, soon())

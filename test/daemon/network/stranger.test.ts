@@ -181,7 +181,7 @@ describe('non-member peers', () => {
     expect(a.events.heardFrom).toEqual(new Set([b.id]))
   })
 
-  test('sends only a nonce and a proof when dialling a non-member', async () => {
+  test('reveals only a nonce and an authentication proof when dialling a non-member', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     let shown = 0
@@ -273,7 +273,7 @@ describe('malformed input from peers', () => {
     expect(a.network.links()).toContain(b.id)
   })
 
-  test('random bytes before admission or on the raw socket do not disrupt members', async () => {
+  test('members keep working when a non-member sends random bytes over TCP or the admission protocol', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     const connection = await raw.libp2p.dial(multiaddr(a.addresses[0]!))

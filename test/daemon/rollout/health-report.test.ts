@@ -142,7 +142,7 @@ test('gossips only one health report during a large download', async () => {
   expect(reports).toEqual(['fetching v1 passing'])
 })
 
-test('sends no health report when the host has only fetched a manifest or is waiting to download', async () => {
+test('does not send a health report if the host has only fetched a manifest or is waiting to download', async () => {
   const { reports, change } = await host(100)
   await change({ held: TO_V2.held, lacks: 'v2' }, { ...TO_V2, state: 'empty', health: 'unknown', lacks: 'v2' })
   expect(reports).toEqual([])

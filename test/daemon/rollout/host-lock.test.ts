@@ -25,7 +25,7 @@ test('stays locked until every layer that reacquired the lock at startup has rel
   expect(turns.take('web')).toBeUndefined()
 })
 
-test('a host drain and a layer update exclude each other', () => {
+test('a host cannot be drained and update a layer at the same time', () => {
   const turns = createHostLock()
   expect(turns.take(HOST)).toBeUndefined()
   expect(turns.take('os')).toBe('the host is drained')

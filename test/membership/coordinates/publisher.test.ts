@@ -7,7 +7,7 @@ import { T0 } from '../support.ts'
 const at = (seconds: number): Coordinate => ({ ...ORIGIN, error: 0.2, vector: [seconds, 0, 0, 0, 0, 0, 0, 0] })
 const time = (seconds: number) => millis(T0 + 1_000 * seconds)
 
-test('publishes no coordinate before the first measurement', () => {
+test('does not publish a coordinate before the first measurement', () => {
   const where = createCoordinatePublisher()
   where.moved(time(0), ORIGIN)
   expect(where.due(time(3_600))).toBe(false)
@@ -33,7 +33,7 @@ test('does not republish a stable coordinate', () => {
   }
 })
 
-test('backs off to hourly publishing for a coordinate that keeps jittering', () => {
+test('backs off to publishing once an hour if the network coordinate keeps fluctuating', () => {
   const where = createCoordinatePublisher()
   const said: number[] = []
   for (let second = 0; second < 24 * 3_600; second += 10) {

@@ -115,7 +115,7 @@ test('an ack records the RTT and improves the local health score', () => {
   expect(of('relay')).toEqual([])
 })
 
-test('ignores an ack from the wrong node or with the wrong serial', () => {
+test('ignores an ack from the wrong node or with the wrong sequence number', () => {
   const serial = probed()
   detector.ack(millis(world.now), serial, RELAYS[0], ORIGIN)
   detector.ack(millis(world.now), serial + 1, SUBJECT, ORIGIN)
@@ -198,7 +198,7 @@ describe('indirect probes', () => {
     expect(of('unheard')).toEqual([])
   })
 
-  test('raises no suspicion if the local process was paused during the probe', () => {
+  test('does not suspect a peer if the local process was paused during the probe', () => {
     detector.forget(millis(world.now))
     pass(600)
     expect(of('unheard')).toEqual([])
@@ -274,11 +274,11 @@ describe('RTT sampling of a live subject', () => {
     probesIn(100, 1)
   })
 
-  test('probes a peer only once a minute while its round-trip time is as predicted', () => {
+  test('probes a peer only once a minute while its round-trip time matches the estimate', () => {
     expect(probesIn(600, 1)).toBe(10)
   })
 
-  test('returns to probing every tenth round after two unexpected RTTs', () => {
+  test('goes back to probing a peer every tenth round after two round-trip times differ from the prediction', () => {
     expect(probesIn(120, 50)).toBe(2)
     expect(probesIn(100, 50)).toBe(10)
   })
@@ -352,7 +352,7 @@ describe('an intermittent node', () => {
   test.each([
     [true, []],
     [false, [['deadLink', PEER]]],
-  ])('checks its link within seconds of a network change (peer replies: %s)', (answers, dropped) => {
+  ])('checks the link to a peer within seconds of a network change (peer replies: %s)', (answers, dropped) => {
     detector.networkChanged()
     passIntervals(2)
     if (answers) world.heardAt = world.now
@@ -450,7 +450,7 @@ describe('TCP probes', () => {
   })
 
   test.each<TcpProbeResult>(['none', 'refused'])(
-    'ignores a failed TCP probe if the node\'s usual result is "%s"',
+    'ignores a failed TCP probe if probes of that peer normally return "%s"',
     usual => {
       usually(usual)
       silent()
@@ -460,7 +460,7 @@ describe('TCP probes', () => {
     },
   )
 
-  test("forgets a peer's baseline TCP probe result when its addresses change", () => {
+  test('forgets whether a peer normally answers TCP probes when its addresses change', () => {
     usually('open')
     detector.moved(SUBJECT)
     // The address change triggers a TCP probe, to learn whether the new addresses normally answer. Report it as

@@ -22,7 +22,7 @@ test('ignores an ack from the wrong node or with an unknown serial', () => {
   expect(relays.answered(serial, SUBJECT)).toBeDefined()
 })
 
-test('expires an unanswered probe in time to nack before the requester times out', () => {
+test('gives up on an indirect probe early enough to send a nack before the requester times out', () => {
   const profile = lan()
   const relays = createIndirectProbes(profile)
   relays.begin(now, ASKER, 7, SUBJECT)

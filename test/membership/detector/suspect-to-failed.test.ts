@@ -81,7 +81,7 @@ const doubt = (
 const failsAfter = (): number => Math.round(timers.failsAt(millis(T0), member) - T0)
 
 describe('suspicions with "silence" evidence', () => {
-  test('starts at the maximum timeout and shortens it with each confirmation', () => {
+  test('the suspicion timeout starts at its maximum and shrinks with each confirmation', () => {
     const seen: number[] = []
     for (const [index, observer] of [A, B, C].entries()) {
       doubt(observer, index)
@@ -92,7 +92,7 @@ describe('suspicions with "silence" evidence', () => {
     expect(seen[1]).toBeLessThan(seen[0]!)
   })
 
-  test('does not count a repeat from the same observer as a confirmation', () => {
+  test('does not count a repeated suspicion from the same observer as a confirmation', () => {
     doubt(A, 0)
     doubt(A, 500)
     expect(failsAfter()).toBe(lasts(1))
@@ -127,7 +127,7 @@ describe('suspicions with "silence" evidence', () => {
     expect(failsAfter()).toBeCloseTo(times * lasts(1), -1)
   })
 
-  test("times a new member's suspicion from when it was raised, not from when the report arrived", () => {
+  test("a new member's suspicion timeout starts when the suspicion is raised, not when it is received", () => {
     doubt(A, 5_000, {}, true)
     expect(failsAfter()).toBe(lasts(1))
   })
@@ -154,7 +154,7 @@ describe('suspicions with "refused" evidence', () => {
 })
 
 describe('confirmation thresholds', () => {
-  test('confirms "refused" evidence once two observers report it', () => {
+  test('considers it confirmed that a member refuses connections once two observers report it', () => {
     doubt(A, 0, { evidence: 'unreachable' })
     doubt(B, 0, { evidence: 'refused' })
     expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(false)
@@ -163,7 +163,7 @@ describe('confirmation thresholds', () => {
     expect(timers.isConfirmed(millis(T0), member, 'unreachable')).toBe(false)
   })
 
-  test.each(['silence', 'unreachable'] as const)('confirms "%s" evidence once three observers report it', evidence => {
+  test.each(['silence', 'unreachable'] as const)('three observers confirm a suspicion of type "%s"', evidence => {
     for (const observer of [A, B, C]) {
       expect(timers.isConfirmed(millis(T0), member, evidence)).toBe(false)
       doubt(observer, 0, { evidence })
@@ -217,7 +217,7 @@ test('extends suspicion timeouts by the time for which the local process was pau
 describe('suspicions with "unreachable" evidence', () => {
   const UNREACHABLE = { evidence: 'unreachable' } as const
 
-  test('if three observers agree, marks the subject as failed one grace period after the first report', () => {
+  test('if three observers agree, marks the member as failed one grace period after the first suspicion', () => {
     doubt(A, 0, UNREACHABLE)
     expect(failsAfter()).toBe(lasts(1))
     doubt(B, 100, UNREACHABLE)

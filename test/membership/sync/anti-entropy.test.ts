@@ -78,7 +78,7 @@ function exchange(
   return cost
 }
 
-test('any two tables converge after one exchange', () => {
+test('any two member tables converge after one exchange', () => {
   const pile = fc.array(fc.record({ node: fc.nat({ max: 300 }), seq: fc.integer({ min: 1, max: 3 }) }), {
     maxLength: 200,
   })

@@ -65,7 +65,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     judged(here.length)
   }, 240_000)
 
-  test('a permit holder frozen during an abort catches up with the next rollout', async () => {
+  test('a host that is frozen mid-update while its rollout is aborted catches up with the next rollout', async () => {
     const holding = fleet.nextHolder(here.filter(index => index !== 0))
     await fleet.begin(0)
     const { index, token } = await holding

@@ -260,7 +260,7 @@ describe.skipIf(lacks(...NEEDS))(
       await expectNoProblem(here)
     })
 
-    test('reports a lost quorum with a working recovery command', async () => {
+    test('reports a lost quorum and suggests a recovery command that works', async () => {
       const { live, release, terminate, allServe } = await fleetOnV1()
       const [here, ...lost] = live
       lost.forEach(terminate)

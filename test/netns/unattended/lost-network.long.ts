@@ -33,7 +33,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a 
     },
   )
 
-  test('a host frozen past its health deadline does not fail the release', async () => {
+  test('a rollout still succeeds if a host is frozen until after its health check deadline', async () => {
     const { box, live, release, allServe, ledger } = await lanFleet(3)
     const thawed = gate(box, 'thawed')
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
@@ -68,7 +68,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a 
     expect(await ledger()).toMatchObject({ phase: 'paused', denied: [] })
   })
 
-  test('a host disconnected after its update does not fail the release', async () => {
+  test('the rollout does not fail if a host loses its network after updating', async () => {
     const { live, release, firstOn, allServe, ledger, status } = await lanFleet(3)
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
     await live[0].ctl(...release('v2', { check: NEEDS_NETWORK, rollout: { minHealthy: '20s' } }), '--detach')

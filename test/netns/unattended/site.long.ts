@@ -46,7 +46,7 @@ const seesOnly = (side: readonly Daemon[], others: readonly Daemon[]): Promise<v
   )
 
 describe.skipIf(lacks(...NAMESPACES, 'curl'))('a site with its own group', () => {
-  test("the site deploys during a partition, and recovers from a power cut that changes its hosts' addresses", async () => {
+  test('a remote site can deploy during a partition, and survives a power cut that changes its addresses', async () => {
     const { router, hqHosts, siteHosts } = twoLans()
     const hq = await box.fleet(3, at => ({ ...on(hqHosts[at]!), ...OPTIONS, group: 'hq' }))
     const join = (at: number) => addHost(box, hq[0]!, { ...on(siteHosts[at]!), ...OPTIONS, group: 'site' })

@@ -40,7 +40,7 @@ beforeEach(async () => {
 })
 afterEach(() => box?.close())
 
-test('retries a release whose check needs the network after the device reconnects', async () => {
+test('after reconnecting, a device retries a release whose health check needs the network', async () => {
   const uplink = gate(box, 'uplink')
   await deploy('nav', 'v2', { check: uplink.isOpen })
   await runs('nav', 'v2')

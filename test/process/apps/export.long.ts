@@ -58,7 +58,7 @@ test('a device installs its first release from a bundle, and exporting again sta
   await runs(device, 'v1')
 })
 
-test('deploy --export writes no bundle if the release fails on online hosts', async () => {
+test('deploy --export does not write a bundle if the release fails on online hosts', async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('cloud', 'intermittent')
   await accepted(...deployOf(box, 'nav', 'v1'))
   await kill(hosts[1])

@@ -146,7 +146,7 @@ test.concurrent("a rollback stops a running job if the rollback resets that job'
   expectExit(await hosts[0].ctl('undeploy', 'search'), 0)
 })
 
-test('preDeploy survives a daemon kill, and the deploy completes', async ({ expect }) => {
+test('the preDeploy command keeps running if the daemon is killed, and the deploy completes', async ({ expect }) => {
   const migration = gate(box, 'interrupted')
   const preDeploy = `${record('migrations')}; until ${migration.isOpen}; do sleep 0.1; done; echo migrated`
   const placement = { hosts: ['n2'] }

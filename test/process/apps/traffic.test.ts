@@ -41,7 +41,7 @@ test("a daemon subscribes to the progress of a rollout's hosts while fleetctl wa
   expect(await sumOver([hosts[4]!], 'fleet_requests_total{service="progress-subscribe"}')).toBeGreaterThanOrEqual(4)
 })
 
-test('metrics count ledger rounds and notices, and every notice is under 2,000 bytes', async () => {
+test('metrics count Paxos rounds and gossiped ledger updates, and each update is under 2,000 bytes', async () => {
   expect(await sumOver(hosts, 'fleet_ledger_rounds_total{phase="accept"}')).toBeGreaterThan(0)
   for (const host of hosts) expect(await sumOver([host], 'fleet_ledger_notice_max_bytes')).toBeLessThan(2_000)
   expect(await sumOver(hosts, 'fleet_ledger_notices_total')).toBeGreaterThan(0)

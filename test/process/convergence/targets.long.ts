@@ -45,7 +45,7 @@ test("doctor does not flag hosts outside the rollout's selector", LONG, async ()
   await group.roll('v2')
 })
 
-test('doctor warns that a canary runs a different image only after its rollout is aborted', LONG, async () => {
+test('doctor does not warn that a canary runs a different image until the rollout is aborted', LONG, async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--detach')
   await group.untilPhase('soaking')
   await untilPrinted('pending  targets: n0 does not run shop:v2', 'doctor')

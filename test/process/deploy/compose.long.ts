@@ -109,7 +109,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project', { timeout: 300_000 }, () =
   const visit = (): string =>
     client.run('timeout', '20', 'busybox', 'wget', '-Yoff', '-qO-', 'http://10.77.0.1:8080/cgi-bin/visits').trim()
 
-  test('deploys a web service, a database and a volume after the edits that --init lists', async () => {
+  test('deploys a Compose project with a database and a volume after the edits that --init suggests', async () => {
     const project = join(box.dir, 'shop')
     await writeFiles(project, PROJECT)
     const env = { FLEETCTL_API: `unix:${daemon.socket}`, FLEETCTL_KEY: box.operatorKey, FLEETCTL_ENGINE: 'podman' }

@@ -125,7 +125,7 @@ const nginx = () => ({
   }),
 })
 
-test.skipIf(lacks('root', 'nginx'))("under a root daemon, nginx's workers can read the slot", LONG, async () => {
+test.skipIf(lacks('root', 'nginx'))("under a root daemon, nginx workers can read the image's files", LONG, async () => {
   const host = await box.start({ name: 'a', init: true, layers: nginx().layers })
   expectExit(await rollOut(host, 'v1', nginx().files), 0)
   expect(await bodyAt(0, port)).toBe('from the slot')

@@ -218,7 +218,7 @@ describe("a deployer's signature", () => {
   })
 
   test.each(['undo', 'abort', 'write-off'] as const)(
-    "rejects a deployer's %s order for another app's rollout",
+    "rejects a deployer's %s command for another app's rollout",
     async verb => {
       const order: Order = { ...web, generation: 3, verb, node: (await local.call('GET /v1/info')).id, reason: '' }
       await expect(remote.call('POST /v1/orders', signed(ORDER, order))).rejects.toEqual(

@@ -19,7 +19,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)(
     const ctl = (...args: string[]) => host.daemon().ctl(...args)
     const untilState = (app: string, file: string) => eventually(`${file} of ${app}`, () => host.state(app, file))
 
-    test('a HEALTHCHECK needs no shell, rolls a broken release back, and can be turned off', async () => {
+    test('a HEALTHCHECK runs without a shell, triggers a rollback when it fails, and can be disabled', async () => {
       const config = { Healthcheck: { Test: ['CMD', 'cat', '/the page'], Interval: 3600e9 } }
       const files = { 'bin/.wh.sh': '' }
       const good = await host.deploy('checked', { config, files, script: 'sleep 1; touch "/the page"' })

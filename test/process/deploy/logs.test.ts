@@ -89,7 +89,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     expect((await logs('--since', since, '-t')).stdout).toBe(`n1 | ${since} three\\x07\n`)
   })
 
-  it('rejects a group without the app, a host in another group and an invalid --since', async () => {
+  it('fails if --group does not run the app, --node is in another group or --since is invalid', async () => {
     expect((await logs('--group', 'ops')).stderr).toContain('no host of group ops has app app')
     expect((await logs('--node', 'n2')).stderr).toContain('n2 is in group ops, not in web')
     expect((await logs('--since', 'soon')).code).toBe(2)
@@ -102,7 +102,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     expect(stdout === lines.map(line => `n1 | ${line}\n`).join('')).toBe(true)
   })
 
-  it('keeps following logs across a release switch and a daemon kill', async () => {
+  it('keeps following logs when the app changes release and when a daemon is killed', async () => {
     const seen = { stdout: '', stderr: '' }
     const args = ['--api', `unix:${daemons[2]!.socket}`, 'logs', 'app', '-f', '-n', '1']
     follower = spawn(process.execPath, [FLEETCTL, ...args])

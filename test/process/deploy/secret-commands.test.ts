@@ -70,7 +70,7 @@ test('the prompt hides typed input and accepts a multi-line paste', async () => 
   }
 })
 
-test('with several groups, the group comes from --group or from deploy.yaml', async () => {
+test('if the fleet has several groups, secret commands take the group from --group or deploy.yaml', async () => {
   const { token } = await founder.json<{ token: string }>('invite', '--group', 'db')
   await box.start({ name: 'db', join: [token] })
   await untilAlive(founder, 3)

@@ -102,7 +102,7 @@ test('rejects a release until its secret is set, then passes the secret to the a
   expect(await answers()).toEqual(both(`hello ${VALUES[0]}`))
 })
 
-test('a change to env alone rolls out and rolls back', SLOW, async () => {
+test('a change that affects only environment variables can be rolled out and rolled back', SLOW, async () => {
   await run(release('hi'))
   expect(await answers()).toEqual(both(`hi ${VALUES[0]}`))
   await run(outsider.ctl('rollback', 'shop'))
@@ -189,7 +189,7 @@ test('a host starts the program with its secret while no peer is reachable', SLO
   await eventually('the program to serve', async () => (await bodyAt(1, port)) === `hello ${VALUES[0]}`)
 })
 
-test("the test detects secrets leaked by a daemon that does not verify a member's group", SLOW, async () => {
+test("the leak check catches a faulty daemon that shares secrets without checking a member's group", SLOW, async () => {
   const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
   await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
   const faulty = await sandbox()

@@ -8,7 +8,7 @@ import { deploy, expectExit, webFleet, writeFiles } from './fleet.ts'
 const RUN = { command: 'echo written >> var/log; exec sleep 600', writable: ['var'] }
 
 test.skipIf(lacks('root'))(
-  'writes to files shared between releases do not corrupt the rollback target',
+  'writing to a file that two releases share does not corrupt the release kept for rollback',
   { timeout: 120_000 },
   async () => {
     const box = await sandbox()

@@ -89,7 +89,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('the systemd service driver', () => {
     expect(output).toContain('journalctl --unit shop.service')
   })
 
-  test('rolls the unit back when the new image does not serve', () => {
+  test('rolls the systemd unit back when the new image fails to serve requests', () => {
     image('v3', 'process.exit(1)')
     const { code, output } = rollout('v3')
     expect({ code, output }).toMatchObject({ code: 3 })

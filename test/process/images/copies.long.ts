@@ -67,7 +67,7 @@ test('replicates an image to three zones, and replaces a lost replica within a m
   for (const daemon of alive) expect(await verify(daemon, image)).toBe(0)
 }, 400_000)
 
-test('refuses to remove a replica until replication is turned off', async () => {
+test('refuses to remove a replicated image until its replication is turned off', async () => {
   const image = await build('let-go', 1)
   await alive[0]!.json('--timeout', '120s', 'image', 'replicate', image, '--copies', '2')
   const { keepers } = (await copiesAt(alive[0]!, image))!

@@ -75,7 +75,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer under disk faults and garb
     expect(received).toBeLessThanOrEqual(SIZE * 1.2)
   }, 600_000)
 
-  test('completes despite repeated garbage collection on the sender and the receiver', async () => {
+  test('a transfer completes despite repeated garbage collection on the sender and the receiver', async () => {
     const image = await site.build(0, 'collected', noise(MIB))
     await site.daemons[0]!.json('image', 'pin', 'collected:1')
     const receiver = site.daemons[1]!

@@ -28,7 +28,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer with slow peers', () => {
   }, 400_000)
   afterAll(() => site?.close())
 
-  test('completes although one source accepts requests and never responds', async () => {
+  test('a download completes even if one peer accepts requests but never responds', async () => {
     const image = await site.build(0, 'mute', noise(MIB))
     expect((await fetchImage(mute, image)).code).toBe(0)
     for (const daemon of fast) expect(await fetchImage(daemon, image)).toMatchObject({ code: 0 })

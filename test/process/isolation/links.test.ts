@@ -46,7 +46,7 @@ describe.skipIf(lacks('root'))('a root daemon with links that an app has planted
   }, 120_000)
   afterAll(() => box.close())
 
-  it("omits root's files from drift evidence when an app replaces a directory with a symlink", async () => {
+  it("a drift report omits root's files when an app replaces a directory with a symlink", async () => {
     await deployWithPrivateFiles('swapped')
     asApp(`chmod u+w . inner; rm -r inner; ln -s ${vault} inner; echo mine >added`, join(slotOf('swapped'), 'private'))
     expect(await evidenceAfterScan('swapped')).toMatchObject({
@@ -58,7 +58,7 @@ describe.skipIf(lacks('root'))('a root daemon with links that an app has planted
   })
 
   // The test creates hard links as root, to simulate what the app itself could do if fs.protected_hardlinks were off.
-  it('omits the content of a hard-linked root-owned file from drift evidence', async () => {
+  it('a drift report omits the content of a hard link to a file owned by root', async () => {
     await deployWithPrivateFiles('linked')
     linkSync(join(vault, 'linked'), join(slotOf('linked'), 'private/added'))
     expect(await evidenceAfterScan('linked')).toEqual({ 'private/added': 'extra ' })

@@ -80,7 +80,7 @@ describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () =
     '/v1/rollouts/web/history',
     '/v1/ledger/web',
     '/v1/evidence',
-  ])('serves %s to other users with app output removed', async path => {
+  ])('removes app output from %s before serving it to other users', async path => {
     await untilShown(ROOT, path)
     const { status, body } = await get(NOBODY, path)
     expect(status).toBe(200)

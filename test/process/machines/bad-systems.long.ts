@@ -19,7 +19,7 @@ async function withMachine(kind: Kind, run: (fleet: MachineFleet) => Promise<voi
 // These tests mostly wait for deadlines, so they run side by side.
 describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
   test.for(['systemd-boot', 'exec'] as const)(
-    'falls back from each bad system image after one boot (%s)',
+    'returns to the previous OS after booting a bad image once (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, status, ops }) => {
         const fails = async (...[name, fault, reason]: [string, Parameters<typeof rollOut>[1], string]) => {

@@ -80,7 +80,7 @@ test('rejects an unsatisfiable placement without stopping any replica', async ()
   expect(await pids()).toEqual(before)
 })
 
-test('scale adds and removes replicas, and restarts none', async () => {
+test('scale adds and removes replicas without restarting any', async () => {
   const before = await Promise.all((await worker.answering()).map(worker.pidOn))
   const failures = await worker.failuresDuring(async () => {
     await ctl('scale', 'worker', '4')

@@ -37,7 +37,7 @@ describe('a policy chain', () => {
     expect(authorityFrom([home.first.bytes], home.id).fleet).toBe(home.id)
   })
 
-  it('rejects a chain that does not match the expected fleet ID', () => {
+  it('rejects a policy chain that belongs to another fleet', () => {
     expect(thrown(() => authorityFrom([fleet().first.bytes], fleet().id))).toEqual(unauthorized(/belongs to fleet/))
   })
 
@@ -91,7 +91,7 @@ describe('a policy chain', () => {
     expect(withPolicy(authority, gathered.bytes).policy.version).toBe(2)
   })
 
-  it('ignores a repeated policy and rejects gaps and forks', () => {
+  it('ignores a duplicate policy, and rejects one that skips a version or forks the policy chain', () => {
     const operator = generateKeyPair()
     const home = fleet(operator)
     const second = nextPolicy(home, home.first, [operator], [operator])
@@ -119,7 +119,7 @@ describe('a policy chain', () => {
     expect(home.authority.chain).toHaveLength(1)
   })
 
-  it('requires an odd number of distinct genesis voters', () => {
+  it("requires a group's initial voters to be distinct and odd in number", () => {
     const operator = generateKeyPair()
     const voters = keys(4).map(key => nodeIdOf(key.publicKey))
     const chain = (genesisVoters: NodeId[]): Uint8Array[] => [

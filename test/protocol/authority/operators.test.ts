@@ -43,7 +43,7 @@ describe('plans and orders', () => {
     reason: '',
   })
 
-  it('accepts plans and orders from current operators and rejects other signers', () => {
+  it('accepts plans and rollout commands only if a current operator signed them', () => {
     const operator = generateKeyPair()
     const successor = generateKeyPair()
     const home = fleet(operator)

@@ -47,7 +47,7 @@ describe('volumes', () => {
     volume => expect(parse({ volumes: [volume] }).data?.volumes).toEqual([volume]),
   )
 
-  it('turns the long syntax into the short syntax', () => {
+  it('converts volumes from the long syntax to the short syntax', () => {
     const volumes = [
       { type: 'volume', source: 'db', target: '/db' },
       { type: 'bind', source: 'conf', target: '/conf', read_only: true },

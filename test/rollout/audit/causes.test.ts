@@ -36,7 +36,7 @@ test('traces the running image back to the permit and plan that installed it', (
   ])
 })
 
-test('lists an active reinstall request as a cause, but not drift that has been resolved', () => {
+test("explains a host's state with an active reinstall request, but not with drift that has been resolved", () => {
   const log = [
     entry('taint', '', { state: 'on' }),
     entry('drift', 'app', { layer: 'app', state: 'on' }),

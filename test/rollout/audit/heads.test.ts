@@ -29,7 +29,7 @@ describe('stored audit log heads', () => {
     )
   })
 
-  it('keeps recent audit log heads and thins out older ones', () => {
+  it('keeps recent audit log checkpoints and progressively fewer older ones', () => {
     const left = kept(Array.from({ length: 5_000 }, (_, index) => head(index + 1))).heads.map(({ seq }) => 5_000 - seq)
     const within = (age: number): number => left.filter(each => each <= age).length
     expect(within(10)).toBeGreaterThanOrEqual(3)

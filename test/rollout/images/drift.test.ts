@@ -39,7 +39,7 @@ const found = async (ignore: string[] = []): Promise<string[]> =>
   (await drift(ignore)).differences.map(({ path, what }) => `${what} ${path}`)
 
 describe('drift detection', () => {
-  it('reports no drift in a freshly unpacked slot', async () => {
+  it('does not report drift in a freshly unpacked image', async () => {
     expect(await drift()).toMatchObject({ files: 8, bytes: 300_010, differences: [], total: 0 })
   })
 

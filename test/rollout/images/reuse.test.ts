@@ -77,7 +77,7 @@ test('hard-links only unchanged files outside writable paths', async () => {
   expect(names.filter(name => inode(old, name) === inode(slot, name))).toEqual(['lib/same', 'big'])
 })
 
-test('does not reuse a file that was edited in the old slot', async () => {
+test("does not reuse a file that was edited in the old image's directory", async () => {
   const image = await imageWith({ config: 'right' })
   const old = await slotOf(image)
   const sealedAt = Date.now()
@@ -91,7 +91,7 @@ test('does not reuse a file that was edited in the old slot', async () => {
     )
 })
 
-test('a hotfix does not modify another slot through hard links', async () => {
+test('a hotfix to one unpacked image does not modify another through hard links', async () => {
   const image = await imageWith({ 'etc/config': 'right' })
   const old = await slotOf(image)
   const slot = await slotOf(image, { directory: old, how: 'link', except: [] })
@@ -102,7 +102,7 @@ test('a hotfix does not modify another slot through hard links', async () => {
   expect(fs.statSync(join(old, 'etc/config')).mode & 0o777).toBe(0o444)
 })
 
-test("reuses a discarded slot's files when they are safe to move", async () => {
+test('reuses the unpacked files of a discarded image when they are safe to move', async () => {
   const image = await imageWith({ 'lib/same': 'same', 'var/file': 'outside', twice: 'twice' })
   const old = await slotOf(image)
   await unseal(old)

@@ -56,7 +56,7 @@ test('unpacks and drift-checks a large image in worker threads', async () => {
   expect(await jobsFor(1, 5_000_000)).toEqual({ unpack: 1, seal: 0, drift: 1 })
 })
 
-test('uses worker threads to make a slot with many entries read-only and to check it for drift', async () => {
+test('uses worker threads to make an image with many files read-only and to check it for drift', async () => {
   expect(await jobsFor(FEW_ENTRIES, 1)).toEqual({ unpack: 0, seal: 2, drift: 1 })
 })
 

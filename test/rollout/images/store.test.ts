@@ -90,7 +90,7 @@ test('keeps a chunk that is stored again during its removal', async () => {
   }
 })
 
-test('keeps an image that is rebuilt during its removal, also after a restart', async () => {
+test('an image that is rebuilt while it is being removed is kept, even after a restart', async () => {
   const metadata = memoryMetadata()
   const store = await openStore(box.dir, metadata)
   const content = noise(100 * KIB, 1)

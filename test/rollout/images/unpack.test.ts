@@ -180,7 +180,7 @@ const entry: fc.Arbitrary<Entry> = fc
     rest.type === 'file' ? { ...rest, content } : rest.type.endsWith('link') ? { ...rest, linkname } : rest,
   ) as fc.Arbitrary<Entry>
 
-test('no archive can create, change or remove a file outside the slot', async () => {
+test('no archive can create, change or remove a file outside the destination directory', async () => {
   const before = await outside()
   await fc.assert(
     fc.asyncProperty(fc.array(entry, { minLength: 1, maxLength: 6 }), async entries => {

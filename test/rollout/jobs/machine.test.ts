@@ -79,7 +79,7 @@ test('starts a job run once a quorum confirms that this host claimed it, even if
   expect(host.hours()).toEqual([0])
 })
 
-test('after a restart, a host reports a job run that it had claimed as lost, and does not start it', () => {
+test('a host that restarts after reserving a job run reports the run as lost and does not start it', () => {
   const before = hostOf()
   before.hears = false
   before.step(FIRST)
@@ -93,7 +93,7 @@ test.each([
   ['is out of service', { isInService: false }],
   ['runs an old release', { image: image('v0') }],
   ['waits for its turn', { delayOf: () => 2_000 }],
-])('a host that %s starts no job', (_, state) => {
+])('a host that %s does not start jobs', (_, state) => {
   const host = hostOf(undefined, state)
   host.step(FIRST + 1_000)
   expect(host.started).toEqual([])

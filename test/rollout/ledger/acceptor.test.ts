@@ -90,7 +90,7 @@ describe('ballots', () => {
     expect(one.ask(accept(ballot(1, low), first, start))).toEqual({ type: 'rejected', promised: ballot(1, high) })
   })
 
-  test('returns the accepted value in later promises and reads', () => {
+  test('returns the accepted value in replies to later prepare and read requests', () => {
     const one = installed()
     one.ask(prepare(ballot(1)))
     expect(one.ask(accept(ballot(1), first, start))).toEqual({ type: 'accepted' })
@@ -175,7 +175,7 @@ describe('epochs', () => {
   const closed = applied(applied(first, start), { type: 'reconfigure', voters: NODES.slice(0, 5) })
   const second = successor(closed)
 
-  test('replies not-installed to prepares and reads until an epoch is installed', () => {
+  test('answers prepare and read requests with "not-installed" until an epoch is installed', () => {
     const one = voter()
     expect(one.ask(prepare(ballot(1)))).toEqual({ type: 'not-installed' })
     expect(one.ask({ type: 'read', group: 'web', epoch: 1 })).toEqual({ type: 'not-installed' })
@@ -211,7 +211,7 @@ describe('epochs', () => {
     expect(one.state()).toBeNull()
   })
 
-  test('rejects a first epoch whose voters differ from the policy', () => {
+  test('rejects a new ledger whose voters differ from those in the policy', () => {
     const mine = genesis('web', [self, NODES[5]!, NODES[6]!])
     const one = voter()
     expect(one.ask({ type: 'install', group: 'web', first: mine })).toMatchObject({ type: 'illegal' })

@@ -186,7 +186,7 @@ describe('starting a rollout', () => {
     expect(refused(value, start(plan({ generation: 2, previous: image('v1'), force: true })))).toBe('allowed')
   })
 
-  test('rejects a plan with the wrong previous image or group as a conflict', () => {
+  test('reports a conflict if a plan names the wrong group or the wrong previous image', () => {
     expect(refused(first, start(plan({ previous: image('v0') })))).toBe('conflict')
     expect(refused(first, start(plan({ group: 'db' })))).toBe('conflict')
   })
@@ -279,7 +279,7 @@ describe('granting a permit', () => {
     expect(view(applied(value, order('promote'))).phase).toBe('rolling')
   })
 
-  test('refuses permits while paused, and to non-roster, written-off or updated nodes', () => {
+  test('refuses a permit if the rollout is paused, or the node is not in the plan, written off or up to date', () => {
     expect(refused(applied(rolling, order('pause')), grant(a))).toBe('phase')
     expect(refused(rolling, grant(NODES[6]))).toBe('not-in-roster')
     expect(refused(applied(rolling, writeOff(a)), grant(a))).toBe('fenced')
@@ -300,13 +300,13 @@ describe('releasing a permit', () => {
     expect(refused(applied(value, release(a, 1)), release(a, 1))).toBe('stale')
   })
 
-  test('completes the rollout and sets the target image when the last host succeeds', () => {
+  test('when the last host succeeds, the rollout completes and its image becomes the desired image', () => {
     const small = plan({ roster: [a, b] })
     const value = applied(first, start(small), grant(a), grant(b), release(a, 1), release(b, 2))
     expect(view(value)).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
   })
 
-  test('tolerates failures below maxFailed, and rolls back on reaching it', () => {
+  test('a rollout continues until maxFailed hosts have failed, then rolls back', () => {
     const one = applied(rolling, grant(a), release(a, 1, 'rolledback'))
     expect(view(one).phase).toBe('rolling')
     expect(refused(one, grant(a))).toBe('turn')
@@ -329,7 +329,7 @@ describe('releasing a permit', () => {
     expect(refused(value, order('undo'))).toBe('denied')
   })
 
-  test('refuses resume, promote and new permits past the failure limit, but allows abort', () => {
+  test('once the failure limit is reached, refuses to resume, promote or grant permits, but allows an abort', () => {
     const q = plan({ canary: 1, maxFailed: 3 })
     const failed = applied(first, start(q), grant(a), release(a, 1, 'rolledback'))
     expect(view(failed)).toMatchObject({ phase: 'paused', resumeTo: 'canary' })
@@ -388,7 +388,7 @@ describe('operator commands', () => {
     expect(view(applied(back, release(b, 2, 'skipped'), release(a, 3))).phase).toBe('rolled-back')
   })
 
-  test("undo stays within the plan's budget", () => {
+  test("undoing a rollout respects the plan's disruption budget", () => {
     const updated = applied(rolling, grant(a), release(a, 1), grant(b), release(b, 2), grant(c), release(c, 3))
     const full = applied(updated, order('undo'), grant(a), grant(b))
     expect(refused(full, grant(c))).toBe('budget')
@@ -516,7 +516,7 @@ test('pauses a stalled rollout only if the deadline has passed since its last pr
   expect(view(applied(begun, stall(patience))).phase).toBe('paused')
 })
 
-test('any action sequence keeps tokens and generations monotonic and respects the budget', () => {
+test('no sequence of actions decreases the permit or rollout counter, or exceeds the disruption budget', () => {
   fc.assert(
     fc.property(fc.array(anyAction, { maxLength: 80 }), actions => {
       let value = first

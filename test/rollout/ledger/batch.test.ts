@@ -103,7 +103,7 @@ test("a proposer that skips the prepare phase does not overwrite another propose
   expect(holders(await a.propose(grant(2), signal))).toEqual([0, 1, 2])
 })
 
-test('does not refuse an action based on a stale cached value', async () => {
+test('does not reject an action just because the cached ledger value is stale', async () => {
   const full = applied(started(), grant(0), grant(1))
   const { clientAt } = register(full)
   const [a, b] = [clientAt(0), clientAt(1)]
@@ -124,7 +124,7 @@ test('batches queued requests into one write, each with its own outcome', async 
   expect(holders(outcomes[3]!)).toEqual([1, 2, 3])
 })
 
-test('an action that the voters reject does not fail the others of its batch', async () => {
+test('an action that the voters reject does not cause the rest of its batch to fail', async () => {
   const value = applied(started(), grant(0), grant(1))
   const client = register(value, { votersNow: later(2 * 86_400_000) }).clientAt(0)
   const [first, second] = value.permits.map(({ token }, at) => release(at, token))
@@ -147,7 +147,7 @@ test('cancelling one proposal does not cancel the rest of its batch', async () =
   await second
 })
 
-test('a retried batch omits the action of a cancelled caller', async () => {
+test('omits an action from a retried batch if its caller has cancelled it', async () => {
   const impatient = new AbortController()
   const { clientAt, link } = register(started())
   const client = clientAt(0)
@@ -226,7 +226,7 @@ test('announces a ledger change immediately once a quarter of the permits are re
   expect(noticeDelayMs(withPermits(12), withPermits(9))).toBe(0)
 })
 
-test('announces a ledger change sooner as more permits are released', () => {
+test('the more permits a ledger change releases, the sooner it is announced', () => {
   expect(noticeDelayMs(withPermits(1_000), withPermits(990))).toBe(8_000)
   expect(noticeDelayMs(withPermits(1_000), withPermits(950))).toBe(8_000 / 3)
 })
@@ -259,7 +259,7 @@ test.each([
   expect(noticeDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
 })
 
-test('waits to batch more ledger requests when more hosts hold permits', () => {
+test('waits for a larger batch of ledger requests when more hosts hold permits', () => {
   const waitOf = (requests: number, permits: number) =>
     lingerMs(Array(requests).fill({ action: grant(0) }), requests, withPermits(permits))
   expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])

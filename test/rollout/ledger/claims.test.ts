@@ -13,7 +13,7 @@ test.each([
   { members: 2, isNew: true, votersLive: true, isBelieved: true },
   { members: 2, isNew: false, votersLive: false, isBelieved: true },
   { members: 2, isNew: false, votersLive: true, isBelieved: false },
-])('trusts a reported voter set only with enough confirmation: %j', ({ members, isNew, votersLive, isBelieved }) => {
+])('trusts a new voter set only if enough members report it: %j', ({ members, isNew, votersLive, isBelieved }) => {
   const claims = NODES.slice(5, 5 + members).map(from => ({ from, value }))
   const isAlive = (node: NodeId): boolean => votersLive || !voters.includes(node)
   const believed = credibleClaim(claims, { voters, epoch: 2, isNew, isAlive, isComplete: true })

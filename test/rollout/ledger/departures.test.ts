@@ -21,7 +21,7 @@ test('a rollout and its undo skip departed members without writing them off', ()
   expect(view(ledger.order('undo').step(a).act(skip(b)).value).phase).toBe('rolled-back')
 })
 
-test('refuses to skip a host that holds a permit, and rejects a skip for an old generation', () => {
+test('refuses to skip a host if it holds a permit or if the request is for an earlier rollout', () => {
   const ledger = group().roll('v1').start('v2').step(a).act(grant(b))
   expect(ledger.attempt(skip(b))).toMatchObject({ refused: 'unchanged' })
   expect(ledger.attempt({ ...skip(c), generation: 1 })).toMatchObject({ refused: 'stale' })
@@ -49,7 +49,7 @@ test('an unhealthy member gets a permit even if unavailable members have used up
   expect(ledger.attempt(grant(b, { failing: true }))).toMatchObject({ refused: 'budget' })
 })
 
-test('a host that the plan does not list updates only after the rollout ends', () => {
+test('a host that is not in the plan waits until the rollout ends before it updates', () => {
   const ledger = group().roll('v1').start('v2')
   expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
   expect(ledger.order('pause').attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'phase' })

@@ -6,7 +6,7 @@ import { counting } from '../../support/counting.ts'
 const SIZE = 400
 const NODES = Array.from({ length: SIZE }, (_, index) => `node-${index}` as NodeId)
 
-test('checking the zone limit reads the roster once, however many hosts are down', () => {
+test("checking the zone limit reads the plan's host list only once, however many hosts are down", () => {
   const roster = counting(NODES)
   const plan = { roster: roster.items, zones: { cap: SIZE, names: ['a'], of: NODES.map(() => 0) } } as Plan
   const unavailable = NODES.slice(SIZE / 2).map(node => ({ node, zone: 'a' }))

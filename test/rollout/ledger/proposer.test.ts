@@ -52,7 +52,7 @@ async function duringCanary(action, reversible = true) {
 test.each([
   ['written off', { type: 'write-off' }],
   ['cut off', { type: 'release', outcome: 'rolledback', inconclusive: true }],
-])('in a legacy ledger, a canary that is %s ends the rollout without denying the image', async (_, action) => {
+])('in a legacy ledger, the rollout ends without denylisting the image if the canary is %s', async (_, action) => {
   const ended = { denied: [], reason: expect.stringMatching(/^the canary failed: .*lost/) }
   expect(await duringCanary(action)).toMatchObject({ ...ended, phase: 'rolled-back' })
   expect(await duringCanary(action, false)).toMatchObject({ ...ended, phase: 'aborted' })

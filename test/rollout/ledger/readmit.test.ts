@@ -23,7 +23,7 @@ test('a readmitted host gets permits again', () => {
   expect(decodeValue(encodeValue(value))).toEqual(value)
 })
 
-test('rejects a replayed write-off or readmission', () => {
+test('rejects a replayed command to write off or readmit a host', () => {
   const ledger = readmitted()
   expect(ledger.attempt(order('write-off', a, 1))).toMatchObject({ refused: 'stale' })
   ledger.act(order('write-off', b, 1)).act(order('write-off', a, 3))
@@ -31,7 +31,7 @@ test('rejects a replayed write-off or readmission', () => {
   expect(ledger.act(order('readmit', a, 4)).value.fenced).toEqual([b])
 })
 
-test('replaying a redundant readmission cannot undo a later write-off', () => {
+test('replaying a duplicate readmit request does not readmit a host that was written off again', () => {
   const ledger = readmitted()
   const repeated = ledger.attempt(order('readmit', a, 3))
   if (!isRefusal(repeated)) ledger.value = repeated
@@ -48,7 +48,7 @@ test("rejects a replayed write-off even after the host's readmission record has 
   expect(ledger.attempt(order('write-off', a, 1))).toMatchObject({ refused: 'stale' })
 })
 
-test('rejects a replayed write-off of a readmitted host after a ledger recovery', () => {
+test('after a ledger recovery, rejects a replayed command to write off a host that has been readmitted', () => {
   const ledger = readmitted(group('per-app'))
   ledger.value = recovered(
     draftRecovery(ledger.value, { voters: [b], lost: [], members: [], planned: 0, now: NOW, chance: 0 }),
@@ -56,7 +56,7 @@ test('rejects a replayed write-off of a readmitted host after a ledger recovery'
   expect(ledger.attempt(order('write-off', a, 1))).toMatchObject({ refused: 'stale' })
 })
 
-test('a readmission must be signed', () => {
+test('a command to readmit a host must be signed', () => {
   const ledger = group().act(order('write-off', a, 1))
   expect(ledger.attempt({ type: 'readmit', node: a, reason: '' })).toMatchObject({ refused: 'phase' })
 })

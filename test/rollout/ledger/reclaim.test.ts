@@ -19,13 +19,13 @@ test("reclaiming a host's permit, even repeatedly, does not write off the host o
   expect(ledger.app()).toMatchObject({ phase: 'done', denied: [], fenced: [] })
 })
 
-test('a delayed reclaim does not free a newer permit', () => {
+test("a delayed request to reclaim a permit does not release the host's newer permit", () => {
   const ledger = holding()
   const delayed = reclaim(ledger, a)
   expect(ledger.act(delayed).act(grant(a)).attempt(delayed)).toMatchObject({ refused: 'stale' })
 })
 
-test('a legacy ledger refuses to reclaim a permit', () => {
+test('a ledger in the legacy format refuses to take a permit back from its holder', () => {
   const ledger = holding(group('legacy'))
   expect(ledger.attempt(reclaim(ledger, a))).toMatchObject({ refused: 'phase' })
 })
@@ -103,7 +103,7 @@ describe('absence tracking', () => {
     expect(goneSinceStart('alive alive failed', 'alive alive alive', 'alive alive failed')).toEqual([unlisted])
   })
 
-  test('resets all absence timers when the voter itself is partitioned', () => {
+  test('a voter resets its count of how long hosts have been absent when it is itself partitioned', () => {
     expect(goneSinceStart('alive alive failed', 'alive failed failed', 'alive alive failed')).toEqual([])
   })
 })

@@ -120,7 +120,7 @@ test('a new voter starts voting as soon as it receives the ledger recovery that 
   })
 })
 
-test("refuses to install a recovered epoch without the operator's signed recovery", () => {
+test('a voter refuses a recovered ledger unless an operator has signed the recovery', () => {
   const install: VoterRequest = { type: 'install', group: 'web', first }
   const after: VoterRequest = { type: 'install', group: 'web', first: { ...first, epoch: first.epoch + 1 } }
   expect(vote(null, install, context(3, undefined))).toMatchObject({ state: null, reply: { type: 'illegal' } })

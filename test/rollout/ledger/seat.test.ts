@@ -25,7 +25,7 @@ test('a replacement host gets no permit while the host that it replaces still ho
   expect(attempt(held, grant(fresh))).toMatchObject({ refused: 'not-in-roster' })
 })
 
-test('a replacement host rolls back in place of the host that it replaced', () => {
+test('if a rollout is undone after a host was replaced, the replacement host performs the rollback', () => {
   const over = applied(begun, grant(old), release(old, 1), { type: 'undo', reason: '', now: NOW }, grant(fresh, old))
   expect(over.permits).toMatchObject([{ node: fresh, seat: old, kind: 'revert' }])
   const back = applied(over, release(fresh, 2))

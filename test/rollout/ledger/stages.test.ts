@@ -136,7 +136,7 @@ describe('waves', () => {
 })
 
 describe('health monitoring of updated hosts', () => {
-  test('waits for the analysis period after the last host before completing', () => {
+  test("completes a rollout only after the analysis period that follows the last host's update", () => {
     const l = ledger(plan({ analysis: 5_000, previous: image('v1'), roster: NODES.slice(0, 2) }))
     l.replace(0)
     l.replace(1)
@@ -180,7 +180,7 @@ describe('health monitoring of updated hosts', () => {
 describe('per-zone limit', () => {
   const zones = { cap: 1, names: ['a', 'b'], of: [0, 0, 1, 1, 1] }
 
-  test("enforces the limit by the plan's zones, not the zone that a node reports", () => {
+  test('the per-zone limit uses the zones in the plan, not the zone that a node reports', () => {
     const l = ledger(plan({ zones, maxUnavailable: 3 }))
     l.did(l.grant(0))
     expect(l.refused(l.grant(1))).toMatchObject({ refused: 'zone', reason: expect.stringContaining('zone a') })
@@ -266,7 +266,7 @@ describe('stall detection', () => {
     expect(of({}, patience)).toMatch(/nothing has moved for 10 minutes/)
     expect(of({ progressDeadline: 1_000 }, 11_000)).toMatch(/11 seconds/)
   })
-  test('reports no stall during a soak, a pause or a closed maintenance window', () => {
+  test('does not report a stall during a soak period, during a pause or outside the maintenance window', () => {
     expect(of({}, 2 * patience, { phase: 'soaking' })).toBeUndefined()
     expect(of({}, 2 * patience, { phase: 'paused' })).toBeUndefined()
     const closed = [{ cron: '0 0 1 1 *', duration: MINUTE, zone: 'UTC' }]

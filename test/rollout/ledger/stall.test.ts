@@ -26,7 +26,7 @@ describe('a rollout that stalled while waiting for a host to request its permit'
     expect(ledger.release(b, 'app').step(c).app().phase).toBe('done')
   })
 
-  test('completes when the remaining hosts are skipped or have the image', () => {
+  test('a stalled rollout completes when the remaining hosts are skipped or already have the image', () => {
     expect(
       stalled()
         .act({ type: 'skip', nodes: [b, c], generation: 2 })
@@ -53,7 +53,7 @@ describe('a rollout that stalled while waiting for a host to request its permit'
     expect(ledger.step(a).app().phase).toBe('rolled-back')
   })
 
-  test('grants a repair permit to an unhealthy host outside the roster', () => {
+  test('grants a repair permit to an unhealthy host that the rollout plan does not list', () => {
     expect(stalled().act(grant(d, { converge: 'app', failing: true })).value.permits).toMatchObject([{ node: d }])
   })
 

@@ -37,12 +37,12 @@ test.each([
   ['two witnesses and two members without it', [real.id, real.id, null, null], true],
   ['two witnesses for it and one for a rival', [real.id, real.id, rival], true],
   ['two witnesses for it and two for a rival', [real.id, real.id, rival, rival], false],
-])('accepts a handover signed by a revoked key only if enough members confirm it (%s)', (_who, answers, isAccepted) => {
+])('a voter role transfer signed by a revoked key needs enough witnesses (%s)', (_who, answers, isAccepted) => {
   const witnesses = new Map(answers.map((answer, at) => [[liar, second, third, fourth][at]!, answer]))
   expect(mayExtend(knowing([founder]), [], real, witnesses)).toBe(isAccepted)
 })
 
-test("ignores a revoked member's confirmation of a handover", () => {
+test('a revoked member cannot confirm a transfer of the initial voter role', () => {
   expect(mayExtend(knowing([founder, third]), [], real, new Map([[third, real.id]]))).toBe(false)
 })
 
@@ -142,7 +142,7 @@ function run(seed: number, accepts: typeof mayExtend): string | undefined {
 
 const violations = (accepts: typeof mayExtend): string[] => SEEDS.flatMap(seed => run(seed, accepts) ?? [])
 
-test('nodes agree on the initial voter after every handover, and never create a ledger twice', () => {
+test('nodes agree on the initial voter after every transfer of that role, and never create a ledger twice', () => {
   expect(violations(mayExtend)).toEqual([])
 })
 

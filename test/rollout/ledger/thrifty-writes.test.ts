@@ -118,11 +118,11 @@ test("a write always includes the proposer's local voter, even if that voter ans
   expect(busyLedger({ self: VOTERS[4]! }).write(grantTo(5)).asked).toEqual([4, 0, 1])
 })
 
-test('a busy ledger reads only from the voters that accepted the last write', () => {
+test('when the ledger is busy, reads go only to the voters that accepted the last write', () => {
   expect(busyLedger().read()).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 
-test('a read that starts with the preferred voters sees a write that a different majority accepted', () => {
+test('a read sees the latest write even if it starts with voters that missed that write', () => {
   const ledger = busyLedger()
   for (const voter of VOTERS.slice(0, 2)) ledger.down.add(voter)
   ledger.writeElsewhere(grantTo(5))

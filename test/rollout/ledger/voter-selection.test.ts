@@ -73,7 +73,7 @@ test("spreads voters across zones and prefers the group's own members", () => {
   ])
 })
 
-test('adds no voters while the only voter is unreachable or too few members are stable', () => {
+test('does not add voters while the only voter is unreachable or too few members are stable', () => {
   expect(grow('web', one, [{ ...steady(0), steady: false, here: false }, steady(1), steady(2)])).toBeUndefined()
   expect(grow('web', one, [steady(0), { ...steady(1), steady: false, here: false }, steady(2)])).toBeUndefined()
 })

@@ -37,7 +37,7 @@ test('keeps a migrating replica until a replacement is serving', () => {
   expect(assign(1, ['a'], [from, host('b', { matches: false })]).assignment).toEqual(['a'])
 })
 
-test('scaling down keeps serving replicas in preference to those that are not serving', () => {
+test('scaling down first removes the replicas that are not serving', () => {
   expect(assign(1, ['a', 'b'], [host('a', { replica: 'present' }), serving('b', { load: 9 })]).assignment).toEqual([
     'b',
   ])

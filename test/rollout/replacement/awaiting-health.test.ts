@@ -24,7 +24,7 @@ test("ledger updates do not extend an unhealthy host's deadline", () => {
   expect(observe(ledger, 10_000)).toEqual(['unwell'])
 })
 
-test('a clock jump does not use up the deadline', () => {
+test('a clock jump does not make the health deadline expire early', () => {
   const { step } = waiting()
   step({ type: 'clock-jumped', by: 60_000 }, 60_000)
   expect(step({ type: 'wake' }, 69_999)).toEqual([])

@@ -144,7 +144,7 @@ describe('a permit that is granted after its request timed out', () => {
     ['waits for another layer', 'v1', needsBase],
     ['is empty and cannot fetch', null, failsToFetch],
     ['is empty and waits for another layer', null, needsBase],
-  ])('a layer that %s releases the permit', (_, current, holdUp) => {
+  ])('a permit that arrives late is released if the layer %s', (_, current, holdUp) => {
     const host = straggler(current)
     holdUp(host)
     grantLate(host)
@@ -176,7 +176,7 @@ describe('a permit that is granted after its request timed out', () => {
     ['is about to ask again', 'v1', answer('ask-permit', { type: 'not-granted', refusal: 'no-quorum', reason: '' })],
     ['has asked again', 'v1', answer('ask-permit')],
     ['is starting its first image', null, answer('flip')],
-  ])('a permit that arrives late does not interrupt a layer that %s', (_, current, advance) => {
+  ])('a late permit does not interrupt a host that %s', (_, current, advance) => {
     const host = straggler(current)
     advance(host)
     grantLate(host)

@@ -128,7 +128,7 @@ test('a host that cannot roll back keeps its permit during a network outage', ()
   expect(release().outcome).toBe('rolledback')
 })
 
-test('repeated short network outages never count as an image failure under a local plan', () => {
+test('repeated short network outages do not mark an image as failed when a host updates on its own', () => {
   const body = { coordination: 'local', strategy: 'at-once', roster: [node], maxUnavailable: 1 } as const
   const signed = plan({ ...body, image: image('v2'), previous: image('v1'), minHealthy: 5_000, deadline: DEADLINE_MS })
   const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
@@ -228,7 +228,7 @@ describe('crash loop detection', () => {
     expect(step(FAILING, DEADLINE_MS)).toContainEqual(CHECK)
   })
 
-  test('the failure reason says when the previous image is unhealthy too', () => {
+  test('the failure reason mentions that the previous image is also unhealthy', () => {
     const { step, release } = flipped()
     step(...exits(5, 2_000), IN_CONTACT, { type: 'intent-persisted' })
     step({ type: 'flipped', image: image('v1') }, FAILING, DEADLINE_MS)

@@ -27,7 +27,7 @@ function outsider(current: string | null) {
   return { step, observe, prepare }
 }
 
-test('sends no second permit request while one is in flight, even if the target changes', () => {
+test('does not request a permit while another request is in flight, even if the target image changes', () => {
   const { step, observe, prepare } = outsider('v1')
   const ledger = group().roll('v1').roll('v2')
   observe(ledger)

@@ -108,7 +108,7 @@ test.each<[string, LedgerValue, RegExp]>([
 test.each([
   ['another plan', next],
   ['an unknown plan', undefined],
-])('a host returns to service without updating if %s takes over during its quorum read', (_, plan) => {
+])('a host returns to service without updating if %s starts while it reads the ledger', (_, plan) => {
   const followed = applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW })
   const late = millis(NOW + 1_000)
   const machine = restarted()
@@ -121,7 +121,7 @@ test.each([
   expect(types).not.toContain('flip')
 })
 
-test('undrains if the plan expires before the drain or while the drain hook is busy', () => {
+test('returns the host to service if the plan expires before the drain or while the drain hook is busy', () => {
   const late = millis(p.body.notAfter + 1)
   const read: ReplacementInput = { type: 'reread', asked: NOW, value: granted }
   const after = (now: Millis, last: ReplacementInput, ...first: ReplacementInput[]): string[] => {
@@ -182,7 +182,7 @@ test('retries health confirmation from peers with a capped backoff', () => {
   expect([5, 200, 5_000].map(waitAfter)).toEqual([50, 200, 1_000])
 })
 
-test('the status shows when the minHealthy period ends, instead of an outdated reason', () => {
+test('once the app is healthy, the status shows when minHealthy ends instead of the last check error', () => {
   const machine = restarted('v2')
   const waits = (input: ReplacementInput): string => {
     machine.step(NOW, input)

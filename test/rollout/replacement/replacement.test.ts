@@ -64,7 +64,7 @@ test('a rollout stalled by a failing drain hook stays paused until an operator r
   expect(world.run(() => world.hosts[1]!.drains === 5, 10)).toBe(true)
 })
 
-test('backs off after drain failures while other hosts update, and retries at once on resume', () => {
+test('a host that fails to drain backs off while others update, and retries as soon as the rollout is resumed', () => {
   let hook: 'ok' | 'failed' = 'failed'
   const world = createWorld(3, 6, {
     ...{ healthy: () => true, faults: QUIET, initial: v1 },
@@ -122,7 +122,7 @@ const settled = (seed: number, faults = QUIET) => {
   return world
 }
 
-test('tainted nodes reinstall their image within the budget when no rollout is active', () => {
+test('between rollouts, nodes marked as drifted reinstall their image within the disruption budget', () => {
   const world = settled(11)
   for (const host of world.hosts.slice(1)) world.mark(host, drift)
   expect(world.run(() => world.hosts.every(host => host.mark === null) && world.value.permits.length === 0, 900)).toBe(
@@ -156,7 +156,7 @@ test('a rollout that starts during a reinstall waits for it and respects the dis
   expect(world.violations).toEqual([])
 })
 
-test('100 runs with random faults reinstall every tainted node within the budget', () => {
+test('reinstalls every drifted node within the disruption budget, in 100 runs with random faults', () => {
   for (let seed = 0; seed < 100; seed++) {
     const world = settled(5_000 + seed, ROUGH)
     for (const host of world.hosts)

@@ -55,13 +55,13 @@ test('rolls back an OS update whose health no peer confirms, even without a quor
   expect(step(PERSISTED)).toContainEqual({ type: 'flip', image: image('v1'), actBy: null })
 })
 
-test('rolls back at the deadline if the system switch keeps reporting busy after the reboot', () => {
+test('rolls back at the deadline if activating the new OS image still returns "busy" after the reboot', () => {
   const { step } = hostWith('v1', { report: { token: 7, state: 'switching' } }, intentOf())
   const busy = { type: 'flip-failed', image: image('v2'), why: 'busy', reason: 'no network' } as const
   expect(stored(step(0, NO_QUORUM, busy, DEADLINE_MS, busy))).toMatchObject({ failure: 'no network', unproven: true })
 })
 
-test('ignores a boot report for a different permit', () => {
+test('ignores the result of a boot that was started under a different permit', () => {
   const report = { token: 6, state: 'failed', reason: 'it fell back', isUnproven: false } as const
   const { step, machine } = hostWith('v1', { report }, intentOf())
   step(0, NO_QUORUM)
@@ -114,14 +114,14 @@ test('a new host needs a permit and operator consent to install its first system
   })
 })
 
-test('undoing the first system rollout also reverts a host outside the roster', () => {
+test('undoing the first OS rollout also reverts a host that the plan does not list', () => {
   const ledger = group('per-app').roll('v1', { previous: INSTALLED_SYSTEM }).order('undo').finish()
   const input = { now: NOW, plans: knownPlans, node: NODES[5]!, host: labels, failing: false, value: ledger.app() }
   expect(desiredImage({ ...input, current: image('v1') })).toMatchObject({ kind: 'revert', image: INSTALLED_SYSTEM })
   expect(desiredImage({ ...input, current: INSTALLED_SYSTEM })).toMatchObject({ type: 'stay' })
 })
 
-test('an inconclusive failure on a device does not denylist the image', () => {
+test("does not denylist an image if a device's failed update may have had another cause", () => {
   const ledger = group('per-app').roll('v1')
   const plan = ledger.draft('v2', { coordination: 'local', strategy: 'at-once', maxUnavailable: 3 })
   ledger.act({ type: 'start', plan })
@@ -143,7 +143,7 @@ test('an inconclusive failure on a device does not denylist the image', () => {
   expect([own.value, ledger.value].map(value => isDenied(value, image('v2')))).toEqual([false, false])
 })
 
-test('a new system is unhealthy if it breaks a previously healthy app', () => {
+test('a new OS image counts as unhealthy if it breaks a previously healthy app', () => {
   const intent = intentOf({ before: { healthy: ['shop'], hadPeers: true } })
   const healthWith = apps => systemHealth(PASSING, apps, intent).health
   expect(healthWith({ shop: PASSING, broken: FAILING })).toBe('passing')
@@ -165,7 +165,7 @@ test('stops a rollback after three boot attempts, until the rollout is resumed',
   expect(stages()).toBe(true)
 })
 
-test('undrains a previously updated host if the next trial boot cannot be set up', () => {
+test('undrains a previously updated host if it cannot schedule a trial boot of the next OS image', () => {
   const ledger = group('per-app').roll('v1').roll('v2')
   const trial = { hasTrial: true, isOnTrial: true, report: { token: 1, state: 'on-trial' } } as const
   const { step, observe } = hostWith('v2', trial, intentOf({ token: 1 }))
@@ -180,7 +180,7 @@ test('undrains a previously updated host if the next trial boot cannot be set up
   expect(step(PERSISTED)).toContainEqual({ type: 'undrain' })
 })
 
-test('a host on a trial boot without a permit does not report itself as already updated', () => {
+test('a host that is testing a new OS without a permit does not report itself as already updated', () => {
   const { observe, step } = hostWith('v2', { hasTrial: true, isOnTrial: true })
   step(PASSING)
   expect(observe(group('per-app').roll('v1').start('v2')).map(({ type }) => type)).not.toContain('already')

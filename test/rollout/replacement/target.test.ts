@@ -55,7 +55,7 @@ describe('a host that the plan does not list', () => {
     expect(moveOf(ledger, 'v1', { failing: true })).toMatchObject(goesTo('v2', { failing: true }))
   })
 
-  test('still converges after many restarts and rollouts of other layers', () => {
+  test('an outdated host still catches up after many app restarts and many rollouts of other layers', () => {
     const ledger = group().roll('v1').roll('v2')
     for (let count = 0; count < 20; count++) ledger.roll('v2', { purpose: 'restart', select: undefined })
     for (let count = 0; count < 40; count++) ledger.roll(`other-${count}`, { layer: 'other' })
@@ -63,7 +63,7 @@ describe('a host that the plan does not list', () => {
     if (FORMAT === 'legacy') expect(ledger.value.older!.length).toBeLessThanOrEqual(3)
   })
 
-  test("a host keeps its image if fleetd 0.1 dropped the target image's plan from the rollout history", () => {
+  test('a host keeps its image if fleetd 0.1 dropped the plan for the newer image from the rollout history', () => {
     const ledger = group('legacy').roll('v1').roll('v2')
     for (let count = 0; count < 20; count++) ledger.roll(`other-${count}`, { layer: 'other' })
     const { older: _, ...value } = ledger.value
@@ -99,7 +99,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/does not select this node/))
   })
 
-  test('a fleetd 0.1 plan does not apply to hosts outside its roster', () => {
+  test('a plan created by fleetd 0.1 applies only to the hosts that it lists', () => {
     const ledger = group().roll('v1', { select: undefined }).roll('v2', { select: undefined })
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/plan 2 applies only to the hosts that it lists/))
     expect(moveOf(ledger.order('undo').finish(), 'v2')).toMatchObject(stays(/plan 1 applies only to/))
@@ -138,7 +138,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(group().roll('v1').roll('v2'), 'v1', { consent })).toMatchObject(waits(/consent/))
   })
 
-  test('a host does not converge to a denylisted image unless the plan is forced', () => {
+  test('an outdated host does not install a denylisted image unless the rollout was forced', () => {
     const ledger = group().roll('v1').roll('v2').start('v2').step(NODES[0]!, 'rolledback')
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/has failed in this group/))
     expect(moveOf(ledger.roll('v2', { force: true }), 'v1')).toMatchObject(goesTo('v2'))

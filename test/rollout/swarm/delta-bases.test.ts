@@ -17,7 +17,7 @@ test("uses the old chunks that overlap a changed chunk's position as its delta b
   expect(namesOf(two(2))).toBe('cd')
 })
 
-test('finds delta bases at both ends of a long run of changed chunks', () => {
+test('finds old chunks to diff against at both ends of a long run of changed chunks', () => {
   const like = createDeltaBases(image('abVWXYZhi'), [image('abcdefghi')])
   expect(namesOf(like(2))).toContain('c')
   expect(namesOf(like(6))).toContain('g')

@@ -62,14 +62,14 @@ test('skips uploading during the build if the daemon would have to evict an imag
   expect((await send({ quota: TREE_BYTES - 1 })).routes).toEqual(['POST /v1/uploads/open'])
 })
 
-test('a failed early upload does not fail the build', async () => {
+test('a build continues if uploading its chunks in the background fails', async () => {
   const onBatch = (): never => {
     throw new Error('connection reset')
   }
   expect((await send({ onBatch })).routes.length).toBeLessThan(10)
 })
 
-test('stops an early upload that would delay the build', async () => {
+test('stops uploading during the build if the upload would slow the build down', async () => {
   const put = store.put
   store.put = async (...chunks) => {
     await put(...chunks)

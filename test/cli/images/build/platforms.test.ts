@@ -59,7 +59,7 @@ describe('platform selection', () => {
     expect((await open(indexed(), wanted && `?platform=${wanted}`)).platforms.join(' ')).toBe(kept)
   })
 
-  test('never selects a newer variant than the requested one', async () => {
+  test('never selects a newer CPU variant than the requested one', async () => {
     const { indexed } = await imagesFor('arm/v7 arm64')
     await expect(open(indexed(), '?platform=arm/v6')).rejects.toThrow('no image for linux/arm/v6')
   })
@@ -197,7 +197,7 @@ describe('container archives', () => {
     expect((await open(files, ':a:1', targetOf([], first.digests))).digests).toEqual(first.digests)
   })
 
-  test('reads a multi-tag archive with a symlinked, gzipped layer', async () => {
+  test('reads an archive that has several tags and a gzipped layer behind a symlink', async () => {
     const layer = await tarOf({ a: '1' })
     const rootfs = { diff_ids: [`sha256:${sha256(layer)}`] }
     const entry = (tag: string) => ({ Config: './c.json', RepoTags: [tag], Layers: ['./y/layer.tar'] })

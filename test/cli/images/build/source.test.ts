@@ -147,7 +147,7 @@ test.skipIf(lacks('python3'))(
   },
 )
 
-test('packs a single binary as an executable in a tree, even if it lacks the execute bit', async () => {
+test('packs a single binary into a directory image as an executable, even if it lacks the execute bit', async () => {
   const dir = workspace('cat /bin/true > tool; ln -s tool alias; echo notes > notes.txt')
   expect(listingOf(await slotOf(await openAsTree(join(dir, 'tool'))))).toEqual(['755 tool'])
   expect(listingOf(await slotOf(await openAsTree(join(dir, 'alias'))))).toEqual(['755 alias'])

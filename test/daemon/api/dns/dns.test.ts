@@ -26,7 +26,7 @@ const ask = (name: string, type: string, members: readonly MemberSnapshot[]) =>
 const data = ({ answers }: { answers: readonly object[] }) =>
   answers.map(each => (each as { data: unknown }).data).sort()
 
-test('returns only healthy, non-draining instances on live nodes', () => {
+test('returns only instances that are healthy, are not draining and run on live nodes', () => {
   const fleet = [
     host(1),
     host(2),

@@ -70,7 +70,7 @@ test.each(['udp', 'local-udp', 'tcp'] as const)('over %s, each SRV target has an
   }
 })
 
-test('an AAAA answer lists every IPv6 instance of a mostly IPv4 service', () => {
+test('an AAAA answer lists all IPv6 instances of a service, even if most instances use IPv4', () => {
   const fleet = webHosts(4096, index => (index < 3 ? { addresses: [`/ip6/fd00::${index + 1}/tcp/1` as Address] } : {}))
   expect(read(send(fleet, queryFor(NAME, 'AAAA'))).data.sort()).toEqual(['fd00::1', 'fd00::2', 'fd00::3'])
 })

@@ -201,7 +201,7 @@ test('aborts the handler when the client disconnects mid-stream', async () => {
   await eventually('the watch to end', () => fake.aborted === 1)
 })
 
-test('starts no watch for a client that disconnects while the routes are loading', async () => {
+test('does not start watching a rollout for a client that disconnects while the API routes are loading', async () => {
   let watches = 0
   fake.handlers['GET /v1/rollouts/:group/watch'] = () => new Promise(() => watches++)
   let finishLoading: ((registry: Registry) => void) | undefined

@@ -43,7 +43,7 @@ describe('manifest expiry', () => {
     expect(expired([waiting, held('index', 1, { isNeeded: true, content: undefined })], 0, INDEX_GRACE_MS)).toEqual([])
   })
 
-  test('keeps the newest index even if it lists its own OCI subject', () => {
+  test('keeps the newest OCI index even if its "subject" is one of the manifests that it lists', () => {
     expect(expired([held('a', 1), held('index', 2, { lists: ['a'], subject: 'a' })], 1)).toEqual([])
   })
 })

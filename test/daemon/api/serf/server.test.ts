@@ -270,7 +270,7 @@ describe('streams', () => {
     expect(await one.ask('stream', 1000, { Type: '*' })).toMatchObject({ Error: expect.stringContaining('stop one') })
   })
 
-  test('accepts only one response to a streamed query ID', async () => {
+  test('accepts only one response to a query that the client received on an event stream', async () => {
     const one = await client()
     await one.ask('stream', 1, { Type: 'query:load' })
     const responses: string[] = []

@@ -50,7 +50,7 @@ test('applies a batched member update only after its last batch', () => {
   expect(first.members.size).toBe(2)
 })
 
-test("derives a member's condition from its most severe state", () => {
+test("shows a member's most severe state as its overall status", () => {
   const layer = (state: 'running' | 'verifying' | 'failed') => ({
     layers: [{ layer: 'app', digest: null, version: null, state, progress: 1 }],
   })

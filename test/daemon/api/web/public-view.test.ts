@@ -59,7 +59,7 @@ test('exposes only allowlisted free-text fields', () => {
   ])
 })
 
-test('withholds release manifests, which contain run settings, and shows other images', () => {
+test('hides the manifests of releases because they contain run settings, but shows those of other images', () => {
   const show = filter('GET /v1/images/:ref')
   expect(show({ manifest: { name: 'os' } })).toEqual({ manifest: { name: 'os' } })
   expect(() => show({ manifest: { release: { run: {} } } })).toThrow('not for you')

@@ -396,7 +396,7 @@ describe('damaged or missing files', () => {
 })
 
 describe.skipIf(lacks(...MOUNTS))('a full disk', () => {
-  it('reports no-space, keeps the old content, and recovers once space is freed', async () => {
+  it('writing to a full disk returns no-space and keeps the old data, but works once space is freed', async () => {
     const small = join(base, 'small')
     mkdirSync(small)
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=512k', 'tmpfs', small])

@@ -78,7 +78,7 @@ test.each([5, 9])('ignores a forged audit checkpoint for entry %i, and accepts t
   expect(witness.heads(peer.id).heads.map(({ hash }) => hash)).toEqual([sha256(Buffer.from('real'))])
 })
 
-test('omits a stored audit log head whose signature is forged', async () => {
+test('omits a stored audit log checkpoint whose signature is forged', async () => {
   const { witness } = await start([[peer.id, encode([[headOf(5, 'forged', forger)], []])]])
   expect(witness.heads(peer.id).heads).toEqual([])
 })

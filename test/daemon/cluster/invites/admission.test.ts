@@ -69,7 +69,7 @@ test.each([
   ['the clocks differ by network delay', HOUR - 100, HOUR + 100, /^this node's invite has expired/],
   ["the member's clock is ahead", 0, 3 * HOUR, /one of the two clocks is wrong \(the member's is 3 hours ahead\)/],
   ['its own clock is behind', -72 * HOUR, 2 * HOUR, /this host's clock is wrong.*3 days/],
-])('explains an expired-invite rejection to the joining host when %s', async (_, own, members, cause) => {
+])('tells a joining host why its invite was rejected as expired when %s', async (_, own, members, cause) => {
   const [member, joiner] = [await host(), await host()]
   member.state.now = at(members)
   joiner.state.now = at(own)

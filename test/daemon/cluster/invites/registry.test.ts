@@ -18,7 +18,7 @@ function fact(kind: InviteFact['kind'], serial: number, expires: number, host = 
 test.each([
   ['a day', 1, 32],
   ['twenty years', 2 * TEN_YEARS_DAYS, TEN_YEARS_DAYS],
-])('stays bounded over ten years of daily invites valid for %s', (_, ttlDays, kept) => {
+])('the invite registry stays bounded for ten years if each day adds an invite valid for %s', (_, ttlDays, kept) => {
   const registry = createInviteRegistry()
   for (let day = 0; day < TEN_YEARS_DAYS; day++) {
     const [now, expires] = [at(day * DAY), at((day + ttlDays) * DAY)]
@@ -47,7 +47,7 @@ test('a full registry refuses another invite, but still enforces revocations and
   expect(['-1', '-2'].map(serial => registry.status(idOf(serial), 'other' as NodeId))).toEqual(['revoked', 'used'])
 })
 
-test('registries converge regardless of statement order', () => {
+test('invite registries converge regardless of the order in which uses and revocations arrive', () => {
   const facts = Array.from({ length: 100 }, (_, host) => [fact('use', 0, NOW, host), fact('revocation', 0, NOW, host)])
   const [a, b] = [1, 2].map(seed => {
     const registry = createInviteRegistry()

@@ -4,7 +4,7 @@ import { encode, generateKeyPair, type NodeId } from '../../../../protocol/index
 import { refusal } from '../../../protocol/fleet.ts'
 import { host, link, newcomer, revocationOf, token } from './support.ts'
 
-test('invite revocations and uses reach a member two hops away', async () => {
+test('a member two hops away learns when an invite is used or revoked', async () => {
   const [a, b, c] = [await host(), await host(), await host()]
   link(a, b)
   link(b, c)
@@ -34,7 +34,7 @@ test('batches join announcements for a reusable invite unless the invite is revo
   expect([b.answer(last), b.answer(newcomer(shared))]).toEqual(['admitted', 'invite-revoked'])
 })
 
-test('a one-use invite admits one host on each side of a partition', async () => {
+test('during a partition, a one-time invite can be used once on each side', async () => {
   const [a, b, once] = [await host(), await host(), token({ once: true })]
   expect([a, b, a, b].map(side => side.answer(newcomer(once))).join()).toBe('admitted,admitted,invite-used,invite-used')
   link(a, b)

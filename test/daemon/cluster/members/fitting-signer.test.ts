@@ -21,7 +21,7 @@ test('a node record within the size limit keeps all its addresses', () => {
   expect(signWith(1_000)).toEqual({ signed: addresses, trimmed: [] })
 })
 
-test('shortens the address list of an oversized record', () => {
+test('drops addresses from a member record that is too large', () => {
   expect(signWith(60)).toEqual({ signed: addresses.slice(0, 2), trimmed: [addresses.slice(0, 2)] })
 })
 

@@ -20,7 +20,7 @@ function fleetOf(size: number): Bench {
   return one
 }
 
-test('a health report reindexes one member without scanning the member list', () => {
+test('a health update from one member refreshes its index entry without scanning the member list', () => {
   const one = fleetOf(300)
   const { index, find } = follow(one)
   const members = vi.fn(() => index().all())

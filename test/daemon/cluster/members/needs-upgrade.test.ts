@@ -53,7 +53,7 @@ test('a member reports needsUpgrade when it cannot read a plan for its group', a
   expect(await needAfter(planFor('default'))).toBe('refused plan 4 of its group, which uses the field "freeze"')
 })
 
-test('names the policy as the needsUpgrade reason when both a policy and a plan are unreadable', async () => {
+test('needsUpgrade cites the policy when both a policy and a plan require a newer fleetd', async () => {
   expect(await needAfter(planFor('default'), nextPolicy(), planFor('default'))).toMatch(/^refused policy 2/)
 })
 

@@ -21,7 +21,7 @@ const members = (statuses: Readonly<Record<string, string>>) => {
   return { all: () => all, find: (id: NodeId) => all.find(each => each.id === id) } as never
 }
 
-test('writing off a replacement host frees the rollout position inherited from the original host', () => {
+test("writing off a replacement host also frees the original host's place in the rollout", () => {
   const gone = { first: 'left', second: 'left', third: 'failed' }
   expect(positionVacatedBy(third, [first], members(gone))).toBe(first)
   expect(positionVacatedBy(third, [first, third], members(gone)), 'it is named itself').toBeUndefined()

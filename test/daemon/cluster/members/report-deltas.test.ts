@@ -65,7 +65,7 @@ test('gossips full health reports instead of deltas while any member runs fleetd
   expect([report().topic, report().topic]).toEqual(['members', 'members'])
 })
 
-test("fetches the full report when a delta's base is missing", () => {
+test('fetches the full health report if it missed the report that a delta is based on', () => {
   const { report, seen } = pair()
   report().deliver()
   report()
@@ -73,7 +73,7 @@ test("fetches the full report when a delta's base is missing", () => {
   expect(seen.fetched).toEqual([author.id])
 })
 
-test('rejects a delta that was altered in transit', () => {
+test('rejects an incremental health report that was altered in transit', () => {
   const { report, seen } = pair()
   const first = report()
   first.deliver()
@@ -99,7 +99,7 @@ test.each([false, true])(
 test.each([
   ['is not gossiped again if its delta follows', true, []],
   ['is gossiped in full if its delta never arrives', false, ['members']],
-])('a report received by anti-entropy %s', (_, deltaArrives, expected) => {
+])('a health report received through anti-entropy sync %s', (_, deltaArrives, expected) => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const { report, seen, receiver, relayed } = pair()

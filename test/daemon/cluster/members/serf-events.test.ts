@@ -17,7 +17,7 @@ test('maps join, update, failed, leave and reap to the Serf events of the same n
   expect(told('join', 'update', 'failed', 'leave', 'reap')).toEqual(['join', 'update', 'failed', 'leave', 'reap'])
 })
 
-test('emits no update event unless a label or address changes', () => {
+test('emits a member update event only when a label or address changes', () => {
   const words = createSerfEventMapper(millis(0))
   const member = (health: string, zone: string): MemberSnapshot =>
     ({ id: 'x', health, zone }) as unknown as MemberSnapshot
@@ -26,7 +26,7 @@ test('emits no update event unless a label or address changes', () => {
   expect(words('update', member('passing', 'b'))).toBe('update')
 })
 
-test('emits no event for a suspicion', () => {
+test('does not emit an event when a member becomes suspect', () => {
   expect(told('join', 'suspect', 'update')).toEqual(['join', undefined, 'update'])
   expect(told('join', 'suspect', 'failed', 'join')).toEqual(['join', undefined, 'failed', 'join'])
 })
@@ -54,7 +54,7 @@ test('emits no event for a member that failed before the daemon started, but emi
   expect(words('failed', member(102))).toBe('failed')
 })
 
-test('emits no events for a member that left before the daemon started', () => {
+test('does not emit events for a member that left before the daemon started', () => {
   expect(told('leave', 'update', 'reap')).toEqual([undefined, undefined, undefined])
   expect(told('leave', 'join', 'leave', 'join')).toEqual([undefined, 'join', 'leave', 'join'])
 })

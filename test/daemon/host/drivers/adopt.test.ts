@@ -149,7 +149,7 @@ describe('program adoption after a daemon restart', () => {
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  it('discards a half-staged slot and keeps the running program', async () => {
+  it('discards a partly unpacked image and keeps the program running', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     await runAndKill('stage', /staging/)
     expect(existsSync(join(place.directory, 'slots/b/half'))).toBe(true)

@@ -34,7 +34,7 @@ async function started(config: Record<string, unknown>): Promise<void> {
   await driver.start()
 }
 
-test("runs the prepare, switch and undo commands in the target image's slot", async () => {
+test('runs the `prepare`, `switch` and `undo` commands in the directory of the image being activated', async () => {
   await started({ prepare: says('prepare'), switch: says('switch'), undo: says('undo') })
   const [v1, v2] = [image('v1').slice(0, 4), image('v2').slice(0, 4)]
   await stage('v1')
@@ -53,7 +53,7 @@ test("runs the prepare, switch and undo commands in the target image's slot", as
   expect(driver.current()).toMatchObject({ digest: image('v1'), previous: image('v2') })
 })
 
-test('keeps the current image when the switch command fails, is busy or times out', async () => {
+test('keeps the current image if the command that switches images fails, reports busy or times out', async () => {
   await started({ switch: { run: `. ${at('how')}`, timeout: '100ms' } })
   await stage('v1')
   const tried = async (how: string): Promise<unknown> => {
@@ -80,7 +80,7 @@ test('does not stage an image unless its prepare command succeeds', async () => 
   expect(driver.holds()).toEqual([])
 })
 
-test('derives health from the health command and resets it on each switch', async () => {
+test('takes the health status from the health command, and resets it whenever the image changes', async () => {
   await started({ switch: 'true', health: `test ! -e ${at('sick')}` })
   await stage('v1')
   expect(driver.health().health).toBe('unknown')
@@ -102,7 +102,7 @@ test('runs the undrain hook on undrain', async () => {
   expect(await said()).toEqual(['undrained'])
 })
 
-test('runs the undo command when a failed switch is abandoned, even after a daemon restart', async () => {
+test('runs the undo command when a failed image switch is abandoned, even after a daemon restart', async () => {
   const config = { switch: `. ${at('how')}`, undo: says('undo'), hooks: { drain: 'true' } }
   await started(config)
   writeFileSync(at('how'), 'exit 0')
@@ -129,7 +129,7 @@ test('runs the undo command when a failed switch is abandoned, even after a daem
   expect(driver.health().health).toBe('passing')
 })
 
-test('retries a failed undo command, and runs the switch command to return to the newer image', async () => {
+test('after the `undo` command fails, the driver can retry it or run `switch` to restore the new image', async () => {
   await started({ switch: says('switch'), undo: says('undo', `. ${at('how')}`) })
   for (const version of ['v1', 'v2']) {
     await stage(version)
@@ -156,7 +156,7 @@ test('undrain keeps failing until the undrain hook succeeds', async () => {
   await driver.undrain(never)
 })
 
-test('a restarted daemon waits for a running switch command before starting another', async () => {
+test('a restarted daemon waits for a running command to finish switching images before starting another', async () => {
   // The command checks that its stdout is a file. With a pipe, a write after the daemon has exited would kill the
   // command.
   const config = {

@@ -24,7 +24,7 @@ describe('hooks', () => {
     expect(split.output).toBe('warning\n***\n')
   })
 
-  it('reports ok on exit 0', async () => {
+  it('reports success when the hook exits with 0', async () => {
     expect(await run('exit 0')).toEqual({ answer: 'ok', reason: 'exit 0', output: '' })
   })
 

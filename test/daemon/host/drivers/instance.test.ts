@@ -69,7 +69,7 @@ test("reuses the new host's name when a launch is repeated after a daemon restar
   expect(driver.current().digest).toBe(image('v1'))
 })
 
-test('terminates the host of a failed launch exactly once after a daemon restart', async () => {
+test('after a restart, the daemon terminates a host that failed to launch, and does so only once', async () => {
   await started({ launch: says('launch', 'exit 1') })
   await stage('v2')
   await expect(driver.flip(image('v2'), never)).rejects.toThrow(/command launch: exit 1/)

@@ -38,7 +38,7 @@ describe('the process driver', () => {
   const healthy = (driver: Driver): Promise<unknown> =>
     eventually('the program to be healthy', () => driver.health().health === 'passing', { seen: () => driver.health() })
 
-  it('reports stopped with unknown health before an image is installed', async () => {
+  it('reports the state as "stopped" and the health as "unknown" until an image is installed', async () => {
     const driver = await open()
     expect(driver.health()).toEqual({ health: 'unknown', reason: 'nothing is installed' })
     expect(driver.current()).toMatchObject({ digest: undefined, slot: undefined, previous: undefined })
@@ -46,7 +46,7 @@ describe('the process driver', () => {
     expect(driver.slots().map(({ role }) => role)).toEqual(['empty', 'empty'])
   })
 
-  it('starts the program in the current slot and leaves no process after a stop', async () => {
+  it("starts the program in the current image's directory, and leaves no process behind after a stop", async () => {
     const driver = await open()
     await install(driver, 'v1')
     await healthy(driver)
@@ -94,7 +94,7 @@ describe('the process driver', () => {
     expect(driver.state().pid).toBe(pid)
   })
 
-  it('rejects a switch to an unstaged image and keeps the program running', async () => {
+  it('refuses to activate an image that has not been staged, and keeps the program running', async () => {
     const driver = await open()
     await install(driver, 'v1')
     const pid = driver.state().pid
@@ -125,7 +125,7 @@ describe('the process driver', () => {
     expect(driver.holds()).toEqual([V1, V2])
   })
 
-  it('restarts the old program when the slot switch cannot be saved', async () => {
+  it('restarts the old program if the change to the new image cannot be saved to disk', async () => {
     const driver = await open()
     await install(driver, 'v1')
     await driver.stage({ digest: V2 }, server('v2'), never)
@@ -203,7 +203,7 @@ describe('the process driver', () => {
     )
   })
 
-  it('reports failing with the cause when the program cannot be started', async () => {
+  it('reports the app as failing, and gives the cause, when its program cannot be started', async () => {
     const driver = await open({ command: ['./no-such-program'] })
     await install(driver, 'v1')
     expect(driver.state().state).toBe('backoff')
@@ -222,7 +222,7 @@ describe('the process driver', () => {
     expect(await ask(port)).toMatch(/^v1 /)
   })
 
-  it('reports failing when a check fails, and passing after a rollback', async () => {
+  it('reports the program as failing when a check fails, and as passing after a rollback', async () => {
     const driver = await open()
     await install(driver, 'v1')
     await install(driver, 'broken')
@@ -274,7 +274,7 @@ describe('the process driver', () => {
     }
   })
 
-  it('runs hooks in the current slot and returns their results', async () => {
+  it("runs hooks in the current image's directory and returns their results", async () => {
     const driver = await open({
       hooks: { ready: 'echo "$FLEET_IMAGE over $(cat version)"; exit 75', drain: 'exit 1' },
     })
@@ -303,7 +303,7 @@ describe('the process driver', () => {
     expect(driver.state().pid).toBe(before)
   })
 
-  it('restores the slots and restarts the program after a full shutdown', async () => {
+  it('remembers the installed images and restarts the program after a full shutdown', async () => {
     const first = await open()
     await install(first, 'v1')
     await install(first, 'v2')

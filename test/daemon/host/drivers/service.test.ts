@@ -71,7 +71,7 @@ InvocationID=$(wc -l < called)" > shown
     await driver.flip(image(version), never)
   }
 
-  it('points the current symlink at the new slot and restarts the unit', async () => {
+  it("points the `current` symlink at the new image's directory and restarts the unit", async () => {
     await goTo('v1')
     await goTo('v2')
     await driver.flip(image('v2'), never)

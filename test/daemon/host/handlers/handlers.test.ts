@@ -180,7 +180,7 @@ describe('member events', () => {
     await until('out', ['member-join 2', 'member-failed 1'])
   })
 
-  it('omits a failed member whose name was reused while the event was queued', async () => {
+  it('omits a member from a queued member-failed event if a new member has taken its name', async () => {
     await start([`member-failed=cut -f1 >> ${dir}/out`])
     const failed = ['web', 'db'].map(name => member(name, { status: 'failed' }))
     eventBus.publish({ type: 'members', event: 'failed', members: failed })

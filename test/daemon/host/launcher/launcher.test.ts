@@ -94,7 +94,7 @@ test('starts the new fleetd version and does not roll it back once committed', a
   expect(ran()).toEqual(['first --name n0 -', 'current --name n0 ../slots/a/fleetd'])
 })
 
-test('rolls back a new fleetd that exits three times during its trial', async () => {
+test('rolls back a new fleetd that exits three times before the upgrade is confirmed', async () => {
   slot('a', 'exit 1')
   expect(await launch(program('first', `[ -e launch/refused ] && exit 5; ${SWITCH}`))).toBe(5)
   const tried = 'current --name n0 ../slots/a/fleetd'
@@ -103,7 +103,7 @@ test('rolls back a new fleetd that exits three times during its trial', async ()
   expect([read('launch/trial'), read('launch/current')]).toEqual(['', ''])
 })
 
-test('kills a new fleetd that hangs past the trial timeout and starts the previous version', async () => {
+test('kills a new fleetd that does not become healthy in time, and starts the previous version', async () => {
   slot('a', '[ -e launch/refused ] && exit 6; exit 1')
   slot('b', 'exec sleep 60')
   symlinkSync('../slots/b/fleetd', at('launch/current'))
@@ -120,7 +120,7 @@ test('rolls back an upgrade that is confirmed too late', async () => {
   expect(await launch(program('first', `[ -e launch/refused ] && exit 5; ${SWITCH}`))).toBe(5)
 })
 
-test('clears the marker file of a trial upgrade that never switched versions', async () => {
+test('clears the upgrade marker file if the new fleetd version was never activated', async () => {
   slot('a', 'exit 4')
   symlinkSync('../slots/a/fleetd', at('launch/current'))
   writeFileSync(at('launch/trial'), '60 ../slots/a/fleetd\n')

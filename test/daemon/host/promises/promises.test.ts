@@ -99,7 +99,7 @@ test('runs a repair even when the disk is full', async () => {
   await reaches('kept')
 })
 
-test('suspends a promise (host check) until an image is installed in its layer', async () => {
+test("suspends a host check until an image is installed in the check's layer", async () => {
   const { promises, state, notes, reaches } = await host('true', { suspended: 'nothing is installed in layer app yet' })
   expect(promises.states()).toMatchObject([{ state: 'suspended', reason: 'nothing is installed in layer app yet' }])
   state.suspended = null
@@ -108,7 +108,7 @@ test('suspends a promise (host check) until an image is installed in its layer',
   expect(notes[0]!.text).toMatch(/^promise it is broken/)
 })
 
-test('kills a running repair when the host is taken out of service or fleetd stops', async () => {
+test('kills a running repair command when the host is taken out of service or fleetd stops', async () => {
   const lasting = 'echo $$ > pid; sleep 600 & sleep 600'
   const { promises, state, told } = await host(lasting)
   const begun = (): Promise<unknown> => eventually('the repair to run', () => existsSync(join(dir, 'pid')))
@@ -154,13 +154,13 @@ test('discards saved state in an unknown format', async () => {
   await reaches('kept')
 })
 
-test('rejects a status report for an unknown or non-TTL host promise', async () => {
+test('refuses to set the status of a host check that is unknown or is not a TTL check', async () => {
   const { promises } = await host('true')
   expect(() => promises.report('it', null)).toThrow(/has its own check/)
   expect(() => promises.report('other', null)).toThrow('no promise (host check) named other; its promises are: it')
 })
 
-test('requires exactly one check type per host promise, and a layer when replace is set', () => {
+test('a host check must have exactly one type, and must name a layer if "replace" is set', () => {
   const of = (it: object) => promisesSchema.safeParse({ it })
   expect(of({ tcp: '127.0.0.1:80', repair: 'true' }).data?.it?.repair).toEqual({
     ...{ run: 'true', timeout: 60_000, attempts: 3, backoff: 10_000 },
@@ -169,7 +169,7 @@ test('requires exactly one check type per host promise, and a layer when replace
     expect(of(wrong).success).toBe(false)
 })
 
-test("reports a failed node's host promises as unknown", () => {
+test("reports the results of a failed node's promise checks as unknown", () => {
   const promises = [{ name: 'it', state: 'kept', reason: '', kept: 995 }] as const
   const seen = promisesOf([
     member('c', { promises, status: 'left' }),

@@ -80,7 +80,7 @@ describe('secret access control', () => {
     await expect(fetchAs(b, entry)).rejects.toEqual(refusal('refused', /revoked/))
   })
 
-  test('refuses to store a secret that is for other hosts, not operator-signed or tampered with', async () => {
+  test('refuses to store a secret that is for other hosts, lacks an operator signature or was altered', async () => {
     const claimer = await site.add('claimer', undefined)
     const store = (to: Host, { statement, payload }: SecretEntry) =>
       request(to === a ? claimer : a, to, 'secret-store', [statement.bytes, payload])
@@ -215,7 +215,7 @@ describe('secret resolution', () => {
   })
 })
 
-test('deletes old secret versions unless the new version retains them or a slot uses them', async () => {
+test('deletes old secret versions unless the new version retains them or an installed release uses them', async () => {
   const keep: Digest[] = []
   for (const value of ['in-slot', 'in-ledger', 'unused']) {
     const { statement } = await published(value, { keep: [...keep] })

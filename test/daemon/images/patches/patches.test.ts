@@ -165,18 +165,18 @@ test.each<[string, Uint8Array, Uint8Array, Partial<PatchContext>]>([
   ['a 0.1 peer', V1, V2, { knowsPatches: () => false }],
   ['incompressible content', noise(400 * KIB, 2), noise(400 * KIB, 3), {}],
   ['a small change on an unconstrained link', V1, SMALL_CHANGE, {}],
-])('requests no patch given %s', async (_, before, after, options) => {
+])('does not request a patch in the case of %s', async (_, before, after, options) => {
   const [seed, site] = [await host([before, after]), await host([before], options)]
   await fetches(site, seed)
   expect(requests).toEqual([])
 })
 
-test('fetches even a small change as a patch when the seed is in another zone', async () => {
+test('fetches even a small change as a patch when the sender is in another zone', async () => {
   const [seed, site] = [await host([V1, SMALL_CHANGE]), await host([V1], { zone: 'b' })]
   expect(await fetches(site, seed)).toBe(true)
 })
 
-test('a seed without the earlier version offers no patch', async () => {
+test('a seed does not offer a patch if it lacks the earlier version of the image', async () => {
   const [seed, site] = [await host([V2]), await host([V1])]
   expect(await fetches(site, seed)).toBe(false)
   expect(requests).toEqual([SERVICE.open])

@@ -127,7 +127,7 @@ test('replaces a failed replica holder, but not a holder that is only restarting
   expect(lineUp()).not.toContain(gone.id)
 })
 
-test('places no replica on a host whose store is full, and uses the host again once it has space', async () => {
+test('does not replicate to a host whose image store is full, until the host has space again', async () => {
   for (const name of ['a', 'b', 'c', 'd']) add(name)
   want(2)
   const [first] = lineUp()
@@ -147,7 +147,7 @@ test('places no replica on a host whose store is full, and uses the host again o
   expect(lineUp()).toContain(full.id)
 })
 
-test('places no replicas on intermittent members', async () => {
+test('does not place image replicas on intermittent members', async () => {
   add('a').has = true
   add('b', { class: 'intermittent' })
   want(2)

@@ -96,7 +96,7 @@ test.each([
   ['before the image is open', 1, false],
   ['for a negative chunk index', -1, true],
   ['for a chunk index past the end', 500, true],
-])('stops serving a peer that sends a delta hint %s', async (_, index, open) => {
+])('stops serving a peer that asks for delta encoding %s', async (_, index, open) => {
   const bad = channel(
     (async function* () {
       if (open) yield { type: 'open', image: image.digest, accepts: [] } as const

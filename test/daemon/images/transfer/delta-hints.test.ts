@@ -121,7 +121,7 @@ test('downloads full chunks from a peer that does not support patches', async ()
   expect(received).toBe(sizeOf(changed))
 })
 
-test('sends no delta hints when the versions share no chunks', async () => {
+test('does not ask for patches when the two image versions share no chunks', async () => {
   const { types } = await fetchNext(Array.from({ length: 12 }, (_, at) => bytesNamed(`other ${at}`, 60_000)))
   expect(types).not.toContain('like')
 })
@@ -158,7 +158,7 @@ const spoilt = (message: SwarmMessage): SwarmMessage => {
   return { ...message, bytes: encode([steps, other]) }
 }
 
-test('stops sending hints to a peer after three invalid patches and logs a warning', async () => {
+test('logs a warning and stops asking a peer for patches after it sends three invalid ones', async () => {
   const before = Array.from({ length: 120 }, () => randomBytes(60_000))
   const { types, warnings, banned } = await fetchNext(before, spoilt, nextOf(before, 2))
   expect(types.filter(type => type === 'like').length).toBeGreaterThanOrEqual(3)
@@ -253,7 +253,7 @@ describe('a stalled peer', () => {
     return { said, request, read: () => read, ended }
   }
 
-  test('sends at most MAX_HINTS unanswered delta hints, however small the chunks are', async () => {
+  test('has at most MAX_HINTS patch requests outstanding, however small the chunks are', async () => {
     const { said, request, ended } = ask(() => [])
     expect((await request).length).toBeGreaterThan(300)
     expect(said.filter(({ type }) => type === 'like')).toHaveLength(MAX_HINTS)

@@ -31,7 +31,7 @@ test('sends only one batch of announcements per second for chunks that the peer 
   expect(heard.flatMap(message => (message.type === 'has' ? message.indexes : []))).toEqual([...Array(30).keys()])
 })
 
-test('sends no announcements after close', async () => {
+test('does not send pending chunk announcements after close()', async () => {
   const { heard, news } = listener()
   news.announce(1, false)
   news.close()

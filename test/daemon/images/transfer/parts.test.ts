@@ -85,7 +85,7 @@ async function transfer(
 const limitOf = (change: Partial<ThrottleLimits>): Throttle =>
   throttled(() => ({ zones: {}, budget: undefined, ...change }))
 
-test('sends unsplit chunks and no credit messages when there is no rate limit', async () => {
+test('sends whole chunks without flow control messages when there is no rate limit', async () => {
   const { said, held } = await transfer(unthrottled, unthrottled)
   expect([...held.keys()].sort()).toEqual(index.map(({ digest }) => digest).sort())
   expect(new Set(said.map(({ type }) => type))).toEqual(new Set(['open', 'bitmap', 'request', 'chunk']))
@@ -124,7 +124,7 @@ test.each([
   expect(sent).toBeLessThan(text[0]!.byteLength)
 })
 
-test("the receiver's budget is charged for the compressed bytes, not for the credit that it granted", async () => {
+test('counts the compressed bytes received, not the flow control credit, against the download budget', async () => {
   const tracker = createBudgetTracker()
   const down = throttled(() => ({ zones: {}, budget: BUDGET }), tracker)
   const { said } = await transfer(unthrottled, down, unpaced, text.slice(0, 8))
@@ -173,7 +173,7 @@ test('throttles a new connection at first, and lifts the limit once the connecti
   expect(after.some(({ type }) => type === 'chunk')).toBe(true)
 })
 
-test('switches to unsplit chunks when the rate limit is lifted mid-transfer', async () => {
+test('starts sending whole chunks when the rate limit is lifted during a transfer', async () => {
   let limits: ThrottleLimits = { total: 10_000, zones: {}, budget: undefined }
   const lifted = setTimeout(() => {
     limits = { zones: {}, budget: undefined }

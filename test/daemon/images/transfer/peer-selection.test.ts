@@ -34,7 +34,7 @@ function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true)
   return { open, look, backoff }
 }
 
-test('dials a seed first, ramps up to eight peers and replaces a lost peer', () => {
+test('a download connects to a seed first, grows to eight peers and replaces a peer that disconnects', () => {
   const { open, look } = downloading([...nodes(15), SEED])
   expect(look(0)).toEqual([SEED])
   expect(look(300)).toHaveLength(2)

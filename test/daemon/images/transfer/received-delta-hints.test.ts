@@ -12,7 +12,7 @@ const names = namesOf(salt, piecesOf(chunk))
 const long = Buffer.concat([names, Buffer.alloc(MAX_HINT_BYTES - names.byteLength)])
 const like = (index: number, of: Uint8Array = names) => ({ type: 'like', index, salt, names: of }) as const
 
-test("a peer's channels share one memory limit for delta hints", () => {
+test('all channels from one peer share a memory limit for the hashes that it sends for delta encoding', () => {
   let now = 0
   const heard = createReceivedHints(() => millis(now))
   const channels = Array.from({ length: 8 }, () => heard.of(PEER))
@@ -35,7 +35,7 @@ test("a peer's channels share one memory limit for delta hints", () => {
   expect(again.patch(1, chunk)).toBeUndefined()
 })
 
-test('keeps at most MAX_HINTS hints per channel', () => {
+test('remembers at most MAX_HINTS delta transfer hints for each channel to a peer', () => {
   const channel = createReceivedHints(() => millis(0)).of(PEER)
   for (let index = 0; index <= MAX_HINTS; index++) channel.hear(like(index, names.subarray(0, 8 * 8)))
   channel.hear(like(0))

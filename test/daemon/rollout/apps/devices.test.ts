@@ -47,12 +47,12 @@ describe('offline devices that block a rollout', () => {
     expect(awaitedIn(begun(), 'online away online')).toEqual([])
   })
 
-  test('lists no devices if the rollout is also waiting for a cloud host, or its hosts are unknown', () => {
+  test('does not list offline devices if the rollout also waits for a cloud host, or its hosts are unknown', () => {
     expect(awaitedIn(begun(), 'cloud away away')).toEqual([])
     expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
   })
 
-  test('lists a device that holds the only permit if it is marked "away", but not if it is just unresponsive', () => {
+  test('lists the device with the only permit as blocking the rollout if it is "away", but not if unresponsive', () => {
     expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
     expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
   })

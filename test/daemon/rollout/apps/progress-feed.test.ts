@@ -100,7 +100,7 @@ async function keepReading(read: () => Promise<unknown>, seconds: number) {
   }
 }
 
-test('subscribes to a slow host once and uses its late reply', async () => {
+test('subscribes only once to the rollout progress of a slow host, and uses its late reply', async () => {
   const { requests, link, step, read } = following()
   link.delayMs = 10_000
   step(1, 'fetching')

@@ -37,7 +37,7 @@ test.each([
     [program('c', NO_SECRETS), program('b'), program('a', NO_SECRETS)],
     ['a, b and c run as the same user, www, so a and c can read the secrets of b'],
   ],
-])('reports which secrets and volumes apps expose by sharing a Unix user, given %s', (_title, programs, messages) => {
+])('reports the secrets and volumes exposed when apps share a Unix user (%s)', (_title, programs, messages) => {
   expect(sharedUsersIn({ isRoot: true, programs }).map(({ message }) => message)).toEqual(messages)
 })
 

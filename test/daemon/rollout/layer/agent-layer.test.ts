@@ -49,7 +49,7 @@ test.each<[string, Partial<Manifest>, boolean]>([
   ['created for a fleetd of this architecture', { labels: { architecture: process.arch } }, true],
   ['not created for another architecture', { labels: { architecture: 'other' } }, false],
   ['not created for a release', { format: 2, release: { layer: 'agent', run: {}, select: {}, secrets: {} } }, false],
-])('on a host that accepts no app releases, the agent layer is %s', async (_, change, isCreated) => {
+])('on a host that accepts no app releases, the layer that upgrades fleetd is %s', async (_, change, isCreated) => {
   const create = vi.fn(async () => undefined)
   const manifest = vi.fn(async () => manifestOf([], change))
   const layers = createReleaseLayers({

@@ -28,7 +28,7 @@ test("requires two peers to confirm a node's health, not counting unreachable pe
   expect(await asks([], false)).toBe(true)
 })
 
-test('an isolated host is confirmed healthy only if its plan uses local coordination', async () => {
+test('an isolated host is confirmed healthy only if the rollout plan lets each host update on its own', async () => {
   expect(await asks([], false, false)).toBe(false)
   expect(await asks([], true, false)).toBe(true)
 })

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { createContactWatch } from '../../../../daemon/rollout/layer/contact.ts'
 
 test.each([true, false])(
-  'detects that the host was suspended only while a newly updated layer is unhealthy (unhealthy: %s)',
+  'ignores a host suspend unless a newly updated layer is unhealthy (unhealthy: %s)',
   isInDoubt => {
     const watch = createContactWatch({}, {}, () => isInDoubt)
     expect([60_000, 64_000, 94_000, 94_001].map(watch.wasFrozen)).toEqual([false, false, isInDoubt, false])

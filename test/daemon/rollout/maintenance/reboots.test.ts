@@ -94,7 +94,7 @@ test('blocks layer updates until a rebooted host is healthy, even after ledger r
   expect(after.turns.take('app')).toBeUndefined()
 })
 
-test('releasing the reboot lock unblocks layers, including after a daemon restart', async () => {
+test('releasing the reboot lock allows updates again, even after a daemon restart', async () => {
   const host = world()
   const { reboots, turns } = await host.start()
   await reboots.lock('zincati', signal)

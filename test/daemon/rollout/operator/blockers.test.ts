@@ -39,7 +39,7 @@ function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], 
   }
 }
 
-test('reports no blocker while some host can still update', () => {
+test('does not report the rollout as blocked while some host can still update', () => {
   expect(rollout({}).message).toBeUndefined()
   expect(rollout({ 3: FAILED }, [], { maxUnavailable: 2 }).message).toBeUndefined()
   expect(rollout({ 3: FAILED }, [grant(0)], { maxUnavailable: 2 }).message).toBeUndefined()
@@ -47,11 +47,11 @@ test('reports no blocker while some host can still update', () => {
   expect(rollout({ 0: { layers: [] }, 3: FAILED }).message).toBeUndefined()
 })
 
-test('reports an unhealthy host outside the roster that uses up the budget', () => {
+test('reports that an unhealthy host outside the rollout is using up the disruption budget', () => {
   expect(rollout({ 3: FAILING }).message).toContain('the budget of 1 is used up: n3 fails its checks')
 })
 
-test('reports a failed permit holder that blocks the rollout', () => {
+test('reports a host that blocks the rollout because it failed while holding a permit', () => {
   expect(rollout({ 0: FAILED }, [grant(0)]).message).toContain('n0 is down and holds permit 1')
   expect(rollout({ 0: FAILED }, [grant(0)], { roster: [NODES[0]!], maxUnavailable: 2 }).message).toContain(
     'the rollout is waiting for hosts that are out of service: n0 is down and holds permit 1',
@@ -63,7 +63,7 @@ test('reports a failed host as a blocker only if it runs the app', () => {
   expect(rollout({ 3: { ...FAILED, layers: [{ layer: 'db' }] } }).message).toBeUndefined()
 })
 
-test("reports a failed host that uses up its zone's budget", () => {
+test("reports a failed host that uses up its zone's disruption budget", () => {
   const zones = { cap: 1, names: ['a'], of: [0, 0, 0] }
   expect(rollout({ 3: FAILED }, [], { maxUnavailable: 2, zones }).message).toContain('1 per zone is used up: n3')
 })
@@ -92,7 +92,7 @@ test.each([
   expect([remedy, alternatives].flat().map(({ command }) => command.split(' ')[2])).toEqual(verbs)
 })
 
-test('suggests no rollout command when a failed host causes the stall', () => {
+test('does not suggest a rollout command when a failed host has stalled the rollout', () => {
   expect(rollout({ 3: FAILED }, [STALL]).remedies.remedy).toBeUndefined()
 })
 

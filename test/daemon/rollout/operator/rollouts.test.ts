@@ -7,7 +7,7 @@ import { fleet, HOUR, node } from '../../../protocol/fleet.ts'
 vi.mock('../../../../daemon/rollout/observer.ts', () => ({ createLedgerObserver: () => ({}) }))
 
 test.for(['write-off', 'readmit'] as const)(
-  'rejects a %s order that is dated in the future',
+  'rejects a signed %s request that is dated in the future',
   async (verb, { signal }) => {
     const home = fleet()
     const propose = () => Promise.reject(new Error('reached the ledger'))

@@ -3,7 +3,7 @@ import { statusOf } from '../../../../daemon/rollout/operator/status.ts'
 import { NODES } from '../../../rollout/ledger/fixtures.ts'
 import { grant, group } from '../../../rollout/ledger/group.ts'
 
-test('shows a reboot deadline only for hosts whose system this rollout is replacing', () => {
+test('shows a reboot deadline only for hosts that are getting a new OS from this rollout', () => {
   const ledger = group().start('v1').act(grant(NODES[0]!))
   const permit = ledger.app().permits[0]!
   const rebootBy = (held: typeof permit, isWholeHost: boolean) =>

@@ -55,7 +55,7 @@ function host(intent: DrainIntent | null = null) {
   }
 }
 
-test('persists the permit before draining, and releases it once undrained and healthy', () => {
+test('a host saves its permit before draining, and releases it once it is back in service and healthy', () => {
   const { give, view, disk, later } = host()
   expect(give(ORDER)).toEqual(['ask-permit'])
   expect(view().quiet).toBe(false)
@@ -123,7 +123,7 @@ test('does not set a timer in the past while a disk write is pending', () => {
   expect(step(NOW + 20_000, { type: 'persisted' })).toEqual([{ type: 'leave' }])
 })
 
-test('never drains under a permit that is being released, even after a restart', () => {
+test('a host never uses a permit to drain once it has begun releasing it, even after a restart', () => {
   const { give, later, disk } = host({ act: 'release', token: 7, since: NOW, reason: '', by: '', failure: '' })
   expect(later(0)).toEqual(['release'])
   expect(give(ORDER)).toEqual([])

@@ -132,7 +132,7 @@ describe('divergenceOf', () => {
     expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3)).toEqual(['n1'])
   })
 
-  test('reports no hosts as out of date if the layer has never been rolled out', () => {
+  test('does not report any host as out of date if the layer has never been rolled out', () => {
     const idle = appState(ledgerWith(), 'app')
     expect(divergenceOf(idle, [runs(idle, 0, v1), runs(idle, 1, v2)])).toMatchObject({
       ...{ wanted: null, stragglers: [] },

@@ -12,7 +12,7 @@ const mark: fc.Arbitrary<SlotMark> = fc.record({
   due: fc.integer({ min: 0, max: 1_000 }).map(at),
 })
 
-test('keeps one taint per kind, with the latest details and the first timestamp', () => {
+test('keeps one reinstall mark per cause, with the latest details and the earliest timestamp', () => {
   fc.assert(
     fc.property(fc.array(mark, { maxLength: 20 }), given => {
       const marks = given.reduce<SlotMark[]>(withMark, [])

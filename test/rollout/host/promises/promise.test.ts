@@ -76,7 +76,7 @@ function host({ rules = RULES, memory, begin = BEGIN, repair = { takes: 1_000, h
   }
 }
 
-test('repairs a broken host promise immediately, then backs off up to the attempt limit', () => {
+test('runs a repair as soon as a host check fails, then retries with backoff up to the attempt limit', () => {
   const it = host()
   it.seen('passing')
   it.pass(MINUTE)
@@ -164,7 +164,7 @@ test('cancels repairs and stops counting uptime while a layer is being replaced'
   expect(it.when('repair')).toHaveLength(2)
 })
 
-test('retries after a minute if tainting the slot fails', () => {
+test('retries after a minute if it fails to mark the image for reinstallation', () => {
   const it = host({ rules: { ...RULES, repair: undefined, replace: true } })
   it.seen('failing')
   it.step({ type: 'not-replaced' })

@@ -98,7 +98,7 @@ describe('OS rollouts', () => {
     expect(refused(ledger.value, system(b, { apps: ['os'] }))).toBe('allowed')
   })
 
-  test("an OS update waits while a failing host exhausts an app's budget", () => {
+  test("an OS update waits while an unhealthy host is using up an app's disruption budget", () => {
     const unavailable = [{ node: c, zone: 'z', apps: ['db'] }]
     expect(refused(rolling().value, system(a, { unavailable }))).toBe('budget')
   })
@@ -123,7 +123,7 @@ describe('OS rollouts', () => {
     expect(ledger.step(b).step(c).app('db').phase).toBe('done')
   })
 
-  test("an at-once OS rollout ignores the apps' budgets", () => {
+  test("an OS rollout with the at-once strategy ignores the apps' disruption budgets", () => {
     expect(refused(rolling({ strategy: 'at-once' }).act(system(a)).value, system(b))).toBe('allowed')
   })
 })
@@ -161,7 +161,7 @@ describe('placement', () => {
     ).toEqual([b])
   })
 
-  test('draining the host that a replica is moving to counts against the disruption budget', () => {
+  test("draining a host counts against an app's disruption budget if a replica is moving to that host", () => {
     const moving = () => group().roll('v1', placedOn(a)).start('v2', placedOn(b, c)).step(b)
     const drain = (node: NodeId) => grant(node, { drain: true, apps: ['app'] })
     const ledger = moving().act(drain(b))
@@ -170,7 +170,7 @@ describe('placement', () => {
     expect(refused(moving().value, grant(c, { unavailable: [{ node: b, zone: 'z', apps: ['app'] }] }))).toBe('allowed')
   })
 
-  test('keeps the old placement and does not denylist the image if the new host fails', () => {
+  test('a failed replica move keeps the old placement and does not denylist the image', () => {
     const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b)).step(b, 'rolledback')
     expect(ledger.app()).toMatchObject({ phase: 'rolled-back', assignment: [a], denied: [] })
   })
@@ -190,7 +190,7 @@ describe('placement', () => {
     expect(ledger.app()).toMatchObject({ placement: { replicas: 1 }, assignment: [a] })
   })
 
-  test('rejects a reassignment that is stale or names a drained or duplicate host', () => {
+  test('rejects a request to move replicas if it is stale, names a drained host or names a host twice', () => {
     const ledger = group()
       .roll('v1', placedOn(a))
       .act(grant(c, { drain: true }))

@@ -47,7 +47,7 @@ function lostAfter({ value }: Group, member: { status: string; group?: string },
 }
 
 describe('scheduled jobs', () => {
-  test('grants one run per scheduled time, and none while a run is active', () => {
+  test('allows a job to run once per scheduled time, and never while it is already running', () => {
     const ledger = group().roll('v1').act(claim(a, NOW))
     expect(refused(ledger.value, claim(b, NOW))).toBe('unchanged')
     expect(refused(ledger.value, claim(b, NOW + MINUTE))).toBe('turn')
@@ -78,7 +78,7 @@ describe('scheduled jobs', () => {
     expect(refused(value, claim(a, NOW + 60 * MINUTE))).toBe('expired')
   })
 
-  test('a member can claim and finish only its own runs', () => {
+  test('a member can start and finish only its own job runs', () => {
     const asker = { node: b, isInGroup: true } as never
     for (const action of [claim(a, NOW), finish(a, NOW)]) expect(forbidden('web', action, asker)).toBeDefined()
     for (const action of [claim(b, NOW), finish(b, NOW)]) expect(forbidden('web', action, asker)).toBeUndefined()
@@ -118,7 +118,7 @@ describe('pre-deploy commands', () => {
       .roll('v1')
       .start('v2', { preDeploy: true, ...rest })
 
-  test('grants no permit until the pre-deploy command has succeeded', () => {
+  test('does not grant permits until the pre-deploy command has succeeded', () => {
     const ledger = deploying()
     expect(refused(ledger.value, grant(a, { app: 'app' }))).toBe('turn')
     ledger.act(claim(a, 2, PRE_DEPLOY))
@@ -158,7 +158,7 @@ describe('pre-deploy commands', () => {
     expect(ledger.app()).toMatchObject({ phase: 'rolled-back', jobs: [{ runs: [{ end: { code: 0 } }] }] })
   })
 
-  test('a deploy runs its pre-deploy command only after that of an aborted deploy has finished', () => {
+  test('a pre-deploy command waits until the pre-deploy command of an aborted deploy has finished', () => {
     const ledger = deploying()
       .act(claim(a, 2, PRE_DEPLOY))
       .order('abort')

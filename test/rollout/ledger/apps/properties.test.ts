@@ -132,7 +132,7 @@ function differsByDesign(ledger: Group, action: LedgerAction): boolean {
   return !isRefusal(next) && (view(next).phase !== ledger.app().phase || view(next).wave !== ledger.app().wave)
 }
 
-test('with one app, the legacy and per-app reducers agree on phases, progress, permits and targets', () => {
+test('with one app, both ledger formats give the same phases, progress, permits and desired images', () => {
   for (let seed = 1; seed <= 60; seed++) {
     const random = seededRandom(seed)
     const [old, current] = [group('legacy').start('v0'), group('per-app').start('v0')]

@@ -11,13 +11,13 @@ test('refuses a fleetd 0.1 reinstall request during a rollout or after an abort'
   expect(refused(ledger.order('abort').value, grant(node, { renew: true }))).toBe('phase')
 })
 
-test('a paused rollout blocks every layer', () => {
+test('in a legacy ledger, a paused rollout also blocks updates of all other layers', () => {
   const ledger = group('legacy').start('v1').order('pause')
   expect(refused(ledger.value, grant(node, { converge: 'base' }))).toBe('phase')
   expect(() => ledger.start('os', { layer: 'base' })).toThrow(/is active/)
 })
 
-test('a legacy ledger rejects a plan with a placement', () => {
+test('a legacy ledger rejects a plan that specifies replica placement', () => {
   expect(() => group('legacy').start('v1', placedOn(node))).toThrow(/upgraded/)
 })
 

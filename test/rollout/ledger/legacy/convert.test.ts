@@ -30,7 +30,7 @@ test('a paused rollout keeps its progress and its permit, and can be completed a
 })
 
 test.each([{ drain: true }, { reboot: 'zincati' }, { converge: 'app' }] as const)(
-  "a permit for %o counts against every app's budget after conversion",
+  "after the ledger format is converted, a permit for %o counts against every app's disruption budget",
   kind => {
     const ledger = converted(group('legacy').roll('v1').act(grant(c, kind)))
     expect(refused(ledger.value, grant(a))).toBe('budget')
@@ -38,7 +38,7 @@ test.each([{ drain: true }, { reboot: 'zincati' }, { converge: 'app' }] as const
   },
 )
 
-test('conversion keeps the target image and budget of an app evicted from the legacy history', () => {
+test("converting a legacy ledger keeps an app's desired image and budget even if its history was evicted", () => {
   const ledger = group('legacy').roll('v1', { maxUnavailable: 2 })
   for (let at = 0; at < 20; at++) ledger.roll(`os${at}`, { layer: 'base' })
   expect(converted(ledger).app()).toMatchObject({

@@ -65,7 +65,7 @@ test('retains every denylisted image and written-off host after ten years of dai
   expect(countOverflow(aged)).toEqual({ denied: DAYS - 64, fenced: DAYS - 256 })
 })
 
-test("keeps the denied and fenced lists within fleetd 0.1's limits, and adds `overflow` only when needed", () => {
+test('lists no more denylisted images or written-off hosts than fleetd 0.1 allows; the rest go in `overflow`', () => {
   expect(aged.denied).toEqual(Array.from({ length: 64 }, (_, at) => image(`bad ${DAYS - 64 + at}`)))
   expect(aged.fenced).toEqual(Array.from({ length: 256 }, (_, at) => host(DAYS - 256 + at)))
   expect(failRollout(applied(empty, writeOff(host(0))), image('bad'))).not.toHaveProperty('overflow')
@@ -88,7 +88,7 @@ test('a ledger recovery encoded as JSON keeps all denylisted images and written-
   expectNothingForgotten(recovered(recoverySchema.parse(JSON.parse(JSON.stringify(draft)))))
 })
 
-test('a full ledger refuses write-offs, plans and permits, and can still end its rollout', () => {
+test('a full ledger refuses to write off hosts, start plans or grant permits, but can still end its rollout', () => {
   const roster = Array.from({ length: 200 }, (_, at) => host(100_000 + at))
   const signed = planOf(image('last'), aged.generation + 1, { roster, maxUnavailable: 200 })
   let value = applied(aged, start(signed))

@@ -15,7 +15,7 @@ const LOCAL = { coordination: 'local', strategy: 'at-once', maxUnavailable: 1 } 
 const alone = (seed: number) =>
   createWorld(1, seed, { healthy: one => one !== BAD, faults: CALM, initial: V1, alone: true })
 
-test('a standalone host finishes each local plan despite faults and returns to service', () => {
+test('a standalone host finishes each rollout on its own despite faults, and returns to service', () => {
   for (let seed = 1; seed <= 60; seed++) {
     const world = alone(seed)
     const [host] = world.hosts

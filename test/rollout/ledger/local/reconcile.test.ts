@@ -101,7 +101,7 @@ test("a device that can reach a quorum starts only plans that the group's ledger
   expect(world.began()).toEqual([1])
 })
 
-test("the group's ledger grants no permit for a local plan", () => {
+test("the group's ledger does not grant permits for a locally coordinated plan", () => {
   const world = deviceAndGroup()
   world.start(true, 'v1')
   expect(world.act({ type: 'grant', node: VOTER, zone: 'z', unavailable: [], now: NOW })).toBe(false)
@@ -256,7 +256,7 @@ test.each([
   expect(world.app().denied).toEqual([image('v2')])
 })
 
-test('an offline device that fails during analysis rolls back, and retries after reconnecting', () => {
+test('an offline device that fails in the post-update analysis period rolls back, and retries once online', () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { analysis: 60_000 })
   connected(world)
@@ -268,7 +268,7 @@ test('an offline device that fails during analysis rolls back, and retries after
   expect(world.own().phase).toBe('rolling')
 })
 
-test.each(['undo', 'expiry'])('a device does not retry a plan that failed offline after the %s of that plan', end => {
+test.each(['undo', 'expiry'])('after the %s of a plan that failed offline, a device does not retry it', end => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version)
   connected(world)

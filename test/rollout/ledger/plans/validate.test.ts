@@ -32,7 +32,7 @@ const judge = (p: Statement<Plan>, value: LedgerValue | undefined, budget?: numb
   validatePlan(p, { now, policy: policy(budget), members, value })?.refused
 
 describe('signed plan validation', () => {
-  test('accepts a valid plan, with or without a known ledger value', () => {
+  test('accepts a valid plan whether or not the node knows the state of the ledger', () => {
     expect(judge(plan(), fresh)).toBeUndefined()
     expect(judge(plan(), undefined)).toBeUndefined()
   })
@@ -64,7 +64,7 @@ describe('signed plan validation', () => {
   })
 })
 
-test('computes a percentage budget from the known members, or the roster if that is larger', () => {
+test('bases a percentage budget on the number of known members or of hosts in the plan, whichever is larger', () => {
   expect(judge(plan({ maxUnavailable: 3 }), fresh, '50%')).toBeUndefined() // 50% of six members
   expect(judge(plan({ maxUnavailable: 4 }), fresh, '50%')).toBe('over-budget')
   // With no known members, the budget is 50% of the five hosts in the roster.

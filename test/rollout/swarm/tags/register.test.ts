@@ -96,7 +96,7 @@ test('take() reports exactly which tag pushes it stored and which it evicted', (
   )
 })
 
-test('enforces the per-node and total limits on stored pushes', () => {
+test('limits the number of image pushes that it records, per node and in total', () => {
   fc.assert(
     fc.property(pushes, all => {
       const register = filled(all, { pushes: 4, ofNode: 2 })

@@ -16,7 +16,7 @@ describe('health status', () => {
     expect(one(looks([false, true])).health).toBe('passing')
   })
 
-  it("reports failing at the failure threshold, with the check's name and error", () => {
+  it('a check that reaches its failure threshold is reported as failing, with its name and error', () => {
     expect(one(looks([true, false, false])).health).toBe('passing')
     expect(one(looks([true, false, false, false]))).toEqual({ health: 'failing', reason: 'check http: answered 500' })
   })
@@ -34,7 +34,7 @@ describe('health status', () => {
     expect(healthOf([])).toEqual({ health: 'passing', reason: 'the program is running' })
   })
 
-  it('is passing or failing depending on whether the success or failure threshold was reached last', () => {
+  it("a check's status is set by the threshold that it reached most recently, success or failure", () => {
     const threshold = fc.integer({ min: 1, max: 5 })
     fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 40 }), threshold, threshold, (results, failures, successes) => {

@@ -40,7 +40,7 @@ describe('an http check', () => {
     expect(await look({ http: url })).toBe(`${url} answered ${status}`)
   })
 
-  it('passes on an endless response body without reading all of it', async () => {
+  it('passes without reading the whole response if the body never ends', async () => {
     const port = await listen(
       createServer((_, response) => {
         const timer = setInterval(() => response.write('x'.repeat(10_000)), 1)
@@ -107,7 +107,7 @@ describe('a tcp check', () => {
     expect(await look({ tcp: `[::1]:${await freePort()}` })).toMatch(/^\[::1\]:\d+: /)
   })
 
-  it('fails when cancelled', async () => {
+  it('a TCP check fails when it is cancelled', async () => {
     const abort = new AbortController()
     abort.abort()
     const port = await listen(createTcpServer(socket => socket.resume().on('error', () => undefined)))

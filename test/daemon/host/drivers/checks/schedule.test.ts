@@ -54,6 +54,6 @@ test('bounds the number of startup probes when the interval is long', () => {
   expect(simulate({ ...CHECK, interval: 3_600_000 }, () => false).probes.length).toBeLessThan(100)
 })
 
-test('sends no extra startup probes for a check with keepsInterval set', () => {
+test('does not probe more often at startup if the check sets keepsInterval', () => {
   expect(simulate({ ...CHECK, keepsInterval: true }, () => false).probes.slice(0, 2)).toEqual([0, 10_000])
 })

@@ -122,7 +122,7 @@ afterEach(async () => {
   await place.close()
 })
 
-test("uses the trial boot's kernel arguments only until the new system is made the default", async () => {
+test('boots a new system with extra kernel arguments only until it is made the default', async () => {
   await tryOut('v1')
   expect(kernel.cmdline).toMatch(
     /ro quiet panic=1 systemd.mask=systemd-bless-boot.service init=\/bin\/sh -- -c ".*sleep 240;.*exec \/sbin\/init"$/,
@@ -134,14 +134,14 @@ test("uses the trial boot's kernel arguments only until the new system is made t
   expect(kernel.cmdline).toMatch(/ ro quiet$/)
 })
 
-test('after the boot loader falls back, reports the trial as failed and the old image as current', async () => {
+test('after the boot loader falls back, reports the update as failed and the old image as current', async () => {
   await install('v1')
   await panicWith('v2')
   expect(driver.current().digest).toBe(image('v1'))
   expect(driver.system!.report()).toMatchObject({ token, state: 'failed', isUnproven: false })
 })
 
-test("leftover state from a failed trial boot does not affect the next image's trial", async () => {
+test('state left over from a failed trial boot does not affect the trial boot of the next image', async () => {
   await panicWith('v1')
   await tryOut('v2')
   expect(driver.system!.report()).toEqual({ token, state: 'on-trial' })
@@ -172,7 +172,7 @@ test('after a boot loader fallback, the next update overwrites the failed slot, 
   expect(driver.current().digest).toBe(image('v1'))
 })
 
-test('refuses to stage an image during a trial boot, even if the state file is lost', async () => {
+test('refuses to stage an image while a new system is being verified, even if the state file is lost', async () => {
   await tryOut('v1')
   await expect(stage('v2')).rejects.toThrow('the other slot holds the only known-good system')
   rmSync(join(place.directory, 'layer/machine.json'))
@@ -190,7 +190,7 @@ test('refuses to stage an image while loader.conf pins a default entry', async (
   await install('v1')
 })
 
-test('refuses to start a trial boot if a default boot entry was set after staging', async () => {
+test('refuses to boot a new OS image if a default boot entry was set after the image was written', async () => {
   await stage('v1')
   writeFileSync(join(disk.esp, 'loader/loader.conf'), 'default fleetd-*\n')
   await expect(flip('v1')).rejects.toThrow('sets a default entry')
@@ -212,7 +212,7 @@ test('preserves the machine id across system updates', async () => {
   }
 })
 
-test('can roll back to the original OS until its slot is overwritten', async () => {
+test('can roll back to the original OS until its partition is overwritten', async () => {
   await install('v1')
   await install('installed')
   expect(driver.current()).toMatchObject({ digest: undefined, previous: image('v1') })
@@ -222,14 +222,14 @@ test('can roll back to the original OS until its slot is overwritten', async () 
   await expect(stage('installed')).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('writes an image to its slot again before reuse if the slot has been modified', async () => {
+test('rewrites a modified system partition before reusing its image', async () => {
   await install('v1')
   await install('v2')
   writeFileSync(disk.path('b'), rootOf({ name: 'edited' }))
   await install('v1')
 })
 
-test('reinstalls a tainted system in the other slot, and returns to the tainted slot on rollback', async () => {
+test('reinstalls a suspect system on the other partition, and returns to the suspect copy on rollback', async () => {
   await install('v1')
   await driver.mark(() => [{ why: 'manual', reason: 'suspect', by: '', at: 1, due: 0 }])
   await tryOut('v1')
@@ -247,7 +247,7 @@ test('avoids a reboot loop when the boot loader ignores a rollback', async () =>
   await expect(flip('installed', true)).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('falls back to the old system even if its root= device path now resolves to the new slot', async () => {
+test('falls back to the old OS even if its root= device path now points to the partition of the new OS', async () => {
   const link = disk.path('uuid-of-a')
   symlinkSync(disk.path('a'), link)
   writeFileSync(join(disk.entries, 'installed.conf'), `linux /vmlinuz\ndevicetree /board.dtb\noptions root=${link}\n`)
@@ -259,7 +259,7 @@ test('falls back to the old system even if its root= device path now resolves to
   expect([await boot({ panics: true }), await boot()]).toEqual(['v1', 'installed'])
 })
 
-test("repairs the running system's empty boot entry before overwriting the other slot", async () => {
+test('repairs an empty boot entry for the running OS before overwriting the other partition', async () => {
   await install('v1')
   writeFileSync(join(disk.entries, 'fleetd-b.conf'), '')
   await stage('v2')
@@ -273,7 +273,7 @@ test('boots the old system after a cancelled update', async () => {
   expect(await boot()).toBe('installed')
 })
 
-test('refuses to start when the machine booted from neither slot', async () => {
+test('refuses to start if the machine did not boot from either of its A/B partitions', async () => {
   mkdirSync(disk.path('other'))
   kernel.cmdline = `root=${disk.path('other')}`
   await expect(restart()).rejects.toThrow('was booted from neither')

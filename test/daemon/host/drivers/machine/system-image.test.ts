@@ -46,7 +46,7 @@ test('without EFI, accepts any kernel that is not known to be for another archit
   expect(() => partsOf({ 'root.img': root, Image: withAt(0x38, 'ARMd') }, false)).toThrow('is for arm64')
 })
 
-test('a trial boot preserves init and its arguments, and overrides the panic setting', () => {
+test("the trial boot of a new OS keeps init and its arguments, and overrides the kernel's panic setting", () => {
   const line = trialOptions(wordsOf('root=/dev/sda2 panic=0 init=/lib/init a="b c" -- verbose'), 60).join(' ')
   expect(line).toMatch(/^root=\/dev\/sda2 a="b c" panic=1 \S+ init=\/bin\/sh -- -c "[^"]* & exec \/lib\/init verbose"$/)
 })

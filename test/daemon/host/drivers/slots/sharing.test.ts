@@ -34,21 +34,21 @@ async function install(name: string, sharing?: Sharing, meanwhile?: (donor: Dono
   await slots.use(image(name))
 }
 
-test('does not share writable files between slots', async () => {
+test('does not share writable files between installed images', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, async ({ directory }) => expect(existsSync(join(directory, 'file'))).toBe(true))
   expect(calls).toEqual(['write', 'write', 'move'])
   expect(readdirSync(join(place.directory, 'slots'))).toEqual(['a', 'b'])
 })
 
-test('deletes the evicted slot before unpacking if the disk cannot hold both old and new files', async () => {
+test('deletes the evicted image first if the disk has no room to unpack the new one', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, () => Promise.reject(new FleetError('no-space', 'full')))
   expect(calls.slice(2)).toEqual(['move', 'write'])
   expect(slots.current().digest).toBe(image('v3'))
 })
 
-test('does not reuse files during a reinstall or from a tainted slot', async () => {
+test('does not reuse files during a reinstall, or from an image that is marked for reinstall', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await taint()
   await install('v2')
@@ -65,7 +65,7 @@ test('unpacks again without hard links if a hotfix starts during linking', async
   expect(statSync(fileOf('b')).nlink).toBe(1)
 })
 
-test('repairs a slot that was modified through a hard link', async () => {
+test('repairs an unpacked image that was modified through a hard link', async () => {
   for (const name of ['v1', 'v2']) await install(name, SHARING)
   const repair = (unpack: (directory: string) => Promise<void>) => slots.repair(image('v1'), unpack, never)
   const failing = () => Promise.reject(new Error('no chunks'))
@@ -79,14 +79,14 @@ test('repairs a slot that was modified through a hard link', async () => {
   expect(readdirSync(join(place.directory, 'slots'))).toEqual(['a', 'b'])
 })
 
-test("unshare replaces the current slot's hard links with copies", async () => {
+test('unshare() replaces the hard-linked files of the current image with copies', async () => {
   for (const name of ['v1', 'v2']) await install(name, SHARING)
   expect(statSync(fileOf('b')).nlink).toBe(2)
   await slots.unshare()
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
 
-test('treats a slot as free of private files only if it was just unpacked and fully world-readable', async () => {
+test('assumes that an image may have private files unless it was just unpacked and is all world-readable', async () => {
   const fill = (name: string, mode: number): Promise<void> =>
     slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
   await fill('v1', 0o644)

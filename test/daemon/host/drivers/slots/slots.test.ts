@@ -52,14 +52,14 @@ describe('slots', () => {
     expect(layout(slots, 'v1')).toEqual(['a kept v1', 'b empty'])
   })
 
-  it('reuses a slot that already holds the image without unpacking again', async () => {
+  it('does not unpack an image again if it is already installed', async () => {
     const slots = await open()
     await slots.fill(image('v1'), content('v1'), never)
     await slots.fill(image('v1'), () => Promise.reject(new Error('unpacked again')), never)
     expect(slots.find(image('v1'))).toBe('a')
   })
 
-  it('reinstalls a tainted image into a different slot, without carrying over the taint', async () => {
+  it('reinstalls an image marked as modified into a different directory, and clears the mark', async () => {
     const drift = { why: 'drift', reason: 'data (content)', by: '', at: 1 as Millis, due: 0 as Millis } as const
     const slots = await open()
     await install(slots, 'v1')
@@ -84,7 +84,7 @@ describe('slots', () => {
     expect(slots.current()).toMatchObject({ slot: 'a', marks: [{ why: 'manual' }] })
   })
 
-  it('fills an empty slot first, then the oldest that is neither current nor previous', async () => {
+  it('unpacks into a free directory first, then replaces the oldest image except the current or previous', async () => {
     const slots = await open(3)
     for (const name of ['v1', 'v2', 'v3', 'v4']) await install(slots, name)
     expect(layout(slots, 'v1', 'v2', 'v3', 'v4')).toEqual(['a kept v1', 'b kept v2', 'c previous v3', 'd current v4'])
@@ -96,7 +96,7 @@ describe('slots', () => {
     expect(layout(slots, 'v3', 'v4', 'v6', 'v7')).toEqual(['a kept v7', 'b kept v6', 'c previous v3', 'd current v4'])
   })
 
-  it('overwrites the previous slot when no other is available', async () => {
+  it('overwrites the previous image when there is no free directory for a new one', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -105,7 +105,7 @@ describe('slots', () => {
     expect(slots.current().previous).toBeUndefined()
   })
 
-  it('restores slot state after a restart', async () => {
+  it('remembers the current, previous and other unpacked images after a restart', async () => {
     const slots = await open(2)
     for (const name of ['v1', 'v2', 'v3']) await install(slots, name)
     await slots.use(image('v2'))
@@ -118,7 +118,7 @@ describe('slots', () => {
   it.each([
     ['unpacking fails', () => Promise.reject(new Error('bad archive'))],
     ['staging is cancelled after unpacking', undefined],
-  ])('leaves the slot empty, in memory and on disk, when %s', async (_, unpack) => {
+  ])('leaves no trace of a new image, in memory or on disk, when %s', async (_, unpack) => {
     const slots = await open()
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -135,7 +135,7 @@ describe('slots', () => {
     expect(slots.find(image('v3'))).toBe('a')
   })
 
-  it('records on disk that a slot is empty before overwriting it', async () => {
+  it('removes an unpacked image from slots.json before overwriting its directory', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -151,7 +151,7 @@ describe('slots', () => {
     expect(Object.keys(JSON.parse(seen).slots)).toEqual(['b'])
   })
 
-  it('loses neither state update when one slot is activated while another is being filled', async () => {
+  it('saves both changes when one image is activated while another is being unpacked', async () => {
     const slots = await open(2)
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -166,7 +166,7 @@ describe('slots', () => {
     expect(layout(await open(2), 'v1', 'v2', 'v3')).toEqual(['a current v1', 'b previous v2', 'c kept v3'])
   })
 
-  it('drops and reports a slot whose directory is missing', async () => {
+  it('forgets an unpacked image whose directory is missing, and reports the loss', async () => {
     await install(await open(), 'v1')
     await unseal(path('a'))
     await rm(path('a'), { recursive: true })
@@ -175,7 +175,7 @@ describe('slots', () => {
     expect(slots.current().digest).toBeUndefined()
   })
 
-  it('removes excess slots when keep is lowered, except the current and previous ones', async () => {
+  it('removes excess images when "keep" is lowered, but not the current or previous image', async () => {
     const slots = await open(4)
     for (const name of ['v1', 'v2', 'v3', 'v4', 'v5']) await install(slots, name)
     const fewer = await open(1)
@@ -188,7 +188,7 @@ describe('slots', () => {
     expect(existsSync(path('c'))).toBe(false)
   })
 
-  it('removes a partly unpacked slot after a crash', async () => {
+  it('removes a partly unpacked image after a crash', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await mkdir(path('b/half'), { recursive: true })
@@ -209,7 +209,7 @@ describe('slots', () => {
     await expect(createSlots(place.directory, () => 1).load()).rejects.toMatchObject({ code: 'corrupt' })
   })
 
-  it('refuses to activate an image that no slot holds', async () => {
+  it('refuses to activate an image that has not been unpacked', async () => {
     await expect((await open()).use(image('v9'))).rejects.toMatchObject({ code: 'not-found' })
   })
 })
