@@ -77,7 +77,7 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
   })
 
   test.each(['java com.example.Main', 'java -cp "BOOT-INF/lib/*" Other', 'gunicorn pkg.wsgi:app', 'python3 .'])(
-    'warns and unpacks a jar, as fleetctl 0.2 did, if the command "%s" uses its contents',
+    'unpacks a jar as fleetctl 0.2 did, with a warning, if run.command is "%s" and needs the files inside',
     async command => {
       const dir = workspace(`${ZIP}; cp app.zip app.jar`)
       const { fields, warnings } = await deployed(dir, 'app.jar', { command })

@@ -46,7 +46,7 @@ test('a device installs its first release from a bundle, and exporting again sta
     'has reached 1 of 2 hosts, and will continue automatically when these offline devices reconnect: n1',
   )
   expect(await accepted('status')).toMatch(
-    /nav +web +v1 +1\/2 +1\/2 .*\n\nnav on n1: .* with nothing, 1 release behind\n$/s,
+    /nav +web +v1 +1\/2 +1\/2 .*\n\nnav on n1: .* running nothing, 1 release behind\n$/s,
   )
   await accepted('doctor')
   await accepted(...args)

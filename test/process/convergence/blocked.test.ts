@@ -29,7 +29,7 @@ test('suggests a working fix when a drained host uses up the budget and blocks a
   expectExit(await rollout, 0)
 })
 
-test('reports a dead host that exhausts the budget, with a command that unblocks the rollout', LONG, async () => {
+test('reports a dead host that blocks the rollout, and suggests a command to unblock it', LONG, async () => {
   group.hosts[2]!.kill('SIGKILL')
   await group.untilMember('n2', ({ status }) => status === 'failed')
   const named = /the budget of 1 is used up: n2 is down \(.*fleetctl force-leave n2\)/
