@@ -72,9 +72,7 @@ function detailsOf({ app, group, rollout, hosts }: AppView, most: number): strin
     ...(rollout === null || reasonsOf(rollout) === ''
       ? []
       : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
-    ...(others === 0
-      ? []
-      : [`${app} in ${group}: the release's host selector excludes ${plural(others, 'other host')}`]),
+    ...(others === 0 ? [] : [`${app} in ${group}: the deployment excludes ${plural(others, 'other host')}`]),
     ...limited(
       byText(warnings).map(text => `${app} on ${text}`),
       'warning',

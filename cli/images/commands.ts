@@ -38,7 +38,7 @@ export const IMAGE: Group = {
           parse: pair,
         },
         { flags: '--barrier', help: 'make hosts on older images install this one before any later image' },
-        { flags: '--irreversible', help: 'never roll hosts back from this image, even if its rollout fails' },
+        { flags: '--irreversible', help: 'never roll back from this image automatically, even if its rollout fails' },
       ],
       example: `fleetctl image build ./shop --name shop --version v1
     prints the digest; the same directory gives the same digest on any host`,

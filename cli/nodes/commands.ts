@@ -171,7 +171,7 @@ export const MEMBERS: readonly Spec[] = [
     usage: 'shutdown',
     summary: 'Drain this host and stop its programs and daemon before a reboot',
     example: `fleetctl shutdown && reboot
-    needs no operator key and ignores the disruption budget; the host stays a member, and undrains when fleetd starts`,
+    needs no operator key and ignores the disruption budget; the host stays a member; starting fleetd ends this drain`,
     load: async () => shutdown,
   },
   {

@@ -6,10 +6,7 @@ import type { NodeContext } from '../cluster/node-context.ts'
 const SERVICE = 'image-hint'
 const parse = messageParser('image hint', 128)
 const REQUEST_TIMEOUT_MS = 5_000
-/**
- * The maximum length of two kinds of list: the images that a neighbour has announced it has, and the images that this
- * node has announced.
- */
+/** How many announced images are remembered for each neighbour, and for this node itself. */
 const MAX_IMAGES = 32
 const MAX_PEERS = 64
 /**

@@ -191,7 +191,7 @@ export function createRetention(init: RetentionInit): Retention {
 const REASON: Readonly<Record<RetentionReason, string>> = {
   running: 'a layer runs it',
   previous: 'a layer keeps it for rollback',
-  staged: 'it is unpacked on this host, ready to run',
+  staged: 'it is unpacked on this host',
   wanted: 'a rollout is distributing it',
   pinned: 'it is pinned',
   busy: 'it is being fetched, unpacked, verified or exported',

@@ -261,7 +261,7 @@ describe('drift, taints and hotfixes', () => {
     const slot = slotOf(n3)
     const fix = (...args: string[]) => daemons[0]!.ctl('hotfix', ...args)
     expect((await fix('start', 'n3', '--layer', 'app', '--ttl', '1h', '--reason', 'ticket 812')).stdout).toMatch(
-      /is open/,
+      /may be changed manually until/,
     )
     writeFileSync(join(slot, 'version'), 'by hand')
     await eventually('it to be tainted', async () => (await taintOf('n3')).join() === 'hotfix')

@@ -40,7 +40,7 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
   if (isUnlisted(app) && ledger.permits.some(each => each.node === node && isUnlisted(each.app)))
     return refuse(
       'turn',
-      'waiting for the host to finish reinstalling another layer; neither layer has ever been rolled out, so they cannot be reinstalled at the same time',
+      'waiting for the host to finish reinstalling another layer; the ledger has no rollout for either layer, so they cannot be reinstalled at the same time',
     )
   const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
   if (isRefusal(grant)) return grant

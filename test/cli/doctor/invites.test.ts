@@ -17,7 +17,7 @@ function findings(invite: object, features = ['invites'], at = 0): string {
 
 test('reports a one-time invite used by two hosts', () => {
   const hosts = [host('x'), host('y')]
-  expect(findings({ once: true, hosts })).toMatch(/^problem: .* admitted 2: x, y; fleetctl revoke id-y/)
+  expect(findings({ once: true, hosts })).toMatch(/^problem: .* 2 hosts used it: x, y; fleetctl revoke id-y/)
   expect(findings({ hosts })).toBe('')
   expect(findings({ once: true, hosts: [host('x'), host('y', 0, true)] })).toBe('')
   expect(findings({ once: true, hosts }, ['invites'], LIMITS.inviteHistory + 101)).toBe('')

@@ -151,7 +151,7 @@ describe('conditions that block convergence', () => {
 
   test('a host that failed the first rollout reports that it has no previous image', () => {
     const ledger = group().start('v1', { maxFailed: 1 }).step(NODES[0]!, 'rolledback')
-    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 1; .*no previous image/))
+    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 1 .*no previous image/))
   })
 
   test('a host that failed in a completed rollout does not retry the image', () => {
