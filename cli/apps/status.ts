@@ -31,7 +31,7 @@ export async function status(
       .filter(name => !offline.has(name))
       .map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
     if (apps.length === 0 && offline.size > 0)
-      return ['this device is offline and has no record of any apps', ...unreadable].join('\n')
+      return ['this device has no record of any apps', ...unreadable].join('\n')
     if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'
     const details = [
       ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
