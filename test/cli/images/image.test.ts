@@ -146,7 +146,7 @@ test.each([
   fake.handlers['GET /v1/images/:ref/diff'] = () => (transfer === undefined ? diff : { ...diff, transfer })
   const { code, stdout } = await ctl.run(['image', 'diff', 'shop:v1', 'shop:v1'])
   expect(code).toBe(0)
-  expect(stdout).toContain('lacks 2.0 KiB in 1 chunk')
+  expect(stdout).toContain('is missing 2.0 KiB in 1 chunk')
   expect(stdout).toMatch(expected)
 })
 

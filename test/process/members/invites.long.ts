@@ -87,7 +87,7 @@ test(
     const listed = await invitesOf(a)
     expect(listed.map(({ hosts }) => hosts.map(({ name }) => name))).toEqual([['old'], ['a', 'b']])
 
-    expect(await a.ctl('invite', '--once')).toMatchObject({ code: 5, stderr: expect.stringContaining('runs on old') })
+    expect(await a.ctl('invite', '--once')).toMatchObject({ code: 5, stderr: expect.stringContaining('0.1 on old') })
     expect(await old.ctl('invite')).toMatchObject({ code: 0, stderr: '' })
     expect((await old.ctl('invites', 'list')).stderr).toContain('too old')
     expect((await a.ctl('invites', 'revoke', token)).stderr).toMatch(/warning: .*upgrade old/)
