@@ -74,7 +74,7 @@ test('if the fleet has several groups, secret commands take the group from --gro
   const { token } = await founder.json<{ token: string }>('invite', '--group', 'db')
   await box.start({ name: 'db', join: [token] })
   await untilAlive(founder, 3)
-  expect(secret(['list'])).toMatchObject({ status: 2, stderr: expect.stringContaining('groups db, web') })
+  expect(secret(['list'])).toMatchObject({ status: 2, stderr: expect.stringContaining('groups (db, web)') })
   expect(secret(['list', '--group', 'wbe'])).toMatchObject({ status: 1, stderr: expect.stringContaining('db, web') })
   const file = 'name: shop\ngroup: db\nsource: .\nrun: { command: "true" }\n'
   const directory = writeFiles(join(box.dir, 'shop'), { 'deploy.yaml': file })
