@@ -83,9 +83,7 @@ const SECTIONS: readonly Section[] = [
       'Real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit both joining and the deploy, ' +
       'so relays are off, and the probe timeout is 20 s. CPU times include what a daemon uses at rest meanwhile. ' +
       'A host’s time still grows with the fleet, since it verifies one health report for each host. With 10 hosts, only ' +
-      'three hold permits, so each permit and each release has a write and a notice of its own. On two cores of an AMD ' +
-      'EPYC, which are about twice as fast, release 0.2 had updated 5 of 100 hosts when it was stopped after 900 s. ' +
-      'The largest fleet that has completed a deploy there is that of `--count 120`, in 281 s.',
+      'three hold permits, so each permit and each release has a write and a notice of its own.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
