@@ -30,7 +30,7 @@ const SECTIONS: readonly Section[] = [
     method:
       'Each agent has its own network namespace, and both kinds use the `lan` profile. The loss test drops 20 % of packets and pauses a tenth of the members for 2 to 10 s at a time.',
     files: { 'serf-20': '20', 'serf-50': '50' },
-    split: /^(?<row>.*), (?<column>fleetd|serf)$/,
+    split: /^(?<row>.*), (?<column>fleetd|serf|serf \/ fleetd)$/,
   },
   {
     title: 'Membership beside release 0.2',
