@@ -69,7 +69,6 @@ export function replicaHosts(
         lacksMemory: lacksMemory(member),
       }
     })
-  const state = isOverdue(view, view.watchingSince, placement) ? 'lost' : 'down'
   const known = new Set(listed.map(({ node }) => node))
   const unlisted = [...assigned].filter(node => !known.has(node))
   // A host that is missing from the member list has no known name or tags. Assume that it still matches the placement
@@ -78,7 +77,10 @@ export function replicaHosts(
   const matches = isDeepStrictEqual([before?.tags, before?.hosts], [placement.tags, placement.hosts])
   return [
     ...listed,
-    ...unlisted.map((node): ReplicaHost => ({ node, zone: '', matches, state, replica: 'none', load: 0 })),
+    ...unlisted.map((node): ReplicaHost => {
+      const isLost = isFenced(value, node) || isOverdue(view, view.watchingSince, placement)
+      return { node, zone: '', matches, state: isLost ? 'lost' : 'down', replica: 'none', load: 0 }
+    }),
   ]
 }
 

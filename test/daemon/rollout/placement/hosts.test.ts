@@ -20,3 +20,16 @@ test.each([
   const view = { value: ledger.value, members: members as never, labelsOf: () => labels, now: NOW, watchingSince: NOW }
   expect(reassignment(view, ledger.app())).toEqual(moved)
 })
+
+test.each([
+  ['moves at once if the host was written off', 60_000, true, true],
+  ['waits for the failover time otherwise', 60_000, false, false],
+  ['stays if it has data', null, true, false],
+])('a replica on a host that is no longer a member %s', (_, failover, isWrittenOff, moves) => {
+  const gone = NODES[2]!
+  const ledger = group().roll('v1', { ...placedOn(gone), placement: { replicas: 1, tags: [], hosts: [], failover } })
+  const value = { ...ledger.value, fenced: isWrittenOff ? [gone] : [] }
+  const member = { id: other, group: 'web', status: 'alive', drained: null, layers: [], features: [RUNS_RELEASES] }
+  const view = { value, members: [member as never], labelsOf: () => labels, now: NOW, watchingSince: NOW }
+  expect(reassignment(view, ledger.app())).toEqual(moves ? [other] : undefined)
+})
