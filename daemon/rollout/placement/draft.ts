@@ -46,6 +46,7 @@ export async function draftPlacement(
   const hosts = view.members.filter(
     member => member.group === view.value.group && isPlaced(after, member.id, view.labelsOf(member)),
   )
+  if (asked != null && hosts.length === 0) assertNotStranded(view, app, after.assignment ?? [])
   const lacksMemory = lacksMemoryToDeploy(view, app, need)
   const full = hosts.filter(
     member =>
@@ -121,6 +122,16 @@ function assertEnoughMatch(view: PlacementView, placement: Placement, hosts: rea
     fail(
       `cannot place ${replicas} replicas: only ${matching} of group ${group}'s hosts match, and a host can run only one replica`,
     )
+}
+
+/** Throws `refused` if a replica is still waiting for a host that was revoked or removed from the member list. */
+function assertNotStranded({ value, members }: PlacementView, { layer }: App, assignment: readonly NodeId[]): void {
+  const gone = assignment.find(node => !isFenced(value, node) && !members.some(({ id }) => id === node))
+  if (gone === undefined) return
+  throw new FleetError(
+    'refused',
+    `${layer} is assigned to a host that is no longer a member; to start it elsewhere without that host's data, run "fleetctl node write-off ${gone} --reason ..." on a host of group ${value.group}, and try again`,
+  )
 }
 
 function layerLimitRefusal({ layer }: App, full: readonly MemberSnapshot[]): FleetError {

@@ -27,7 +27,8 @@ test('a pinned replica stays assigned to a former member until the plan names an
   const members = [{ ...MEMBER, id: other, name: 'db2' } as never]
   const labelsOf = () => ({ ...labels, name: 'db2' })
   const view = { value: ledger.value, members, labelsOf, now: NOW, watchingSince: NOW }
-  expect((await draftPlacement(view, ledger.app(), placement)).change).toEqual({})
+  expect((await draftPlacement(view, ledger.app(), undefined)).change).toEqual({})
+  await expect(draftPlacement(view, ledger.app(), placement)).rejects.toThrow(`fleetctl node write-off ${gone}`)
   expect((await draftPlacement(view, ledger.app(), { ...placement, hosts: ['db2'] })).change.assignment).toEqual([
     other,
   ])
