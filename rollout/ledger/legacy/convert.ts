@@ -98,16 +98,21 @@ function withApp(permit: Permit, generations: readonly Generation[]): Permit {
   return app !== undefined && (permit.kind === 'replace' || permit.kind === 'revert') ? { ...permit, app } : permit
 }
 
+const FAILURE_PREFIX = /^(?:node (\d+) of the roster|the canary) failed: /
+
 /**
  * Parses the legacy reducer's failure text, which gives a roster position, into a reason with a node id. The result is
- * used only for display.
+ * used only for display. With local coordination, the failure that a host reports has such a prefix of its own.
  */
 export function withFailedHost({ reason, failed }: Pick<App, 'reason' | 'failed'>, { roster }: Plan): Reason {
-  const [lead, position] = /^(?:node (\d+) of the roster|the canary) failed: /.exec(reason.detail) ?? []
-  if (reason.code !== 'operator' || lead === undefined) return reason
+  const [lead, position] = FAILURE_PREFIX.exec(reason.detail) ?? []
+  if (lead === undefined || (reason.code !== 'operator' && reason.code !== 'host-failed')) return reason
   const node: NodeId | undefined =
-    position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1]
-  const detail = reason.detail.slice(lead.length).replace(/; there is no (image before it|way back past) .*$/, '')
+    reason.node ?? (position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1])
+  const detail = reason.detail
+    .slice(lead.length)
+    .replace(FAILURE_PREFIX, '')
+    .replace(/; there is no (image before it|way back past) .*$/, '')
   return node === undefined ? reason : { code: 'host-failed', node, detail }
 }
 
