@@ -6,7 +6,7 @@ import { counter, nodeId, time } from '../statements/fields.ts'
 /** Unpadded base64url, possibly empty. */
 const payload = z
   .string()
-  .max(Math.ceil((LIMITS.eventPayload * 4) / 3))
+  .max(Math.ceil((LIMITS.eventPayload * 4) / 3), `may be at most ${LIMITS.eventPayload} bytes`)
   .regex(/^[A-Za-z0-9_-]*$/, 'expected base64url')
 
 export const fireSchema = z.strictObject({

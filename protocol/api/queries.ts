@@ -12,7 +12,7 @@ import { memberStatus } from './fleet.ts'
 const payloadOf = (max: number) =>
   z
     .string()
-    .max(Math.ceil((max * 4) / 3))
+    .max(Math.ceil((max * 4) / 3), `may be at most ${max} bytes`)
     .regex(/^[A-Za-z0-9_-]*$/, 'expected base64url')
     .transform(text => new Uint8Array(Buffer.from(text, 'base64url')))
 
