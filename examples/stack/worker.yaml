@@ -3,7 +3,7 @@ name: worker
 source: shop
 run:
   command: ./manage.py ship
-  user: 60001
+  user: 60002
   env:
     PGHOST: db.service.${FLEET_GROUP}.fleet
   secrets: [PGPASSWORD]
