@@ -230,7 +230,7 @@ function problemOf(
   if (layer === undefined)
     return report === undefined && !isOver(value.phase)
       ? 'it has not reported the app yet; the rollout is under way'
-      : 'it does not have the app; either the download is still in progress, or the host refuses releases (see the setting "releases")'
+      : 'it does not have the app; unless it is still downloading, run "fleetctl doctor" to find the cause, such as a missing secret or the setting "releases"'
   if (layer.digest !== null && healthOf(member, layer) !== 'passing')
     return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its health checks are not passing')
   if (isUpdated(layer, value)) return null
