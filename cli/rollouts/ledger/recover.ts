@@ -14,6 +14,7 @@ import type { Context } from '../../context.ts'
 import { checked } from '../../input/checked.ts'
 import { groupOr } from '../../nodes/find.ts'
 import { plain, plural, short } from '../../output/text.ts'
+import { printWarnings } from '../../output/warnings.ts'
 import { assertOperator, readAuthority } from '../../trust/authority.ts'
 import { loadKey } from '../../trust/keys/store.ts'
 
@@ -50,11 +51,15 @@ export async function ledgerRecover(
   }
   const { recovery, silent } = draft
   assertAsAsked(draft, params.group)
+  const refusal = refusalOfLost(silent, lost, nameOf, params.group)
   if (dryRun === true) {
     context.show(draft, () => describe(draft, nameOf, imageOf))
+    // Only a warning, because scripts rely on the exit code of a dry run.
+    if (lost.length > 0 && refusal !== undefined)
+      printWarnings(context, [plain(`the recovery would be refused: ${refusal}`)])
     return
   }
-  assertNamed(silent, lost, nameOf, params.group)
+  if (refusal !== undefined) throw new FleetError('refused', refusal)
   if (!context.json) context.say(describe(draft, nameOf, imageOf))
   const operator = await loadKey(context)
   assertOperator(authority, operator.publicKey, context.keyFile)
@@ -109,25 +114,20 @@ function describe(
   return lines.map(plain).join('\n')
 }
 
-function assertNamed(
+/** Explains why `--lost` is refused. Undefined if it names exactly the unreachable voters. */
+function refusalOfLost(
   silent: RecoveryDraft['silent'],
   named: readonly string[],
   nameOf: (node: NodeId) => string,
   group: string,
-): void {
+): string | undefined {
   const isNamed = (node: NodeId): boolean => named.includes(node) || named.includes(nameOf(node))
   const invalid = named.find(name => !silent.some(({ node }) => node === name || nameOf(node) === name))
   if (invalid !== undefined)
-    throw new FleetError(
-      'refused',
-      `${invalid} is not an unreachable voter of group ${group}; ${silent.length === 0 ? 'every voter is running, so leave out --lost' : `the unreachable voters are ${silent.map(({ node }) => nameOf(node)).join(', ')}`}`,
-    )
-  if (silent.every(({ node }) => isNamed(node))) return
+    return `${invalid} is not an unreachable voter of group ${group}; ${silent.length === 0 ? 'every voter is running, so leave out --lost' : `the unreachable voters are ${silent.map(({ node }) => nameOf(node)).join(', ')}`}`
+  if (silent.every(({ node }) => isNamed(node))) return undefined
   const flags = silent.map(({ node }) => `--lost ${nameOf(node)}`).join(' ')
-  throw new FleetError(
-    'refused',
-    `${silent.map(({ node, reason }) => `${nameOf(node)} (${reason})`).join(', ')} ${silent.length === 1 ? 'does not answer; confirm that it' : 'do not answer; confirm that each'} is powered off and will never come back, then run: fleetctl ledger recover ${group} ${flags} --reason ...`,
-  )
+  return `${silent.map(({ node, reason }) => `${nameOf(node)} (${reason})`).join(', ')} ${silent.length === 1 ? 'does not answer; confirm that it' : 'do not answer; confirm that each'} is powered off and will never come back, then run: fleetctl ledger recover ${group} ${flags} --reason ...`
 }
 
 /** Reads the ledger, retrying until the new voters have received the recovery. */

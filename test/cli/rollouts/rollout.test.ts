@@ -358,3 +358,13 @@ test('ledger recover requires --lost to name exactly the unreachable voters', as
   expect(done.stdout).toMatch(shown)
   expect(fake.recovery).toEqual({ ...RECOVERED, reason: 'burnt' })
 })
+
+test('ledger recover --dry-run warns about a --lost that the real command would refuse', async () => {
+  const dryRun = (...more: string[]) => ctl.run(['ledger', 'recover', 'web', '--reason', 'burnt', '--dry-run', ...more])
+  expect(await dryRun('--lost', 'nonsense')).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/^warning: .*nonsense is not an unreachable voter/),
+  })
+  expect(await dryRun('--lost', RECOVERED.lost[0]!)).toMatchObject({ code: 0, stderr: '' })
+  expect(await dryRun()).toMatchObject({ code: 0, stderr: '' })
+})
