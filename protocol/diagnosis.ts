@@ -136,7 +136,7 @@ export function quorumLoss(lost: GroupVoters): string {
 }
 
 /** Returns the remedy for a lost quorum. The advice is in full sentences, the last of which introduces the command. */
-export function quorumRemedy({ voters, recover, mayBePartitioned, offline }: GroupVoters): Remedy {
+export function quorumRemedy({ voters, recover, mayBePartitioned, offline, quorumRevoked }: GroupVoters): Remedy {
   if (offline === true)
     return {
       advice: 'This device catches up when it reconnects. To see what it is running:',
@@ -153,6 +153,11 @@ export function quorumRemedy({ voters, recover, mayBePartitioned, offline }: Gro
       advice:
         'Check that the other hosts are running and reachable from this host. Then view the member list on another host:',
       command: 'fleetctl members',
+    }
+  if (quorumRevoked === true)
+    return {
+      advice: 'Revoked voters cannot rejoin, and too few others remain for a quorum. Recover the ledger:',
+      command: recover,
     }
   const restart =
     voters.length === 1

@@ -1,5 +1,6 @@
 import pLimit from 'p-limit'
 import { type GroupVoters, genesisVotersOf, isReachable, type NodeId } from '../../protocol/index.ts'
+import { majorityOf } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { LedgerTable } from './group-ledgers.ts'
@@ -61,6 +62,9 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
     return others.length > 0 && others.every(node => lostVoters(survey).includes(node))
   }
 
+  const isQuorumRevoked = (voters: readonly NodeId[]): boolean =>
+    voters.filter(node => !trust.demand().revoked.has(node)).length < majorityOf(voters.length)
+
   async function reportOn(group: string, onlyLost: boolean, signal: AbortSignal): Promise<GroupVoters[]> {
     const ledger = init.groups.of(group)
     const read = await ledger.read(timeLimit(STEP_TIMEOUT_MS, signal))
@@ -95,6 +99,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
         ...(isCutOff ? { cutOff: true } : {}),
         ...(isOffline ? { offline: true } : {}),
         ...(mayBeSlow ? { mayBeSlow } : {}),
+        ...(!hasMajority && isQuorumRevoked(decidingVoters(survey)) ? { quorumRevoked: true } : {}),
         ...(isElsewhere ? { mayBePartitioned: true } : {}),
         ...(recoveries.orphaned().some(({ body }) => body.group === group) ? { orphanedRecovery: true } : {}),
       },

@@ -16,6 +16,8 @@ const groupVotersSchema = z.object({
   cutOff: z.boolean().optional(),
   /** Set if this host is intermittent and reaches neither a voter nor an always-on member. Implies `cutOff`. */
   offline: z.boolean().optional(),
+  /** Set if too few unrevoked voters remain for a quorum, so that restarting voters cannot restore it. */
+  quorumRevoked: z.boolean().optional(),
   /** Set if a majority may still be running across a network partition, so that `recover` would fork the ledger. */
   mayBePartitioned: z.boolean().optional(),
   /**

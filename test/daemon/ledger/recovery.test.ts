@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { createRecoveries } from '../../../daemon/ledger/recovery.ts'
 import { createVoterReport } from '../../../daemon/ledger/voter-report.ts'
+import { quorumRemedy } from '../../../protocol/diagnosis.ts'
 import {
   eraOf,
   generateKeyPair,
@@ -133,6 +134,15 @@ test.each([
     expect((await survivor.report())!.mayBeSlow).toBe(mayBeSlow)
   },
 )
+
+test.each([
+  { count: 1, advice: /^Start those voters again/ },
+  { count: 2, advice: /^Revoked voters cannot rejoin.*Recover the ledger:$/ },
+])('advises restarting voters only if a majority is unrevoked ($count of 3 revoked)', async ({ count, advice }) => {
+  const survivor = await host(1, diskWith(last, first), { failed: ids.slice(2, 4) })
+  authority = { ...authority, revoked: new Map(ids.slice(2, 2 + count).map(id => [id, {} as never])) }
+  expect(quorumRemedy((await survivor.report())!).advice).toMatch(advice)
+})
 
 test('a ledger recovery treats all known peers as lost if the host has not reached any since startup', async () => {
   const alone = await host(1, diskWith(last, first), { knew: [ids[2]!, ids[4]!] })
