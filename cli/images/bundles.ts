@@ -2,6 +2,7 @@ import { createWriteStream } from 'node:fs'
 import { open, rename, rm } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import type { Imported } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { bar, progressLine } from '../output/progress.ts'
@@ -79,6 +80,11 @@ async function syncDirectory(file: string): Promise<void> {
   await folder.close()
 }
 
+function outcomeOf({ started, repeated, reason }: Imported['plans'][number]): string {
+  if (repeated === true) return 'was already on this host, and its rollout has ended'
+  return started ? 'was started' : `was not started: ${reason}`
+}
+
 export async function imageImport(context: Context, path: string): Promise<undefined> {
   const line = progressLine(context)
   const result = await context.client
@@ -91,10 +97,7 @@ export async function imageImport(context: Context, path: string): Promise<undef
     [
       `${name}:${version} imported and verified: ${size(result.size)} in ${plural(chunks, 'chunk')}, ${newChunks} of them new`,
       ...(policies > 0 ? [`imported ${plural(policies, 'newer policy version')}`] : []),
-      ...plans.map(
-        ({ group, generation, started, reason }) =>
-          `generation ${generation} of group ${group} ${started ? 'was started' : `was not started: ${reason}`}`,
-      ),
+      ...plans.map(plan => `generation ${plan.generation} of group ${plan.group} ${outcomeOf(plan)}`),
     ].join('\n'),
   )
   if (problem !== undefined)

@@ -231,6 +231,8 @@ export const importedSchema = z.object({
       generation: counter,
       /** True if this node's ledger accepted the plan. A plan for another group is only forwarded. */
       started: z.boolean(),
+      /** Set, along with `started`, if this node already had the plan and its rollout has ended. */
+      repeated: z.boolean().optional(),
       /** Why the plan was not started. */
       reason: z.string(),
     }),

@@ -1,5 +1,12 @@
-import { type Imported, type Manifest, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
-import { openBundleFile, type StoredImage } from '../../../rollout/index.ts'
+import {
+  type Imported,
+  type Manifest,
+  type Plan,
+  type RolloutStatusView,
+  type Statement,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import { isOver, openBundleFile, type StoredImage } from '../../../rollout/index.ts'
 import type { ImageIntake } from '../types.ts'
 import type { BundleContext } from './context.ts'
 import { type BundleExport, type ExportOptions, exportBundle } from './export.ts'
@@ -12,7 +19,7 @@ export interface BundleDeps extends Pick<BundleContext, 'store' | 'trust' | 'pus
   readonly retention: Pick<BundleContext, 'during'>
   readonly rollouts: Pick<BundleContext, 'assertPossible'> & {
     acceptPlan(plan: Uint8Array, before: boolean): unknown
-    submit(plan: Uint8Array, signal: AbortSignal): Promise<unknown>
+    submit(plan: Uint8Array, signal: AbortSignal): Promise<Pick<RolloutStatusView, 'phase'>>
   }
   acceptPolicy(statement: Uint8Array): Promise<void>
   /** Stores a document and gossips it to all members. */
@@ -88,7 +95,7 @@ export async function importImage(
  * Submits a plan to the ledger, which decides whether the rollout starts. A plan for another group is gossiped instead.
  */
 async function startPlan(
-  { rollouts, labels, spread }: BundleDeps,
+  { plans, rollouts, labels, spread }: BundleDeps,
   plan: Statement<Plan>,
   signal: AbortSignal,
 ): Promise<Imported['plans'][number]> {
@@ -103,8 +110,9 @@ async function startPlan(
         `the plan is not for this node's group (${labels().group}), so it was forwarded to other members`,
       )
     }
-    await rollouts.submit(plan.bytes, signal)
-    return answer(true)
+    const wasKnown = plans.newest().some(({ id }) => id === plan.id)
+    const { phase } = await rollouts.submit(plan.bytes, signal)
+    return wasKnown && isOver(phase) ? { ...answer(true), repeated: true } : answer(true)
   } catch (error) {
     return answer(false, toFleetError(error).message)
   }

@@ -310,3 +310,14 @@ test('export detects a truncated bundle of unknown size and leaves no file', asy
   expect(cut).toMatchObject({ code: 8, stderr: expect.stringMatching(/stopped after \d+ bytes/) })
   expect((await readdir(ctl.dir)).filter(name => name.startsWith('broken'))).toEqual([])
 })
+
+test('import does not claim to have started a rollout that had already ended', async () => {
+  const original = fake.handlers['POST /v1/images/import']
+  fake.handlers['POST /v1/images/import'] = async (...args) => ({
+    ...(await original(...args)),
+    plans: [{ group: 'web', generation: 2, started: true, reason: '', repeated: true }],
+  })
+  const { stdout } = await ctl.run(['image', 'import', join(ctl.dir, 'shop.bundle')])
+  fake.handlers['POST /v1/images/import'] = original
+  expect(stdout).toContain('generation 2 of group web was already on this host, and its rollout has ended')
+})

@@ -1,5 +1,7 @@
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { importImage } from '../../../../daemon/images/bundles/bundles.ts'
 import { importBundle } from '../../../../daemon/images/bundles/import.ts'
 import { ENDORSEMENT, FleetError, generateKeyPair, keyPairFromSeed, PLAN, sign } from '../../../../protocol/index.ts'
 import { fleet, nextPolicy } from '../../../protocol/fleet.ts'
@@ -159,6 +161,25 @@ test("includes the image's plan on request and rejects a plan that no operator s
   await expect(take(await bundleBytes(origin, image, { withPlan: true }))).rejects.toMatchObject({
     code: 'unauthorized',
   })
+})
+
+test.each([
+  { isKnown: true, phase: 'done', repeated: true },
+  { isKnown: true, phase: 'rolling', repeated: undefined },
+  { isKnown: false, phase: 'done', repeated: undefined },
+])('flags a known plan whose rollout has ended (known $isKnown, $phase)', async ({ isKnown, phase, repeated }) => {
+  const image = await imageWith(noise(KIB, 1))
+  const { body } = plan({ image: image.digest, version: 'shop:v1' })
+  origin.plans.push(sign(PLAN, FLEET.id, NOW, body, [FLEET.operator]))
+  const file = join(box.dir, 'shop.bundle')
+  await writeFile(file, await bundleBytes(origin, image, { withPlan: true }))
+  const deps = {
+    ...{ ...origin, retention: origin, labels: () => body, problemWith: async () => null },
+    plans: { newest: () => (isKnown ? origin.plans : []) },
+    rollouts: { assertPossible() {}, submit: async () => ({ phase }) },
+  } as never
+  const { plans } = await importImage(deps, file, { signal: new AbortController().signal, onProgress() {} })
+  expect(plans).toEqual([{ group: body.group, generation: body.generation, started: true, reason: '', repeated }])
 })
 
 test('rejects a plan that lacks signatures or cannot be applied, before importing the image', async () => {
