@@ -14,9 +14,11 @@ function sharedServices({ members }: Facts): string[] {
 
 function resolverSummary({ info, checkup }: Facts): string {
   if (checkup.names === undefined) return `DNS resolution was not checked on ${info.name}`
-  return checkup.names.resolver
-    ? `names under .fleet resolve on ${info.name}`
-    : `fleetd-resolver is off on ${info.name}; to resolve names under .fleet, run the Debian package's "/usr/share/fleetd/set-resolver on"`
+  const { resolver, dns } = checkup.names
+  if (resolver) return `names under .fleet resolve on ${info.name}`
+  if (dns !== undefined)
+    return `fleetd on ${info.name} serves DNS on ${dns}; your name server must forward names under .fleet to it, which was not checked`
+  return `fleetd-resolver is off on ${info.name}; to resolve names under .fleet, run the Debian package's "/usr/share/fleetd/set-resolver on", or forward them to fleetd's --dns address`
 }
 
 export const NAMES: Check = {

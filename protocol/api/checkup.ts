@@ -76,9 +76,9 @@ export const checkupSchema = z.object({
   protections: z.object({ descriptors: z.boolean(), hardLinks: z.boolean() }).optional(),
   /**
    * Whether fleetd-resolver is enabled, and the error code if it fails to resolve this node's name. Older daemons omit
-   * this field.
+   * this field. `dns` is the address given with `--dns`.
    */
-  names: z.object({ resolver: z.boolean(), error: z.string().nullable() }).optional(),
+  names: z.object({ resolver: z.boolean(), error: z.string().nullable(), dns: z.string().optional() }).optional(),
   /** Connectivity to a sample of members that changes with each request, or to all members in a small fleet. */
   peers: list(peerCheckSchema),
 })

@@ -53,7 +53,7 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
       // Test DNS by resolving this node's own name, which exists only once the node is a member with an IP address.
       const { v4, v6 } = hostsOf(cluster.members()?.find(network.self)?.addresses ?? [])
       const names = (v4 ?? v6) === undefined ? undefined : checkNames(`${network.self}.node.fleet`)
-      return { ...(await cluster.checkup.run(signal)), names: await names }
+      return { ...(await cluster.checkup.run(signal)), names: names && { ...(await names), dns: node.config.dns } }
     },
     async 'POST /v1/claim'({ body: { chain, token } }) {
       if (trust.authority() !== undefined)

@@ -135,6 +135,14 @@ test('the DNS check reports that the resolver is disabled and that two groups of
   expect(checked.find(({ check }) => check === 'names')!.good).toMatch(/is off on alpha.*several groups offer db,/)
 })
 
+test.each([
+  { dns: '127.0.0.1:8600', summary: /serves DNS on 127.0.0.1:8600; .*forward/ },
+  { dns: undefined, summary: /set-resolver on", or .*--dns/ },
+])('the DNS check takes --dns into account when the resolver is off (--dns $dns)', ({ dns, summary }) => {
+  const checked = diagnose(facts({ checkup: { names: { resolver: false, error: null, dns } } }))
+  expect(checked.find(({ check }) => check === 'names')!.good).toMatch(summary)
+})
+
 test('suggests upgrading members that are too old to accept a policy', () => {
   const needsUpgrade = { kind: 'policy', reason: 'refused policy 4, which uses the field "freeze"' }
   const members = [ALPHA, { ...BETA, needsUpgrade }, { ...GAMMA, needsUpgrade }, DELTA]
