@@ -69,7 +69,8 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
     return {
       ...{ node: member.id, name: member.name, reachable: isReachable(member) },
       ...{ digest: layer?.digest ?? null, version: layer?.version ?? null },
-      health: healthOf(member, layer),
+      // A dead device stays listed as alive for minutes, with the health that it last reported.
+      health: seen.isSilent === true && isFenced(value, member.id) ? 'unknown' : healthOf(member, layer),
       ...(isOffline(member, seen.isSilent === true, group.now())
         ? absenceOf(seen, value, group)
         : { problem: problemOf(seen, value, group.members) }),
