@@ -1,6 +1,7 @@
 // Reports a rollout's progress and outcome in terms of the app and its hosts.
 
-import { isUndeployment, type RolloutStatusView } from '../../protocol/index.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type AppHost, type AppView, isUndeployment, type RolloutStatusView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain, plural } from '../output/text.ts'
 import { flagsFor } from '../rollouts/find.ts'
@@ -13,6 +14,9 @@ import { listed, warn } from './preflight.ts'
 
 /** The maximum number of unhealthy hosts listed after a rollback. */
 const MAX_LISTED = 5
+/** The longest wait for devices to finish rolling back under a local plan. */
+const MAX_RECOVERY_MS = 30_000
+const POLL_MS = 500
 
 export type Action = 'deploy' | 'rollback' | 'restart' | 'scaling' | 'removal' | 'local plan'
 
@@ -97,6 +101,23 @@ function endingOf(app: string, status: RolloutStatusView): string {
   return phase === 'paused' ? 'is paused' : phase === 'aborted' ? 'was aborted' : 'was rolled back'
 }
 
+const isRecovering = ({ reachable, lastSeen, standing, health }: AppHost): boolean =>
+  reachable &&
+  lastSeen === undefined &&
+  (standing === undefined ? health !== 'passing' : standing.state === 'converging')
+
+/**
+ * Reads an app's status after a rollback. Under a local plan the voters do not know which devices are updating, so the
+ * rollout can end before those are back. Waits for the online ones until the plan's deadline.
+ */
+async function appAfterRollback(context: Context, name: string, group: string): Promise<AppView | undefined> {
+  for (const start = performance.now(); ; await sleep(POLL_MS, undefined, { signal: context.signal })) {
+    const app = await findApp(context, name, group, true)
+    if (app?.target == null || app.rollout?.local !== true || !app.hosts.some(isRecovering)) return app
+    if (performance.now() - start >= Math.min(app.pace?.deadline ?? MAX_RECOVERY_MS, MAX_RECOVERY_MS)) return app
+  }
+}
+
 /**
  * Describes the health of the release that a rollback restored. Never rejects, so that a failed lookup does not change
  * the command's exit code.
@@ -106,7 +127,7 @@ async function healthOf(
   name: string,
   status: RolloutStatusView,
 ): Promise<{ lines: string[]; isDown?: boolean }> {
-  const app = await findApp(context, name, status.group, true).catch(() => undefined)
+  const app = await appAfterRollback(context, name, status.group).catch(() => undefined)
   if (app?.target == null) return { lines: [`the health of ${name} is unknown; see "fleetctl status ${name}"`] }
   if (isUndeployment(app.target.version)) return { lines: [`${name} is undeployed again`] }
   const hosts = app.hosts.filter(({ standing }) => standing?.state !== 'unselected')
