@@ -28,6 +28,7 @@ function causeOfLayer(entries: readonly AuditEntry[], layer: string): Cause | un
   if (change === undefined) return undefined
   const { token, plan, generation } = change.detail
   const group = entries.findLast(entry => entry.kind === 'plan-accepted' && entry.detail.plan === plan)?.subject
+  const taints = taintsBehind(entries, change)
   const belongs = (entry: AuditEntry): boolean => {
     switch (entry.kind) {
       case 'permit-taken':
@@ -43,11 +44,19 @@ function causeOfLayer(entries: readonly AuditEntry[], layer: string): Cause | un
       case 'rollout-phase':
         return group !== undefined && entry.subject === group && entry.detail.generation === generation
       default:
-        return false
+        return taints.includes(entry)
     }
   }
   const steps = entries.filter(belongs).toReversed()
   return { layer, steps: steps.length === 0 ? [change] : steps }
+}
+
+/** Returns the layer's taints that were unresolved when `change` reinstalled its image. Empty for any other change. */
+function taintsBehind(entries: readonly AuditEntry[], change: AuditEntry): AuditEntry[] {
+  const { layer, image, from } = change.detail
+  if (image !== from) return []
+  const earlier = entries.filter(({ seq, detail }) => seq < change.seq && detail.layer === layer)
+  return causeOfMarks(earlier).flat()
 }
 
 /** Collects the entries of each unresolved taint (per layer) and each broken host promise, newest first. */

@@ -44,3 +44,17 @@ test("explains a host's state with an active reinstall request, but not with dri
   ]
   expect(causesOf(log, [])).toMatchObject([{ layer: null, steps: [{ kind: 'taint' }] }])
 })
+
+test('traces a reinstall to the taint that it cleared, and not to earlier or later taints', () => {
+  const taint = () => entry('taint', 'app', { layer: 'app', why: 'manual', state: 'on' })
+  const reinstall = (token: string) => [
+    taint(),
+    step('permit-taken', token, 'p1'),
+    entry('activated', 'app', { layer: 'app', token, plan: 'p1', image: 'v1', from: 'v1' }),
+    entry('taint', 'app', { layer: 'app', token, why: 'manual', state: 'over' }),
+  ]
+  const earlier = [entry('plan-accepted', 'web', { plan: 'p1' }), ...reinstall('5')]
+  const last = reinstall('6')
+  const [cause] = causesOf([...earlier, ...last, taint()], ['app'])
+  expect(cause?.steps).toEqual([last[2], last[1], last[0], earlier[0]])
+})
