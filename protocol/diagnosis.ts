@@ -156,7 +156,7 @@ export function quorumRemedy({ voters, recover, mayBePartitioned, offline, quoru
     }
   if (quorumRevoked === true)
     return {
-      advice: 'Revoked voters cannot rejoin, and too few others remain for a quorum. Recover the ledger:',
+      advice: 'Revoked voters cannot rejoin, and too few others remain for a quorum. Once they are off, run:',
       command: recover,
     }
   const restart =
