@@ -137,7 +137,7 @@ test.each([
 
 test.each([
   { count: 1, advice: /^Start those voters again/ },
-  { count: 2, advice: /^Revoked voters cannot rejoin.*Recover the ledger:$/ },
+  { count: 2, advice: /^Revoked voters cannot rejoin.*Once they are off, run:$/ },
 ])('advises restarting voters only if a majority is unrevoked ($count of 3 revoked)', async ({ count, advice }) => {
   const survivor = await host(1, diskWith(last, first), { failed: ids.slice(2, 4) })
   authority = { ...authority, revoked: new Map(ids.slice(2, 2 + count).map(id => [id, {} as never])) }
