@@ -24,7 +24,7 @@ const status = ({ status, drained }: MemberView): TableCell =>
 const isDown = ({ status }: MemberView): boolean => status !== 'alive' && status !== 'suspect'
 
 function healthCell(member: MemberView): TableCell {
-  const health = isDown(member) ? 'unknown' : member.health
+  const health = isDown(member) || isOnlyStarting(member) ? 'unknown' : member.health
   return { text: health, tint: HEALTH_TINTS[health] }
 }
 
@@ -32,8 +32,16 @@ function healthCell(member: MemberView): TableCell {
  * Whether a layer fails its checks. Older daemons only report the health of the whole host, so that is used instead if
  * the host has only one layer.
  */
-const isFailing = ({ layers, health }: MemberView, each: Layer): boolean =>
+const reportsFailing = ({ layers, health }: MemberView, each: Layer): boolean =>
   each.digest !== null && (each.health ?? (layers.length === 1 ? health : undefined)) === 'failing'
+
+/** A daemon reports every program that is not running as failing, including one that it is still starting. */
+const isFailing = (member: MemberView, each: Layer): boolean =>
+  each.state !== 'starting' && reportsFailing(member, each)
+
+/** Whether a host is reported as failing only because apps on it are starting. */
+export const isOnlyStarting = (member: MemberView): boolean =>
+  member.layers.some(each => reportsFailing(member, each)) && !member.layers.some(each => isFailing(member, each))
 
 /** Formats a layer's version and state, showing `failing` if its program is down or fails its checks. */
 function layerText(member: MemberView, each: Layer): string {

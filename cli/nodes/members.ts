@@ -12,7 +12,7 @@ import { plain, short, stamp } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
 import { voteWarnings } from '../rollouts/quorum.ts'
 import { VERSION } from '../version.ts'
-import { distance, membersTable } from './members-table.ts'
+import { distance, isOnlyStarting, membersTable } from './members-table.ts'
 
 interface MembersOptions {
   readonly status?: readonly string[]
@@ -35,7 +35,8 @@ export async function members(context: Context, options: MembersOptions): Promis
   if (options.watch !== true) {
     const members = await read()
     context.show(members, () => membersTable(context, members.members, options.sort))
-    if (context.options.wide !== true && members.members.some(({ health }) => health === 'failing'))
+    const hasFailing = members.members.some(member => member.health === 'failing' && !isOnlyStarting(member))
+    if (context.options.wide !== true && hasFailing)
       context.hint('See which apps are failing, and why, with: fleetctl status')
     return
   }

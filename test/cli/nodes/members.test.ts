@@ -112,6 +112,23 @@ test('members shows which layer is failing when the daemon reports it', async ()
   ])
 })
 
+test('members does not call a starting app, or its host, failing', async () => {
+  const app = { ...member('a').layers[0]!, digest: 'a'.repeat(64) as never }
+  const starting = { ...app, state: 'starting', health: 'failing' } as const
+  fake.members = [
+    member('a', { health: 'failing', layers: [starting] }),
+    member('b', { health: 'failing', layers: [starting, { ...app, layer: 'db', health: 'failing' }] }),
+    member('old', { health: 'failing', layers: [{ ...app, state: 'starting' }] }),
+  ]
+  const rows = (await ctl.run(['members', '--wide'])).stdout.trimEnd().split('\n').slice(1)
+  expect(rows.map(row => row.split(/ {2,}/).slice(-3, -1))).toEqual([
+    ['unknown', 'app=v1 starting'],
+    ['failing', 'app=v1 starting, db=v1 failing'],
+    ['unknown', 'app=v1 starting'],
+  ])
+  expect((await ctl.run(['members', '--name', 'a'])).stdout).toMatch(/unknown +1 updating$/m)
+})
+
 test('members counts the apps of each live host by their state', async () => {
   const app = { ...member('a').layers[0]!, digest: 'a'.repeat(64) as never }
   fake.members = [
@@ -286,6 +303,20 @@ test('revoke selects a node by full name, ID or ID prefix and rejects a partial 
   expect(ambiguous.code).toBe(6)
   expect(ambiguous.stderr).toMatch(/is ambiguous: it matches web-1 .* web-2/)
   expect(await ctl.run(['revoke', 'web-1'])).toMatchObject({ code: 2 })
+})
+
+test("revoke warns only when it revokes a group's last host", async () => {
+  fake.members = [
+    member('web1'),
+    member('web2', { status: 'failed' }),
+    member('db1', { group: 'db', status: 'failed' }),
+    member('db2', { group: 'db', status: 'left' }),
+  ]
+  expect(await ctl.run(['revoke', 'web1', '--reason', 'fire'])).toMatchObject({ code: 0, stderr: '' })
+  expect(await ctl.run(['revoke', 'db1', '--reason', 'fire'])).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/^warning: group db has no hosts left.*fleetctl status --group db/),
+  })
 })
 
 test("the tags command lists, sets and deletes the node's tags", async () => {
