@@ -2,6 +2,7 @@
 import * as z from 'zod'
 import { FleetError, fields, nearest, settings } from '../../protocol/index.ts'
 import type { Finding, YamlFile } from '../input/yaml-file.ts'
+import { variableHint } from './interpolate.ts'
 
 const { coerce, isRecord, Literal } = settings
 
@@ -132,12 +133,20 @@ function without(value: unknown, [key, ...rest]: Path): unknown {
  * one. The schema rejects a list item, such as a long-form port, as a whole, so an error or warning about any key
  * inside that item matches too.
  */
-const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Finding =>
+const causeOf = (problem: Finding, { value, problems, literals = [] }: Variant): Finding =>
   [...problems, ...literals].find(({ path }) =>
     [path, ...(typeof path.at(-2) === 'number' ? [path.slice(0, -1)] : [])].some(
       each => each.join('.') === problem.path.join('.'),
     ),
-  ) ?? problem
+  ) ?? withVariableHint(problem, value)
+
+function withVariableHint(problem: Finding, file: unknown): Finding {
+  const { valuePath: path, text } = problem
+  if (path === undefined) return problem
+  const value = path.reduce<unknown>((at, key) => (Array.isArray(at) ? at[Number(key)] : valueAt(at, [key])), file)
+  const hint = variableHint(path, value)
+  return hint === undefined ? problem : { ...problem, text: `${text}; ${hint}` }
+}
 
 /**
  * Validates every variant and returns the parsed results, or throws `bad-input` with all problems. If the base variant

@@ -14,6 +14,10 @@ const MAX_NESTING = 32
 /** Matches the key paths that are interpolated. String commands are excluded, since their shell expands variables. */
 const INTERPOLATED =
   /^run\.(env|ports|volumes)\.|(^preDeploy|\.command)\.\d+$|\.checks\.\d+\.(http|tcp|tls\.\w+)$|^run\.services\.[^.]+\.port$/
+const SERVICE_PORT = /^run\.services\.[^.]+\.port$/
+/** Matches the command lines, and the sections that hold settings with variables in case one is given as a string. */
+const MAY_HOLD_VARIABLES =
+  /(^|\.)(preDeploy|command|exec|run|env|ports|volumes)$|(^|\.)(hooks|jobs|checks|services)(\.[^.]+)?$/
 const SHELL = /(^|\/)(a|ba|da|k|z)?sh$/
 
 export interface Interpolated {
@@ -78,6 +82,18 @@ function mapTexts(
   }
   if (!isRecord(value)) return value
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, mapTexts(item, [...path, key], change)]))
+}
+
+/** Explains why a variable is still in `value`, which the schema rejected at `path`. */
+export function variableHint(path: Path, value: unknown): string | undefined {
+  if (typeof value !== 'string' || !/\$\{?[A-Za-z_]/.test(value)) return undefined
+  const key = path.join('.')
+  if (SERVICE_PORT.test(key))
+    return /\$\{?FLEET_/.test(value)
+      ? "a service's port cannot use a FLEET_ variable, because it must be the same on every host"
+      : 'a variable of run.env is replaced only with "interpolate: true"'
+  if (INTERPOLATED.test(key) || MAY_HOLD_VARIABLES.test(key)) return undefined
+  return 'this setting takes no variables, so write the value itself'
 }
 
 const isOfHost = (name: string): boolean => name.startsWith('FLEET_')

@@ -146,6 +146,10 @@ export async function query(
   payload: string | undefined,
   options: QueryOptions,
 ): Promise<undefined> {
+  if (payload === '-')
+    printWarnings(context, [
+      'query sends "-" as the payload and does not read standard input; to send text from there, pass "$(cat)" instead',
+    ])
   const body = {
     name,
     payload: Buffer.from(payload ?? '').toString('base64url'),

@@ -23,6 +23,8 @@ export interface Finding {
   readonly text: string
   /** True if the problem is a missing required key. */
   readonly isMissing?: boolean
+  /** The path of the rejected value before `locate` mapped it. Not set for an invalid or unknown key. */
+  readonly valuePath?: readonly PropertyKey[] | undefined
 }
 
 /** A YAML file that has been parsed but not validated. */
@@ -136,7 +138,8 @@ function problemsOf(issue: z.core.$ZodIssue, locate: Locate): Finding[] {
     const message = cause + (issue.code === 'custom' ? '' : characterHint(issue.input))
     const path = locate(issue.path)
     const isMissing = issue.code === 'invalid_type' && issue.input === undefined
-    return [{ path, text: path.length === 0 ? message : `${path.join('.')}: ${message}`, isMissing }]
+    const valuePath = issue.code === 'invalid_key' ? undefined : issue.path
+    return [{ path, text: path.length === 0 ? message : `${path.join('.')}: ${message}`, isMissing, valuePath }]
   }
   return issue.keys.slice(0, MAX_PLACED).map(key => {
     const path = locate([...issue.path, key])

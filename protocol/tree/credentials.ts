@@ -8,9 +8,11 @@ import { quote, type Warnings } from './warnings.ts'
 
 /**
  * The maximum size of a file whose content is scanned. Key and token files are small, so larger files are checked by
- * name only, and a cached build need not read them.
+ * name only, and a cached build need not read them. The exception is a file that matches `KEY_LIKE_NAME`.
  */
 const MAX_SEARCHED_BYTES = 8 * 1024
+/** How much is scanned of a larger file with a name like a key's, such as a long RSA key or a key with its chain. */
+const KEY_LIKE_HEAD_BYTES = 64 * 1024
 const SEED_BYTES = 32
 const FILES_PER_TURN = 1024
 /**
@@ -40,6 +42,7 @@ const CREDENTIAL_NAME = anyOf(
   /(^|\/)(\.env(\.[^/]+)?|([^/]*[._-])?token|credentials(\.json)?|secrets?\.(json|ya?ml|toml))$/,
   /\.(env|key|p12|pfx|jks|keystore|tfstate)$/,
 )
+const KEY_LIKE_NAME = /(^|\/)id_[^/]+$|[._-](rsa|dsa|ecdsa|ed25519|key|pem|asc)$/
 /** Paths that get no credentials warning. Examples and libraries' test keys would drown out the real warnings. */
 const HARMLESS = /\.(example|sample|template|dist)$|(^|\/)(node_modules|site-packages|vendor)\//
 
@@ -122,10 +125,16 @@ async function screen(
   for (const seed of seeds) if (await rules.isFleetKey?.(keyPairFromSeed(seed).publicKey)) return 'key'
   const isProgram = (file.mode & 0o100) !== 0
   const isLikely =
-    !HARMLESS.test(file.path) && ((!isProgram && CREDENTIAL_NAME.test(file.path)) || CREDENTIAL_CONTENT.test(text))
+    !HARMLESS.test(file.path) &&
+    ((!isProgram && CREDENTIAL_NAME.test(file.path)) || CREDENTIAL_CONTENT.test(text) || isLargeKey(file))
   if (isLikely && rules.isWanted?.(file.path) !== true) warnings.add(LIKELY_CREDENTIALS, file.path)
   return 'keep'
 }
+
+const isLargeKey = (file: FileEntry): boolean =>
+  file.size > MAX_SEARCHED_BYTES &&
+  KEY_LIKE_NAME.test(file.path) &&
+  CREDENTIAL_CONTENT.test(headOf(file, Math.min(file.size, KEY_LIKE_HEAD_BYTES)).toString('latin1'))
 
 function anyOf(...patterns: readonly RegExp[]): RegExp {
   return new RegExp(patterns.map(({ source }) => source).join('|'))

@@ -6,6 +6,7 @@ import { deployContent } from './deploy-file.ts'
 import type { Note } from './field.ts'
 import type { FindImage } from './image.ts'
 import { connect } from './names.ts'
+import { dropUnusedExpose } from './ports.ts'
 import { loadProject } from './project.ts'
 import { readServices } from './read-service.ts'
 import { Secrets } from './secrets.ts'
@@ -42,6 +43,7 @@ export async function convertCompose(files: readonly string[], options: Conversi
   const project = await loadProject(files, options.shell)
   const services = await readServices(project, options.findImage)
   connect(services)
+  for (const service of services) dropUnusedExpose(service)
   const secrets = new Secrets(project.credentials, services)
   const converted = inOrder(services).map(service => ({ service, ...deployContent(service, secrets, options.group) }))
   dropUnread(project.root)

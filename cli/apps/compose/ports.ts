@@ -2,7 +2,7 @@
 import { settings } from '../../../protocol/index.ts'
 import { hasMarker } from './credentials.ts'
 import type { Field } from './field.ts'
-import type { Image, Port } from './service.ts'
+import type { Image, Port, Service } from './service.ts'
 
 const SHORT = /^(?:(?:(.+):)?([^:]*):)?([^:/]*)(?:\/(.*))?$/s
 
@@ -49,6 +49,21 @@ export function readPorts(service: Field): Port[] {
       )
   }
   return [...ports.values()]
+}
+
+/** Reports the `expose` entries that are still unpublished after the services were connected. */
+export function dropUnusedExpose({ field, ports }: Service): void {
+  for (const item of field.get('expose')?.items() ?? []) {
+    const exposed = portOf(item)
+    if (!ports.some(port => covers(port, exposed)))
+      item.drop('no other service is known to use this port, so it is not published; if one does, add it to run.ports')
+  }
+}
+
+function covers(outer: Port, inner: Port): boolean {
+  const [first = 0, last = first] = outer.target.split('-').map(Number)
+  const ends = inner.target.split('-').map(Number)
+  return outer.protocol === inner.protocol && ends.every(end => end >= first && end <= last)
 }
 
 /** Infers the container's TCP ports from well-known images, the Compose file, or the image's EXPOSE. */

@@ -133,3 +133,27 @@ test('rejects an undefined variable for a program but allows it for a container'
   ])
   expect(await problemsIn(run)).toEqual([])
 })
+
+test.each([
+  ['${FLEET_TAG_PORT}', true, "a service's port cannot use a FLEET_ variable"],
+  ['${FLEET_TAG_PORT}', undefined, "a service's port cannot use a FLEET_ variable"],
+  ['$TAGGED', true, "a service's port cannot use a FLEET_ variable"],
+  ['${PORT}', false, 'only with "interpolate: true"'],
+  ['$OTHER', undefined, 'only with "interpolate: true"'],
+])("explains why %s is not a service's port (interpolate: %s)", async (port, interpolate, hint) => {
+  const run = { env: { PORT: 80, TAGGED: '${FLEET_TAG_PORT}' }, services: { web: { port } } }
+  expect(await problemsIn(run, { interpolate })).toEqual([expect.stringContaining(hint)])
+})
+
+test.each([
+  [{ stopTimeout: '${WAIT}' }, { interpolate: true }],
+  [{ resources: { memory: '$MEMORY' } }, {}],
+  [{}, { placement: { replicas: '${COUNT:-2}' } }],
+  [{}, { environments: { staging: { group: '${GROUP}' } } }],
+])('says that a setting takes no variables (%j, %j)', async (run, more) => {
+  expect(await problemsIn(run, more)).toEqual([expect.stringContaining('this setting takes no variables')])
+})
+
+test('does not claim that a shell command takes no variables', async () => {
+  expect(await problemsIn({ command: './serve ${FLEET_ADRESS}' })).toEqual([expect.stringMatching(/ADDRESS\}\?$/)])
+})

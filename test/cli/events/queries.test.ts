@@ -130,3 +130,11 @@ test('monitor streams log lines and events until it is interrupted', async () =>
   ])
   expect(await ctl.run(['monitor', '--log-level', 'loud'])).toMatchObject({ code: 2 })
 })
+
+test('query sends "-" as it is, and warns that it does not read standard input', async () => {
+  const { code, stderr } = await ctl.run(['query', 'q', '-'])
+  expect(code).toBe(0)
+  expect(stderr).toMatch(/^warning: .*does not read standard input.*\n$/)
+  expect(fake.asked).toMatchObject([{ payload: Uint8Array.from(Buffer.from('-')) }])
+  expect((await ctl.run(['query', 'q', 'text'])).stderr).toBe('')
+})

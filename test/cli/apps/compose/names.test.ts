@@ -94,3 +94,13 @@ test.each(['redis://db:6379', 'redis://default:c0rrect-h0rse@db:6379'])(
     expect(command).not.toContain('c0rrect-h0rse')
   },
 )
+
+test.each([
+  [[], 'expose: [9000]', [0]],
+  [['environment: [URL=http://db:9000]'], 'expose: [9000, 9001, 9000/udp]', [1, 2]],
+  [['depends_on: [db]'], 'expose: [9000/tcp]', []],
+  [[], 'expose: [9001, 9000-9002, 9000-9003, 53/udp], ports: ["9000-9002:9000-9002", "53/udp"]', [2]],
+])('notes the exposed ports that are not published (%j, %s)', async (lines, keys, dropped) => {
+  const { listed } = await withDb(lines, `image: store, ${keys}`)
+  expect(listed.filter(note => note.includes('expose'))).toEqual(dropped.map(at => `dropped db.expose.${at}`))
+})

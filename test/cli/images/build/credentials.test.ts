@@ -77,3 +77,16 @@ test.each([
     }
   },
 )
+
+test('warns of private key files over 8 KiB, but not of certificates and public keys', async () => {
+  const dir = workspace('mkdir app')
+  const filler = `${'A'.repeat(64)}\n`.repeat(200)
+  for (const name of ['id_rsa', 'id_rsa.old', 'tls.pem']) writeFileSync(join(dir, 'app', name), filler + TLS_KEY)
+  for (const name of ['id_rsa.pub', 'ca.pem']) writeFileSync(join(dir, 'app', name), filler)
+  sh(dir, 'tar -C app --sort=name -czf app.tgz .')
+  for (const source of ['app', 'app.tgz']) {
+    const tree = await openAsTree(join(dir, source))
+    expect(listingOf(await slotOf(tree))).toHaveLength(5)
+    expect(tree.warnings).toEqual([expect.stringMatching(/^"id_rsa", "id_rsa.old", "tls.pem": may hold credentials/)])
+  }
+})
