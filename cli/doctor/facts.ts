@@ -24,9 +24,8 @@ export async function gather(context: Context): Promise<Facts> {
       ...{ fleetctl, info, checkup: await client.call('GET /v1/checkup') },
       ...{ members: [], rollouts: [], ledgers: [], promises: [], releases: [] },
     }
-  const [{ members }, { rollouts, concurrent = [] }, { promises }, authority] = await Promise.all([
+  const [{ members }, { promises }, authority] = await Promise.all([
     client.call('GET /v1/members'),
-    client.call('GET /v1/rollouts'),
     client.call('GET /v1/promises', { query: {} }),
     readAuthority(context).catch(() => undefined),
   ])
@@ -39,7 +38,9 @@ export async function gather(context: Context): Promise<Facts> {
     }
   }
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
-  const [checkup, releases, targets, voters, fetches, invites, sharedUsers, ...ledgers] = await Promise.all([
+  // Each of these may wait for hosts that do not answer, so they run side by side.
+  const [listed, checkup, releases, targets, voters, fetches, invites, sharedUsers, ...ledgers] = await Promise.all([
+    client.call('GET /v1/rollouts'),
     client.call('GET /v1/checkup'),
     gatherReleases(context, members),
     gatherTargets(client),
@@ -54,7 +55,7 @@ export async function gather(context: Context): Promise<Facts> {
     info,
     checkup,
     members,
-    rollouts: [...rollouts, ...concurrent],
+    rollouts: [...listed.rollouts, ...(listed.concurrent ?? [])],
     ledgers,
     policy: authority?.policy,
     promises,

@@ -69,12 +69,16 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
     const ledger = init.groups.of(group)
     const read = await ledger.read(timeLimit(STEP_TIMEOUT_MS, signal))
     if (read !== null && onlyLost) return []
+    const known = ledger.view.newest()
+    const surveyFrom = (value: typeof known) =>
+      Promise.all([ledger.quorum.survey(value, signal), read === null && isDeviceAlone(group, signal)])
+    // A device is probably offline, so it waits for the voters and the members side by side. This early survey counts
+    // only if no member reports another value.
+    const isDevice = labels().class === 'intermittent'
+    const early = read === null && isDevice ? surveyFrom(known).catch(() => undefined) : undefined
     const reported = read ?? (await ledger.news.gather(timeLimit(STEP_TIMEOUT_MS, signal)))
     if (reported !== undefined) ledger.view.useVotersOf(reported, 'unverified')
-    const [survey, isAlone] = await Promise.all([
-      ledger.quorum.survey(reported, signal),
-      read === null && isDeviceAlone(group, signal),
-    ])
+    const [survey, isAlone] = (reported === known ? await early : undefined) ?? (await surveyFrom(reported))
     const hasMajority = read !== null || !isLost(survey)
     if (hasMajority && onlyLost) return []
     const problemOf = (node: NodeId): string | null => {

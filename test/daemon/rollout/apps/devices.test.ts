@@ -91,7 +91,8 @@ describe('a device that updates under a local plan', () => {
       rollouts: {},
       appPeers: { manifest: async () => undefined, report: async () => null },
     }
-    const cluster = { network: { self: a }, trust: { demand() {} }, members: () => ({ members: () => [device] }) }
+    const members = { members: () => [device], links: () => [] }
+    const cluster = { network: { self: a }, trust: { demand() {} }, members: () => members }
     const { layers } = await driftHandlers({ cluster, rollouts } as never)['GET /v1/divergence']({}, signal)
     expect(layers).toMatchObject([{ wanted: { digest: image('v2') }, stragglers: [] }])
   })
