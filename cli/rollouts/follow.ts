@@ -176,12 +176,18 @@ function createView(context: Context): View {
   if (context.json) return { show: context.emit, note: () => undefined }
   if (!context.live) {
     let last: RolloutStatusView | undefined
-    const show = (status: RolloutStatusView): void => {
+    const notes = new Set<string>()
+    const show = (full: RolloutStatusView): void => {
+      const status = withoutNotedFailure(full, notes)
       if (last === undefined || oneLine(status) !== oneLine(last))
         context.print(oneLine(status.reason === last?.reason ? { ...status, reason: '' } : status))
       last = status
     }
-    return { show, note: context.print }
+    const note = (line: string): void => {
+      notes.add(line)
+      context.print(line)
+    }
+    return { show, note }
   }
   let drawn: string[] = []
   const redraw = (above: string[], lines: string[]): void => {
@@ -193,6 +199,14 @@ function createView(context: Context): View {
     show: status => redraw([], draw(status, context)),
     note: line => redraw([fitted(line, context.width)], drawn),
   }
+}
+
+/** Shortens "HOST failed: REASON" to "HOST failed" if one of that host's lines in `notes` has given the reason. */
+function withoutNotedFailure(status: RolloutStatusView, notes: ReadonlySet<string>): RolloutStatusView {
+  const { cause, reason } = status
+  if (cause?.code !== 'host-failed' || cause.detail === '') return status
+  const isNoted = [...notes].some(line => line.startsWith(`${cause.name}: `) && line.includes(plain(cause.detail)))
+  return isNoted ? { ...status, reason: reason.replace(`: ${cause.detail}`, '') } : status
 }
 
 /** The label for the hosts that hold a permit. */

@@ -19,6 +19,9 @@ const EXPLAIN_AFTER_MS = 10_000
 /** The interval between "still ..." lines in brief output, for a host that stays in a stage other than `waiting`. */
 const STILL_BUSY_MS = 30_000
 
+/** The interval between lines about a host that is silent because it reboots. */
+const STILL_REBOOTING_MS = 30_000
+
 /** The maximum number of hosts whose program output is quoted when the program first exits. */
 const MAX_QUOTED_EXITS = 3
 
@@ -45,7 +48,8 @@ export interface StageWording {
 
 export const EVERY_STAGE: StageWording = { brief: false, entered: LABELS, done: 'done' }
 
-type Rollout = Pick<RolloutStatusView, 'group' | 'app' | 'generation' | 'preDeploy'>
+type Rollout = Pick<RolloutStatusView, 'group' | 'app' | 'generation' | 'preDeploy'> &
+  Partial<Pick<RolloutStatusView, 'permits' | 'strategy'>>
 
 export interface Failure {
   readonly name: string
@@ -112,7 +116,7 @@ export function watchHostStages(
     for (const line of [`${name}: ${reason}`, ...quoted]) print(plain(line))
   }
 
-  function report(host: RolloutHost): void {
+  function report(host: RolloutHost, rollout: Rollout): void {
     const { node, name, steps, problem, failure, outcome } = host
     const last = seen.get(node) ?? { seq: 0, outcome: 'pending', detail: '', printedAt: performance.now() }
     seen.set(node, last)
@@ -145,6 +149,8 @@ export function watchHostStages(
       performance.now() - last.printedAt > STILL_BUSY_MS
     )
       say(stillText(current.stage, host))
+    else if (isStuck && performance.now() - last.printedAt > STILL_REBOOTING_MS && awaitsReboot(host, rollout))
+      say('waiting for the host to reboot')
     last.detail = detail
     if (outcome !== last.outcome) say(outcomeText(host, wording))
     last.outcome = outcome
@@ -163,7 +169,7 @@ export function watchHostStages(
     const hosts = answer?.generation === generation ? answer.hosts : []
     // Count a running or failed pre-deploy command as activity, so that hosts waiting for it are not reported as stuck.
     if (preDeploy !== undefined && (preDeploy.end === null || !hasSucceeded(preDeploy.end))) busyAt = performance.now()
-    hosts.forEach(report)
+    for (const host of hosts) report(host, rollout)
     const offline = hosts.filter(({ awaitedOffline }) => awaitedOffline).map(({ name }) => name)
     if (offline.length > 0) onOffline?.(offline)
     const pauseMs = Math.min(MAX_PAUSE_MS, PAUSE_FACTOR * (performance.now() - began - SLOW_POLL_MS))
@@ -188,6 +194,12 @@ export function watchHostStages(
       clearTimeout(timer)
     },
   }
+}
+
+/** Whether a host is due to reboot and has not reported back. A host that is down reports no steps. */
+function awaitsReboot({ node, steps }: RolloutHost, { permits = [], strategy }: Rollout): boolean {
+  if (strategy === 'surge' || (steps.length > 0 && steps.at(-1)?.stage !== 'starting')) return false
+  return permits.some(permit => permit.node === node && Date.now() < (permit.rebootBy ?? 0))
 }
 
 function stillText(stage: HostStage, { fetched }: RolloutHost): string {

@@ -97,3 +97,26 @@ test('the terminal view counts skipped hosts and names the hosts that block the 
   expect(drawn('')[1]).toContain('1 of 3 ok, 0 failed, 1 pending, 1 passed over')
   expect(drawn('new prices').at(-1)).toBe(`reason: new prices; ${blocked.message}`)
 })
+
+test('does not repeat a failure that the host reported while it rolled back', async () => {
+  let clock = 0
+  vi.spyOn(performance, 'now').mockImplementation(() => clock)
+  const steps = [{ seq: 1, stage: 'reverting', reason: 'rolled back to the previous image: no boot' }]
+  const failure = { reason: 'no boot', output: '' }
+  const host = { node: 'a', name: 'm1', outcome: 'pending', steps, problem: null, failure }
+  const context = contextOf([
+    async function* () {
+      yield status('rolling')
+      clock += 11_000
+      yield status('rolling')
+      host.outcome = 'failed'
+      const cause = { code: 'host-failed', name: 'm1', detail: 'no boot' }
+      yield { ...status('rolled-back'), reason: 'm1 failed: no boot', cause }
+    },
+  ])
+  const [print, write] = [vi.fn(), vi.fn()]
+  const client = { ...context.client, call: async () => ({ generation: 1, hosts: [host] }) }
+  const watching = { ...context, client, json: false, print, terminal: { stderr: { write } } } as unknown as Context
+  expect(await follow(watching, { group: 'web', generation: 1, untilPaused: false })).toBe(3)
+  for (const output of [print, write]) expect(output.mock.calls.join().match(/no boot/g)).toHaveLength(1)
+})

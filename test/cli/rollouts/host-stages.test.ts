@@ -49,3 +49,20 @@ test.each([
 ])('does not repeat the stage name "%s" when explaining a delay', async (stage, reason, line) => {
   expect(await linesDuring(stage, reason)).toContain(line)
 })
+
+test.each([
+  ['is rebooting', 600_000, 2],
+  ['becomes overdue', 45_000, 1],
+  ['has no permit to reboot', undefined, 0],
+])('reports the wait for a reboot only while one is expected: a silent host %s', async (_, rebootBy, count) => {
+  vi.useFakeTimers({ now: 0 })
+  onTestFinished(() => void vi.useRealTimers())
+  const hosts = [{ node: 'a', name: 'm1', outcome: 'pending', steps: [], problem: null, failure: null }]
+  const client = { call: async () => ({ generation: 1, hosts }) }
+  const lines: string[] = []
+  const stages = watchHostStages({ client } as never, EVERY_STAGE, line => lines.push(line))
+  await stages.poll({ group: 'web', generation: 1, permits: [{ node: 'a', rebootBy }] } as never)
+  await vi.advanceTimersByTimeAsync(70_000)
+  stages.stop()
+  expect(lines).toEqual(Array(count).fill('m1: waiting for the host to reboot'))
+})
