@@ -5,7 +5,6 @@ import { observeLayer } from '../../rollout/apps/index.ts'
 import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
-import { limitIfOffline } from './offline-read.ts'
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members'>
@@ -28,7 +27,7 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
    * that layer.
    */
   async function layersOf(name: string, signal: AbortSignal): Promise<LayerDivergence[] | undefined> {
-    const read = await rollouts.groups.read(name, limitIfOffline(cluster, signal)).catch(() => null)
+    const read = await rollouts.groups.read(name, signal).catch(() => null)
     const value = read ?? rollouts.groups.known(name)
     const local = new Map(read === null ? ledgersAhead(rollouts.localLedgers(), name, value) : [])
     if (value === undefined && local.size === 0) return undefined

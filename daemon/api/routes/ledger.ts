@@ -4,11 +4,10 @@ import { permitView } from '../../rollout/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
-import { limitIfOffline } from './offline-read.ts'
 import { auditRefusal } from './refusals.ts'
 
 interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'network' | 'audit' | 'spread'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit' | 'spread'>
   readonly rollouts: Pick<RolloutDeps, 'groups' | 'rollouts' | 'recoveries' | 'reportVoters'>
 }
 
@@ -19,7 +18,7 @@ export function ledgerHandlers({ cluster, rollouts }: Deps) {
   return {
     async 'GET /v1/ledger/:group'({ params: { group } }, signal) {
       trust.demand()
-      const value = await rollouts.groups.read(group, limitIfOffline(cluster, signal))
+      const value = await rollouts.groups.read(group, signal)
       if (value === null)
         throw new FleetError('no-quorum', `cannot read the ledger of group ${group}: too few voters answered`)
       const named = (node: NodeId) => ({ node, name: nameOf(node) })

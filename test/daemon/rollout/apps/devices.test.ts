@@ -91,8 +91,7 @@ describe('a device that updates under a local plan', () => {
       rollouts: {},
       appPeers: { manifest: async () => undefined, report: async () => null },
     }
-    const members = { members: () => [device], links: () => [] }
-    const cluster = { network: { self: a }, trust: { demand() {} }, members: () => members }
+    const cluster = { network: { self: a }, trust: { demand() {} }, members: () => ({ members: () => [device] }) }
     const { layers } = await driftHandlers({ cluster, rollouts } as never)['GET /v1/divergence']({}, signal)
     expect(layers).toMatchObject([{ wanted: { digest: image('v2') }, stragglers: [] }])
   })
