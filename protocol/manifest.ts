@@ -146,7 +146,10 @@ function hasTooManyEntries(raw: unknown): boolean {
 export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
   const actual = sha256(bytes)
   if (actual !== expected)
-    throw new FleetError('corrupt', `manifest ${expected.slice(0, 12)} has digest ${actual.slice(0, 12)}`)
+    throw new FleetError(
+      'corrupt',
+      `the image manifest is corrupt: expected digest ${expected.slice(0, 12)}, got ${actual.slice(0, 12)}`,
+    )
   const raw = decode(bytes, LIMITS.manifest)
   if (hasTooManyEntries(raw))
     throw new FleetError(

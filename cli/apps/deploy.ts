@@ -18,7 +18,7 @@ import { writeDeployFile } from './init.ts'
 import { deployedEarlier } from './legacy/earlier-release.ts'
 import { requireCurrentDaemon } from './legacy/old-daemon.ts'
 import { leftRunning, USE_PLACEMENT } from './misplaced.ts'
-import { isPlacedAs, placementOf, placementToSend } from './placement.ts'
+import { isPlacedAs, placementOf, placementToSend, selectorLabel } from './placement.ts'
 import { preflight, rosterOf, takingPart, warn } from './preflight.ts'
 import { digestOf, labelOf, publish } from './release.ts'
 import { announce, appReport } from './report.ts'
@@ -85,7 +85,7 @@ export async function deploy(context: Context, place: string | undefined, option
     if (hosts.length === 0)
       throw new FleetError(
         'refused',
-        `${file.path}: ${placement == null ? 'rollout.select' : 'placement'} matches no host of group ${group}; see "fleetctl members"`,
+        `${file.path}: ${selectorLabel(placement)} matches no host of group ${group}; see "fleetctl members"`,
       )
     await warnIfUnchecked(context, file, measured)
     if (signer === undefined) return done ?? showPlan(context, candidate, hosts)

@@ -32,10 +32,21 @@ export async function findApp(
   )
 }
 
+/** Explains that `group` has no hosts. Returns undefined if it has some, or if the members cannot be listed. */
+export async function noHostsNote({ client }: Context, group: string | undefined): Promise<string | undefined> {
+  if (group === undefined) return undefined
+  const listed = await client.call('GET /v1/members').catch(() => undefined)
+  if (listed === undefined || listed.members.some(each => each.group === group && each.status !== 'left'))
+    return undefined
+  return `group ${group} has no hosts, so its apps are not listed; add one with "fleetctl invite --group ${group}"`
+}
+
 /** Like `findApp`, but throws `not-found` with a list of the deployed apps if the app does not exist. */
 export async function requireApp(context: Context, app: string, group: string | undefined): Promise<AppView> {
   const found = await findApp(context, app, group)
   if (found !== undefined) return found
+  const noHosts = await noHostsNote(context, group)
+  if (noHosts !== undefined) throw new FleetError('not-found', `cannot find app ${app}: ${noHosts}`)
   const { apps } = await context.client.call('GET /v1/apps', { query: {} }).catch(() => ({ apps: [] }))
   const others = apps.map(each => (each.app === app ? `${app} in group ${each.group}` : each.app))
   throw new FleetError(

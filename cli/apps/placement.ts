@@ -50,6 +50,12 @@ export function placementOf(section: z.output<typeof placementSection>, release:
   return { replicas, tags: Object.entries(tags).sort(), hosts: [...new Set(hosts)].sort(), failover }
 }
 
+/** Names the deploy file's setting that selects an app's hosts, for error messages. */
+export function selectorLabel(placement: Pick<Placement, 'hosts'> | null | undefined): string {
+  if (placement == null) return 'rollout.select'
+  return placement.hosts.length === 0 ? 'placement' : `placement (hosts: ${placement.hosts.join(', ')})`
+}
+
 export function placementLine(placement: Placement | null, release: Release): string {
   if (placement?.replicas === null) return `placement: ${describePlacement(placement)} (no failover without replicas)`
   const note = placement !== null && keepsData(release) ? ' (local app data is not moved between hosts)' : ''

@@ -4,7 +4,7 @@ import { tableFor } from '../output/table.ts'
 import { plain, plural } from '../output/text.ts'
 import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
 import { reasonsOf } from '../rollouts/reasons.ts'
-import { readApps, requireApp } from './group.ts'
+import { noHostsNote, readApps, requireApp } from './group.ts'
 import { leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from './misplaced.ts'
 import { byText } from './preflight.ts'
 import { STATUS_COLUMNS } from './status-table.ts'
@@ -24,6 +24,7 @@ export async function status(
     await requireApp(context, app, group)
   }
   const misplaced = context.json ? [] : await Promise.all(answer.apps.map(each => placementProblem(context, each)))
+  const noHosts = context.json || answer.apps.length > 0 ? undefined : await noHostsNote(context, group)
   showAfterQuorumLoss(context, lost, answer, () => {
     const { apps, unknown } = answer
     const offline = new Set(lost.filter(each => each.offline).map(each => each.group))
@@ -32,7 +33,8 @@ export async function status(
       .map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
     if (apps.length === 0 && offline.size > 0)
       return ['this device has no record of any apps', ...unreadable].join('\n')
-    if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'
+    if (apps.length === 0)
+      return unreadable.join('\n') || noHosts || 'nothing is deployed; start with "fleetctl deploy --init"'
     const details = [
       ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
       ...[...misplaced, ...apps.map(overcommittedHosts)].filter(text => text !== undefined),

@@ -104,7 +104,7 @@ export class HandoverStore {
       if (!mayExtend(authority, chain, next))
         throw new FleetError(
           'refused',
-          'cannot hand over the role of initial voter for new groups: this node does not hold the role, or the limit on handovers has been reached',
+          'cannot hand over the right to create ledgers for new groups: this node does not have that right, or the limit on handovers has been reached',
         )
       // Forbid downgrades: an older daemon would not know that `heir` is now the initial voter for new groups, and
       // would still create their ledgers itself.

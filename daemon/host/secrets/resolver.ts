@@ -1,4 +1,11 @@
-import { type Digest, FleetError, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  FleetError,
+  type NodeId,
+  type Secret,
+  type Statement,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { CatalogReader } from './catalog.ts'
 import { textOf } from './entry.ts'
@@ -6,7 +13,7 @@ import type { Holder } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { versionsInSlots } from './store.ts'
-import { isRemoval } from './versions.ts'
+import { isRemoval, newestOf } from './versions.ts'
 
 /** How many members are queried at once. */
 const BATCH = 4
@@ -45,7 +52,7 @@ export class Resolver {
     const { store, group, isOnline, dataDir } = this.init
     if (store.get(version) === undefined) await this.fetch(name, version, signal)
     const entry = store.get(version)
-    if (entry?.payload == null) throw this.removed(name, version)
+    if (entry?.payload == null) throw this.removed(name, version, newestOf(store.history({ group: group(), name })))
     const { body } = entry.statement
     // After a host changes group, only releases already in its slots may use the old group's secrets.
     const isForUs = !isOnline() || body.group === group() || (await versionsInSlots(dataDir)).has(version)
@@ -97,26 +104,39 @@ export class Resolver {
     if (search.isWithheld)
       return new FleetError(
         'unauthorized',
-        `this host is not authorized to hold ${title}: it did not join with an invite for group ${group}; run "fleetctl secret set ${name} --allow-host HOST" and deploy again, or join with a token from "fleetctl invite --group ${group}"`,
+        `this host is not authorized to hold ${title}: it did not join with an invite for group ${group}; run "fleetctl secret set ${name} --group ${group} --allow-host HOST" and deploy again, or join with a token from "fleetctl invite --group ${group}"`,
       )
     const { newest, unreachable } = await catalog.read(group, name, signal)
-    const known = [...store.history({ group, name }), newest.get(name)]
-    if (known.some(statement => statement !== undefined && isRemoval(statement))) return this.removed(name, version)
+    const current = newest.get(name)
+    const known = [...store.history({ group, name }), current]
+    if (known.some(statement => statement !== undefined && isRemoval(statement)))
+      return this.removed(name, version, current)
     const absent = unreachable.length > 0 ? `${unreachable.slice(0, 5).join(', ')} cannot be reached` : undefined
     const cause = search.failure ?? absent
-    const ifOffline = this.init.peers.members(group).length > 1 ? '' : 'connect this host if it is offline, or '
+    const advice = this.advice(name, version, current)
+    const ifOffline =
+      isReplaced(version, current) || this.init.peers.members(group).length > 1
+        ? ''
+        : 'connect this host if it is offline, or '
     return new FleetError(
       cause === undefined ? 'not-found' : 'unavailable',
       cause === undefined
-        ? `no host of group ${group} holds ${title}; ${ifOffline}${setAgain(name)}`
-        : `no reachable host of group ${group} holds ${title} (${cause}); start a host that has the secret, or ${setAgain(name)}`,
+        ? `no host of group ${group} holds ${title}; ${ifOffline}${advice}`
+        : `no reachable host of group ${group} holds ${title} (${cause}); start a host that has the secret, or ${advice}`,
     )
   }
 
-  private removed(name: string, version: Digest): FleetError {
-    return new FleetError('not-found', `${titleOf(name, version)} was removed; ${setAgain(name)}`)
+  private removed(name: string, version: Digest, current: Statement<Secret> | undefined): FleetError {
+    return new FleetError('not-found', `${titleOf(name, version)} was removed; ${this.advice(name, version, current)}`)
+  }
+
+  private advice(name: string, version: Digest, current: Statement<Secret> | undefined): string {
+    return isReplaced(version, current)
+      ? 'deploy again to use the current version'
+      : `run "fleetctl secret set ${name} --group ${this.init.group()}" and deploy again`
   }
 }
 
 const titleOf = (name: string, version: Digest): string => `secret ${name} (version ${version.slice(0, 12)})`
-const setAgain = (name: string): string => `run "fleetctl secret set ${name}" and deploy again`
+const isReplaced = (version: Digest, current: Statement<Secret> | undefined): boolean =>
+  current !== undefined && current.id !== version && !isRemoval(current)

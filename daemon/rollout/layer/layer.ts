@@ -56,7 +56,8 @@ export interface Layer extends LayerView {
   /** Releases a permit that no layer of this host knows about. Call only while the layer is idle. */
   releaseOrphaned(permit: Permit): void
   /**
-   * Stops the layer's release. Call before the first `observe`. Does nothing for a layer in the host's configuration.
+   * Stops the release that runs in this layer, unless the host's configuration defines the layer. Call before the first
+   * `observe`.
    */
   evict(reason: string): Promise<void>
   /** Runs the driver's drain step. Returns `ok` if nothing is installed. */

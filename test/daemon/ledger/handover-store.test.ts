@@ -50,7 +50,7 @@ test('the founder stops creating ledgers once it starts to transfer that role to
   const restarted = await peers.start(0, founder.disk)
   expect(await begin(restarted, 'db')).toEqual(reply)
   await expect(handOver(restarted, third)).rejects.toThrow(
-    'initial voter for new groups: this node does not hold the role',
+    'right to create ledgers for new groups: this node does not have that right',
   )
 })
 

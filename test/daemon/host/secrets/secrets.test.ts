@@ -53,7 +53,7 @@ describe('secret access control', () => {
     for (const { notes } of [a, outsider])
       expect(notes).toMatchObject([{ by: site.fleet.operator.publicKey, text: 'secret TOKEN of group web was set' }])
     await expect(resolved(claimer, entry)).rejects.toEqual(
-      refusal('unauthorized', /not authorized to hold.*--allow-host/),
+      refusal('unauthorized', /not authorized to hold.*--group web --allow-host/),
     )
   })
 
@@ -202,11 +202,26 @@ describe('secret resolution', () => {
     expect(await resolved(b, entry)).toBe('first-value')
   })
 
+  test('advises only deploying again once a missing secret has been set again', async () => {
+    const lost = site.entry('lost-value')
+    await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /secret set TOKEN --group web"/))
+    await published('second-value')
+    await expect(resolved(a, lost)).rejects.toEqual(
+      refusal('not-found', /\); deploy again to use the current version$/),
+    )
+    await published(null)
+    await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /was removed; run .* --group web"/))
+    await published('third-value')
+    await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /was removed; deploy again/))
+  })
+
   test('reports which hosts that hold the secret are unreachable', async () => {
     const entry = await published('first-value')
     await site.stop(a)
     const b = await site.add('b', 'web')
-    await expect(resolved(b, entry)).rejects.toEqual(refusal('unavailable', /a cannot be reached.*secret set TOKEN/))
+    await expect(resolved(b, entry)).rejects.toEqual(
+      refusal('unavailable', /a cannot be reached.*secret set TOKEN --group web/),
+    )
   })
 
   test("refuses to resolve a secret version under another secret's name", async () => {
