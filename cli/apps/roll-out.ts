@@ -61,8 +61,8 @@ export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<
   rollout !== null && rollout.phase !== 'rolled-back' && rollout.phase !== 'aborted'
 
 /**
- * Returns rollout options for commands that read no deploy file: the budget and timings of the app's last deploy,
- * overridden by any flags.
+ * Returns rollout options for commands that read no deploy file: the budget, order and timings of the app's last
+ * deploy, overridden by any flags.
  */
 export function paceOf(
   { pace, hosts }: Pick<AppView, 'pace'> & { readonly hosts: readonly unknown[] },
@@ -75,5 +75,6 @@ export function paceOf(
       ? { minHealthy: pace.minHealthy, deadline: pace.deadline }
       : {}
   const zones = pace.maxPerZone === undefined ? {} : { maxPerZone: pace.maxPerZone }
-  return { maxUnavailable, ...zones, ...times, ...flags }
+  const order = pace.orderBy === undefined ? {} : { orderBy: pace.orderBy }
+  return { maxUnavailable, ...zones, ...order, ...times, ...flags }
 }

@@ -109,13 +109,14 @@ async function findRepeat(
  */
 function paceOf({ repeat, strategy }: RolloutStatusView, hosts: number): RolloutStartOptions {
   if (repeat == null) return {}
-  const { coordination, maxUnavailable, maxPerZone, minHealthy, deadline } = repeat
+  const { coordination, maxUnavailable, maxPerZone, orderBy, minHealthy, deadline } = repeat
   if (coordination === 'local') return { coordination, minHealthy, deadline }
   return {
     strategy: strategy === 'surge' ? 'surge' : 'rolling',
     // Replace `at-once` with one host at a time, because the new plan may include more hosts than the original.
     maxUnavailable: strategy === 'at-once' ? 1 : Math.max(1, Math.min(maxUnavailable, hosts - 1)),
     ...(maxPerZone === null ? {} : { maxPerZone }),
+    ...(orderBy === undefined ? {} : { orderBy }),
     ...{ minHealthy, deadline },
   }
 }

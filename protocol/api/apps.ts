@@ -107,7 +107,13 @@ const appSchema = z.object({
   earlier: list(image),
   /** The rollout settings of the app's last deploy. Null if this node does not have that plan. */
   pace: z
-    .object({ maxUnavailable: counter, maxPerZone: counter.optional(), minHealthy: counter, deadline: counter })
+    .object({
+      maxUnavailable: counter,
+      maxPerZone: counter.optional(),
+      orderBy: z.string().max(LIMITS.tagKey).optional(),
+      minHealthy: counter,
+      deadline: counter,
+    })
     .nullable(),
   /** How many of `hosts` run the target, and how many of those are healthy. */
   onTarget: counter,

@@ -39,6 +39,7 @@ const repeatSchema = z.object({
   coordination,
   maxUnavailable: counter,
   maxPerZone: counter.nullable(),
+  orderBy: z.string().max(LIMITS.tagKey).optional(),
   minHealthy: counter,
   deadline: counter,
 })

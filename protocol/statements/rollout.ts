@@ -114,6 +114,8 @@ export const planSchema = z
     reversible: z.boolean().default(true),
     /** The plan's nodes in rollout order. The first `canary` of them are the canaries. */
     roster: fastIfLong(z.array(nodeId).min(1).max(LIMITS.roster)),
+    /** The tag by which the roster was sorted. Hosts ignore it; a later rollback or restart sorts by it too. */
+    orderBy: z.string().max(LIMITS.tagKey).optional(),
     /**
      * Selects the members that must run the image once the plan is done, even if they are not in the roster. If absent,
      * as in restarts and all plans of fleetd 0.1, the plan applies only to its roster.

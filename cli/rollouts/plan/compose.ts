@@ -5,6 +5,7 @@ import {
   FleetError,
   isProtected,
   isUndeployment,
+  LIMITS,
   type MaintenanceWindow,
   type Millis,
   NO_GATES,
@@ -78,7 +79,8 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
   const size = draft.roster.length
   const strategy = strategyOf(request)
   if (strategy === 'surge') assertSurges(draft)
-  const roster = orderRoster(draft, request.orderBy === undefined ? undefined : context.tagOf(request.orderBy))
+  const { orderBy } = request
+  const roster = orderRoster(draft, orderBy === undefined ? undefined : context.tagOf(orderBy))
   const isForDevices = roster.every(({ node }) => context.classOf(node) === 'intermittent')
   const expires = request.expires ?? (isForDevices ? DEVICE_EXPIRY_MS : DEFAULT_EXPIRY_MS)
   return checked(planSchema, {
@@ -91,6 +93,7 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     lineage: draft.lineage.map(({ image, version, barrier }) => ({ image, version, barrier })),
     reversible: draft.image.reversible,
     roster: roster.map(({ node }) => node),
+    ...(orderBy === undefined || orderBy.length > LIMITS.tagKey ? {} : { orderBy }),
     ...(draft.select === undefined ? {} : { select: draft.select }),
     ...(draft.placement === undefined ? {} : { placement: draft.placement }),
     ...(draft.assignment === undefined ? {} : { assignment: draft.assignment }),

@@ -154,10 +154,11 @@ function paceOf(value: AppState, { plan }: GroupState): AppView['pace'] {
   const plans = value.history.filter(past => !isUndeployment(past.version)).flatMap(past => plan(past.plan)?.body ?? [])
   const last = plans.findLast(({ purpose }) => purpose === undefined) ?? plans.at(-1)
   if (last === undefined) return null
-  const { strategy, minHealthy, deadline, maxUnavailable, zones } = last
+  const { strategy, minHealthy, deadline, maxUnavailable, zones, orderBy } = last
   return {
     maxUnavailable: strategy === 'at-once' ? 1 : maxUnavailable,
     ...(zones && { maxPerZone: zones.cap }),
+    ...(orderBy && { orderBy }),
     minHealthy,
     deadline,
   }

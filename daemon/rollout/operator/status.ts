@@ -85,10 +85,18 @@ const isSkipped = ({ ok, failed, writtenOff }: AppState, index: number): boolean
  * meant to change the image.
  */
 export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutStatusView['repeat']> | null {
-  const { image, previous, purpose, layer, coordination, maxUnavailable, zones, minHealthy, deadline } = plan
+  const { image, previous, purpose, layer, coordination, maxUnavailable, zones, orderBy, minHealthy, deadline } = plan
   const keepsImage = purpose === 'restart' || plan.placement !== undefined
   if (image !== previous || (keepsImage && phase !== 'done' && phase !== 'aborted')) return null
-  return { layer, coordination, maxUnavailable, maxPerZone: zones?.cap ?? null, minHealthy, deadline }
+  return {
+    layer,
+    coordination,
+    maxUnavailable,
+    maxPerZone: zones?.cap ?? null,
+    ...(orderBy && { orderBy }),
+    minHealthy,
+    deadline,
+  }
 }
 
 /**

@@ -10,3 +10,10 @@ test('a command run without a deploy file reuses maxPerZone from the last deploy
   const [app] = await appStatuses(state, { undeployed: true }, { manifest: async () => undefined })
   expect(paceOf(app, {}).maxPerZone).toBe(1)
 })
+
+test('a command run without a deploy file reuses orderBy from the last deploy', async () => {
+  const { value } = group().roll('v1', { orderBy: 'rack' })
+  const state = { value, members: [], plan: knownPlans, statusOf: () => ({}) }
+  const [app] = await appStatuses(state, { undeployed: true }, { manifest: async () => undefined })
+  expect(paceOf(app, {}).orderBy).toBe('rack')
+})

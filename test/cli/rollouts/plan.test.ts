@@ -265,6 +265,11 @@ test('orders hosts numerically by a tag and puts untagged hosts last', () => {
   expect(order).toEqual(expected)
 })
 
+test('records orderBy in the plan, unless it is too long to be a tag', () => {
+  expect(compose(4, { orderBy: 'rack' }).orderBy).toBe('rack')
+  expect(compose(4, { orderBy: 'x'.repeat(1_000) })).not.toHaveProperty('orderBy')
+})
+
 test('the estimated duration includes the host updates, the soak times and the final analysis period', () => {
   const request = { maxUnavailable: 2, minHealthy: 20_000, deadline: 60_000, analysis: 7_000 }
   // Updating ten nodes two at a time takes five rounds. Each round takes 10 s to start plus 20 s of minHealthy.
