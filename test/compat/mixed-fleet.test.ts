@@ -101,7 +101,8 @@ test.each([
   async ({ fleetctl, daemon, version }) => {
     const ctl = ctlOf(fleetctl, daemon)
     await buildApp(ctl, writeApp(box, version), version)
-    expect(await ctl.run(...rolloutOf(version))).toMatchObject({ code: 0 })
+    // The current fleetctl records --order-by in the plan, in a field that old daemons do not know.
+    expect(await ctl.run(...rolloutOf(version, '--order-by', 'rack'))).toMatchObject({ code: 0 })
     await membersThat(ctl, 3, serves(version))
 
     const bad = `${version}-bad`
