@@ -127,8 +127,10 @@ function rankAddresses(host: HostNetwork, settings: Omit<AdvertiseSettings, 'adv
 /** Lists the addresses that may be advertised. Container interfaces are a fallback, and loopback is the last resort. */
 function candidatesOf(host: HostNetwork, settings: Omit<AdvertiseSettings, 'advertise'>): readonly Candidate[] {
   const { interfaces = [], lanOnly } = settings
-  const all = host.addresses.filter(own => !needsZone(own)).map(own => ({ ...own, kind: kindOf(own, host) }))
-  if (interfaces.length > 0) return all.filter(own => positionIn(interfaces, own) >= 0)
+  const usable = host.addresses.filter(own => !needsZone(own)).map(own => ({ ...own, kind: kindOf(own, host) }))
+  if (interfaces.length > 0) return usable.filter(own => positionIn(interfaces, own) >= 0)
+  // The DNS resolver's address is the same on every host, so it is not even a fallback.
+  const all = usable.filter(({ iface }) => iface !== 'fleetd-dns')
   const outward = all.filter(({ kind }) => kind !== 'loopback')
   if (outward.length === 0) return all
   const allowed = outward.filter(({ address }) => !lanOnly || isLocalHost(address))

@@ -115,12 +115,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
     else waiting.push({ what: { kind, text, subject, by, detail }, at: wall() })
     if (retry === undefined) pump()
   }
-  const note = (given: NewAuditEntry): void => {
-    if (stopped) return
-    if (given.outsider === true && !pace.take(now(), OUTSIDER_RATE.each)) {
-      held += 1
-      return
-    }
+  const putHeldCount = (): void => {
     if (held > 0) {
       const count = held
       held = 0
@@ -129,6 +124,14 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
         text: `dropped ${count} audit entries about incoming requests, such as refused plans: rate limit exceeded`,
       })
     }
+  }
+  const note = (given: NewAuditEntry): void => {
+    if (stopped) return
+    if (given.outsider === true && !pace.take(now(), OUTSIDER_RATE.each)) {
+      held += 1
+      return
+    }
+    putHeldCount()
     put(given)
   }
 
@@ -157,9 +160,10 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
   })
 
   /** Deletes entries past the retention limits, after logging the hash that the remaining chain starts from. */
-  const trim = async (): Promise<void> => {
-    const old = await segments.old(millis(wall() - RETENTION.time), RETENTION.bytes)
-    if (old === undefined) return
+  const trim = async (before: Millis): Promise<void> => {
+    const old = await segments.old(before, RETENTION.bytes)
+    // After a stop the cut cannot be logged, and an unlogged cut fails verification.
+    if (old === undefined || stopped) return
     note({
       kind: 'log-trimmed',
       text: `deleted audit entries ${old.from} to ${old.last.seq}: they are older than ${RETENTION.time / 86_400_000} days, or the log is larger than ${RETENTION.bytes / 2 ** 20} MiB`,
@@ -168,9 +172,15 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
     await flushed()
     await old.remove()
   }
-  const trimTimer = setInterval(() => {
-    trim().catch(error => log.warn({ reason: toFleetError(error).message }, 'failed to delete old audit entries'))
-  }, TRIM_INTERVAL_MS)
+  let trimming = Promise.resolve()
+  const queueTrim = (before: Millis): void => {
+    trimming = trimming
+      .then(() => trim(before))
+      .catch(error => log.warn({ reason: toFleetError(error).message }, 'failed to delete old audit entries'))
+  }
+  // Apply only the size limit at start: the clock may be wrong just after boot, and make recent entries look old.
+  queueTrim(millis(0))
+  const trimTimer = setInterval(() => queueTrim(millis(wall() - RETENTION.time)), TRIM_INTERVAL_MS)
   trimTimer.unref()
 
   const flushed = async (): Promise<void> => {
@@ -186,9 +196,11 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
     read: segments.read,
     async stop() {
       stopped = true
+      putHeldCount()
       clearInterval(trimTimer)
       clearTimeout(retry)
       await flushed().catch(() => undefined)
+      await trimming
       await segments.close()
     },
   }

@@ -47,6 +47,12 @@ describe('advertised addresses', () => {
     expect(advertised(hostWith(lines.slice(1)))).toEqual({ addresses: ['/ip4/10.0.0.1/tcp/7946'], reach: 1 })
   })
 
+  test('does not fall back to the address of the DNS resolver', () => {
+    const resolver = 'fleetd-dns 169.254.53.53/32'
+    expect(advertised(hostWith([resolver]))).toEqual(advertised(hostWith([])))
+    expect(hostsOf(hostWith([resolver, 'veth0 10.0.0.1/24']))).toEqual(['10.0.0.1'])
+  })
+
   test('orders addresses: default route, plain interfaces, VPNs, bridges, link-local', () => {
     const lines = ['eth2 169.254.0.5/16', 'apps 10.4.0.1/24', 'wg0 10.3.0.1/24', 'eth1 10.2.0.1/24', 'br0 10.1.0.1/24']
     expect(hostsOf(hostWith(lines, [via('br0')]))).toEqual([
