@@ -82,6 +82,8 @@ export interface TargetInput extends DesiredInput {
   readonly newestPlan?: Statement<Plan> | undefined
   readonly mark: Mark | null
   readonly consent: Consent | null
+  readonly surges?: boolean
+  readonly hasFallback?: boolean
 }
 
 /** The input, plus the plan of the app's current rollout. */
@@ -220,8 +222,27 @@ function converge(situation: Situation, { plan, kind, image }: Extract<Desired, 
   const isBack = kind === 'revert'
   const to = isBack ? { image, version: shortNameOf(image) } : nextOnUpgradePath(body, positionOf(situation, body))
   const blocked =
-    otherLayerGate(situation) ?? (isBack ? undefined : windowGate(body, situation.now)) ?? consentGate(situation, plan)
+    otherLayerGate(situation) ??
+    (isBack ? undefined : deployWindowGate(situation, body)) ??
+    consentGate(situation, plan)
   return replace(situation, { plan, kind, converges: true, ...to }, blocked)
+}
+
+/** Whether the plan is a restart, a rollback or a change of placement alone, such as `fleetctl scale`. */
+const isOperation = ({ purpose, placement, image, previous }: Plan): boolean =>
+  purpose !== undefined || (placement !== undefined && image === previous)
+
+/**
+ * Makes a catch-up or reinstall wait for a maintenance window. A restart, rollback or scale has no windows, so that it
+ * runs at once. After it has ended, those of the deploy before it apply again.
+ */
+function deployWindowGate({ now, value, plans }: Situation, plan: Plan): Gate | undefined {
+  const isRunning = value.generation === plan.generation && !isOver(settled(value).phase)
+  if (isRunning || !isOperation(plan)) return windowGate(plan, now)
+  const deploy = value.history
+    .flatMap(past => plans(past.plan)?.body ?? [])
+    .findLast(past => past.generation <= plan.generation && (past.windows.length > 0 || !isOperation(past)))
+  return windowGate(deploy ?? plan, now)
 }
 
 /**
@@ -240,7 +261,7 @@ const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | un
  * only a taint set by an operator causes a reinstall.
  */
 function reinstall(situation: Situation): Move | undefined {
-  const { now, current, value, plans, mark } = situation
+  const { current, value, plans, mark } = situation
   if (mark?.due !== true || current === null) return undefined
   const { phase } = settled(value)
   if (phase === 'aborted' ? !mark.ordered : !isOver(phase)) return undefined
@@ -248,7 +269,9 @@ function reinstall(situation: Situation): Move | undefined {
   const plan = (last && plans(last.plan)) ?? situation.newestPlan
   if (plan === undefined) return undefined
   const blocked =
-    otherLayerGate(situation) ?? windowGate(plan.body, now) ?? (mark.ordered ? undefined : consentGate(situation, plan))
+    otherLayerGate(situation) ??
+    deployWindowGate(situation, plan.body) ??
+    (mark.ordered ? undefined : consentGate(situation, plan))
   const to = { image: current, version: `${current.slice(0, 12)} (reinstall)` }
   return replace(situation, { plan, kind: 'renew', converges: true, ...to }, blocked)
 }

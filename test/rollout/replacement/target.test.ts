@@ -185,3 +185,26 @@ test("an outdated host catches up even while another app's rollout is paused or 
   expect(moveOf(ledger.step(NODES[0]!).order('pause'), 'v1')).toMatchObject(goesTo('v2'))
   expect(moveOf(ledger.order('undo'), 'v1')).toMatchObject(goesTo('v2'))
 })
+
+describe.each([
+  ['restart', 'v2', { purpose: 'restart' }],
+  ['rollback', 'v1', { purpose: 'rollback' }],
+  ['scale', 'v2', { placement: null }],
+] as const)('maintenance windows and %s', (_command, version, change) => {
+  const windows = [{ cron: '0 0 1 1 *', duration: 60_000, zone: 'UTC' }]
+  const mark = { reason: 'drift', ordered: false, due: true }
+  const deployed = () => group().roll('v1').roll('v2', { windows })
+
+  test('the command itself does not wait', () => {
+    const ledger = deployed().start(version, change)
+    expect(moveOf(ledger, 'v2', { node: NODES[0], mark })).toMatchObject({ wanted: { open: true } })
+    expect(moveOf(ledger, 'v0', { failing: true })).toMatchObject(goesTo(version))
+  })
+
+  test('later reinstalls and catch-up wait for the windows of the last deploy', () => {
+    const ledger = deployed().roll(version, change)
+    expect(moveOf(ledger, version, { mark })).toMatchObject(waits(/maintenance window/))
+    expect(moveOf(ledger, 'v0')).toMatchObject(waits(/maintenance window/))
+    expect(moveOf(ledger.roll('v3'), 'v3', { mark })).toMatchObject(goesTo('v3'))
+  })
+})
