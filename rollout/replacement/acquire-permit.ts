@@ -36,24 +36,22 @@ const MAX_HEAD_START_MS = 60_000
 const RECHECK_MS = 5_000
 
 // Passes `nextMove` only the fields it needs, because spreading the whole state on every ledger update is slow.
-export const moveOf = (
-  { node, seat, host, removable, current, newestPlan, plans, mark, consent, health, dateOf }: ReplacementState,
-  now: Millis,
-  value: AppState,
-): Move =>
+export const moveOf = (m: ReplacementState, now: Millis, value: AppState): Move =>
   nextMove({
-    now: dateOf(now),
-    node,
-    seat,
-    host,
-    removable,
-    current,
+    now: m.dateOf(now),
     value,
-    newestPlan,
-    plans,
-    mark,
-    consent,
-    failing: health.state === 'failing',
+    node: m.node,
+    seat: m.seat,
+    host: m.host,
+    removable: m.removable,
+    current: m.current,
+    newestPlan: m.newestPlan,
+    plans: m.plans,
+    mark: m.mark,
+    consent: m.consent,
+    surges: m.surges,
+    hasFallback: m.hasFallback,
+    failing: m.health.state === 'failing',
   })
 
 /**

@@ -2,7 +2,7 @@ import { type Millis, millis, windowsAt } from '../../protocol/index.ts'
 import { activePhase, hasFailed } from '../ledger/stages.ts'
 import type { AppState, LedgerValue } from '../ledger/value.ts'
 import { moveOf } from './acquire-permit.ts'
-import { hasConsent } from './gates.ts'
+import { hasConsent, runsNothing } from './gates.ts'
 import { backoff, heldPermit, type ReplacementState, recordRead, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 
@@ -80,7 +80,8 @@ function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent,
   if (plan === undefined) return "this host no longer has the rollout's plan"
   if (hasFailed(value, plan)) return 'the rollout has reached its failure limit'
   const date = m.dateOf(now)
-  if (!hasConsent(m.consent, intent.plan, date)) return 'operator consent expired before this node was updated'
+  if (!runsNothing(m) && !hasConsent(m.consent, intent.plan, date))
+    return 'operator consent expired before this node was updated'
   if (date > plan.notAfter) return `plan ${plan.generation} expired before this node was updated`
   return windowsAt(plan.windows, date).open ? undefined : 'the maintenance window closed before this node was updated'
 }

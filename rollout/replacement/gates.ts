@@ -25,17 +25,24 @@ export const gate = (reason: string): Gate => ({ reason, opens: null })
 export const hasConsent = (consent: Consent | null, plan: Digest, now: Millis): boolean =>
   consent === null || (now < consent.until && (consent.plan === null || consent.plan === plan))
 
+interface Layer {
+  readonly current: Digest | null
+  readonly surges?: boolean
+  readonly hasFallback?: boolean
+}
+
+/** Whether an install would disrupt nothing. An instance or the packaged fleetd runs even with no image. */
+export const runsNothing = ({ current, surges, hasFallback }: Layer): boolean =>
+  current === null && surges !== true && hasFallback !== true
+
 export function consentGate(
-  {
-    consent,
-    current,
-    now,
-  }: { readonly consent: Consent | null; readonly current: Digest | null; readonly now: Millis },
+  situation: Layer & { readonly consent: Consent | null; readonly now: Millis },
   { id }: Statement<Plan>,
   mayMigrate = false,
 ): Gate | undefined {
+  const { consent, now } = situation
   // A first install needs no operator's consent, unless it may run a pre-deploy migration, which affects other hosts.
-  if (consent === null || (current === null && !mayMigrate) || hasConsent(consent, id, now)) return undefined
+  if (consent === null || (runsNothing(situation) && !mayMigrate) || hasConsent(consent, id, now)) return undefined
   return gate(`the host's group is protected: waiting for an operator's consent (${consent.ask})`)
 }
 

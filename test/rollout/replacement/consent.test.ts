@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { millis } from '../../../protocol/index.ts'
-import type { Consent } from '../../../rollout/index.ts'
+import { type Digest, millis, seededRandom } from '../../../protocol/index.ts'
+import { type Consent, createReplacement } from '../../../rollout/index.ts'
 import { FORMAT } from '../ledger/formats.ts'
 import { createWorld, image, planFor, type World } from './world.ts'
 
@@ -11,14 +11,22 @@ const ask = 'fleetctl node consent n0'
 const none: Consent = { until: millis(0), plan: null, ask }
 const until = (world: World, seconds: number): Consent => ({ ...none, until: millis(world.now + seconds * 1_000) })
 
-function guarded(): World {
+function guarded(initial: Digest | null = v1): World {
   const world = createWorld(3, 1, {
     healthy: () => true,
     faults: { noQuorum: 0, crash: 0, flipFails: 0 },
-    initial: v1,
+    initial,
   })
   for (const host of world.hosts) world.consent(host, none)
   return world
+}
+
+function restart(world: World, kind: { surges?: boolean; hasFallback?: boolean }): void {
+  for (const host of world.hosts) {
+    const { node, current } = host
+    host.machine = createReplacement({ node, layer: 'app', current, intent: null, random: seededRandom(1), ...kind })
+    world.consent(host, none)
+  }
 }
 const ran = (world: World) => world.hosts.map(({ current }) => current)
 
@@ -87,4 +95,30 @@ test('a reinstall needs operator consent if drift caused it, but not if an opera
   world.mark(world.hosts[1]!, { reason: 'manual', due: true, ordered: true })
   expect(world.run(() => world.hosts[1]!.mark === null, 120)).toBe(true)
   expect(world.run(() => world.hosts[0]!.mark === null, 120)).toBe(false)
+})
+
+test('a first install needs no consent, while the hosts that run the app still wait for it', () => {
+  const world = guarded()
+  world.hosts[0]!.current = null
+  restart(world, {})
+  world.submit(planFor(world, { image: v2 }))
+  world.run(() => false, 120)
+  expect(ran(world)).toEqual([v2, v1, v1])
+  expect(world.hosts.map(({ drains }) => drains)).toEqual([1, 0, 0])
+})
+
+test('a first deploy to a protected group finishes without consent', () => {
+  const world = guarded(null)
+  world.submit(planFor(world, { image: v2 }))
+  expect(world.run(() => world.rollout.phase === 'done', 300)).toBe(true)
+  expect(ran(world)).toEqual([v2, v2, v2])
+})
+
+test.each([{ surges: true }, { hasFallback: true }])('a layer that runs without an image needs consent: %o', kind => {
+  const world = guarded(null)
+  restart(world, kind)
+  world.submit(planFor(world, { image: v2 }))
+  expect(world.run(() => world.value.permits.length > 0, 120)).toBe(false)
+  world.consent(world.hosts[0]!, until(world, 600))
+  expect(world.run(() => world.hosts[0]!.flips > 0, 120)).toBe(true)
 })
