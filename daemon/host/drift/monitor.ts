@@ -122,7 +122,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
         since: since ?? null,
         until: until(slot),
         marks: [...marks],
-        compared: digest === undefined ? null : scanner.lastResult(slot.name),
+        compared: digest === undefined ? null : scanner.lastResult(slot),
       }
     }),
   })

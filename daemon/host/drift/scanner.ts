@@ -18,7 +18,8 @@ export interface Scanner {
    * time.
    */
   scan(slot: MonitoredLayer, signal: AbortSignal): Promise<void>
-  lastResult(layer: string): LayerDrift['compared']
+  /** Returns the last scan of the layer's current install, or null if there was none. */
+  lastResult(slot: MonitoredLayer): LayerDrift['compared']
   idle(): Promise<void>
 }
 
@@ -33,7 +34,7 @@ export interface ScannerInit {
 export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
   const { now, log } = init
   const scans = createSerialQueue()
-  const compared = new Map<string, NonNullable<LayerDrift['compared']>>()
+  const compared = new Map<string, { install: string; result: LayerDrift['compared'] }>()
 
   const diff: Scanner['diff'] = (slot, digest, directory, signal) =>
     init.during(digest, () =>
@@ -51,12 +52,14 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
       if (digest === undefined || directory === undefined) return
       // Skip a slot that an operator has opened for manual changes (a hotfix): it is expected to differ from its image.
       if (marks.some(({ why }) => why === 'hotfix')) return
+      const install = installOf(slot)
+      const record = (result: LayerDrift['compared']) => compared.set(slot.name, { install, result })
       try {
         const drift = await diff(slot, digest, directory, signal)
         // The slot may have been replaced, or opened for a hotfix, during the scan.
         const after = slot.driver.current()
-        if (after.slot !== name || after.marks.some(({ why }) => why === 'hotfix')) return
-        compared.set(slot.name, { at: now(), ...drift, differences: [...drift.differences], error: null })
+        if (installOf(slot) !== install || after.marks.some(({ why }) => why === 'hotfix')) return
+        record({ at: now(), ...drift, differences: [...drift.differences], error: null })
         if (drift.total === 0) return
         const some = drift.differences.slice(0, 4).map(({ path, what }) => `${path} (${what})`)
         const writes = drift.differences.some(({ what }) => what === 'extra')
@@ -71,15 +74,26 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
           due: millis(0),
         })
       } catch (error) {
-        if (signal.aborted || slot.driver.current().slot !== name) return
+        if (signal.aborted || installOf(slot) !== install) return
         const { message } = toFleetError(error)
         log.warn({ layer: slot.name, reason: message }, `failed to scan layer ${slot.name} for drift`)
         const none = { files: 0, bytes: 0, differences: [], total: 0 }
-        compared.set(slot.name, { at: now(), ...none, error: message.slice(0, 1024) })
+        record({ at: now(), ...none, error: message.slice(0, 1024) })
       }
     })
 
-  return { diff, scan, lastResult: layer => compared.get(layer) ?? null, idle: () => scans(async () => undefined) }
+  const lastResult: Scanner['lastResult'] = slot => {
+    const last = compared.get(slot.name)
+    return last?.install === installOf(slot) ? last.result : null
+  }
+
+  return { diff, scan, lastResult, idle: () => scans(async () => undefined) }
+}
+
+/** Identifies the current install. A reinstall keeps the digest and slot names are reused, so the time counts too. */
+function installOf({ driver }: MonitoredLayer): string {
+  const { slot, digest, since } = driver.current()
+  return `${slot} ${digest} ${since}`
 }
 
 /** Limits reads to `rate` bytes a second. To reduce timer overhead, it sleeps only after every BATCH_BYTES. */
