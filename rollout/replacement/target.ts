@@ -223,7 +223,7 @@ function converge(situation: Situation, { plan, kind, image }: Extract<Desired, 
   const to = isBack ? { image, version: shortNameOf(image) } : nextOnUpgradePath(body, positionOf(situation, body))
   const blocked =
     otherLayerGate(situation) ??
-    (isBack ? undefined : deployWindowGate(situation, body)) ??
+    (isBack || body.purpose === 'rollback' ? undefined : deployWindowGate(situation, body)) ??
     consentGate(situation, plan)
   return replace(situation, { plan, kind, converges: true, ...to }, blocked)
 }

@@ -190,7 +190,7 @@ describe.each([
   ['restart', 'v2', { purpose: 'restart' }],
   ['rollback', 'v1', { purpose: 'rollback' }],
   ['scale', 'v2', { placement: null }],
-] as const)('maintenance windows and %s', (_command, version, change) => {
+] as const)('maintenance windows and %s', (command, version, change) => {
   const windows = [{ cron: '0 0 1 1 *', duration: 60_000, zone: 'UTC' }]
   const mark = { reason: 'drift', ordered: false, due: true }
   const deployed = () => group().roll('v1').roll('v2', { windows })
@@ -201,10 +201,10 @@ describe.each([
     expect(moveOf(ledger, 'v0', { failing: true })).toMatchObject(goesTo(version))
   })
 
-  test('later reinstalls and catch-up wait for the windows of the last deploy', () => {
+  test('later reinstalls and catch-up wait for the windows of the last deploy, but a missed rollback does not', () => {
     const ledger = deployed().roll(version, change)
     expect(moveOf(ledger, version, { mark })).toMatchObject(waits(/maintenance window/))
-    expect(moveOf(ledger, 'v0')).toMatchObject(waits(/maintenance window/))
+    expect(moveOf(ledger, 'v0')).toMatchObject(command === 'rollback' ? goesTo(version) : waits(/maintenance window/))
     expect(moveOf(ledger.roll('v3'), 'v3', { mark })).toMatchObject(goesTo('v3'))
   })
 })
