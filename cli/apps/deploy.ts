@@ -11,7 +11,7 @@ import { type Candidate, candidateOf, type Deployment, placementLines, releaseOf
 import { groupFor } from './destination.ts'
 import { areDevicesWithSomeOffline, rolloutToSupersede } from './devices.ts'
 import { showPlan } from './dry-run.ts'
-import { assertExportable, exportRelease, paceForExport } from './export.ts'
+import { assertExportable, assertPreDeployCanRun, exportRelease, paceForExport } from './export.ts'
 import { type DeployFile, readDeployFile } from './file.ts'
 import { findApp } from './group.ts'
 import { writeDeployFile } from './init.ts'
@@ -90,6 +90,7 @@ export async function deploy(context: Context, place: string | undefined, option
     await warnIfUnchecked(context, file, measured)
     if (signer === undefined) return done ?? showPlan(context, candidate, hosts)
     const pace = output === undefined ? asked : paceForExport(asked, hosts, done === 0)
+    if (output !== undefined && done === undefined) assertPreDeployCanRun({ candidate, hosts, pace })
     await publish(context, signer, candidate.measured, candidate.manifest)
     return { signer, candidate, hosts, pace, isDeployed: done === 0 }
   })

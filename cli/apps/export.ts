@@ -14,7 +14,7 @@ import { areDevices, rolloutToSupersede } from './devices.ts'
 import type { DeployFile } from './file.ts'
 import { findApp } from './group.ts'
 import { requireCurrentDaemon } from './legacy/old-daemon.ts'
-import { type Host, listed, warn } from './preflight.ts'
+import { type Host, listed, takingPart, warn } from './preflight.ts'
 import { digestOf } from './release.ts'
 import { announce } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
@@ -78,6 +78,22 @@ export function paceForExport(
       '--export cannot be used with --detach when the hosts share a max-unavailable budget: fleetctl must wait for the rollout to finish before it writes the bundle',
     )
   return asked
+}
+
+/**
+ * A local plan cannot run a pre-deploy command, so a release that has one must complete an ordinary rollout before it
+ * is exported. Throws `refused` if that rollout would be skipped, or would have to wait for an offline device.
+ */
+export function assertPreDeployCanRun({ candidate, hosts, pace }: Omit<Deployment, 'signer'>): void {
+  const { app, manifest, release } = candidate
+  if (release.run.preDeploy === undefined || app?.target?.digest === digestOf(manifest)) return
+  const areAllOffline = takingPart(hosts).some(({ leftOut }) => leftOut === 'down' || leftOut === 'out-of-range')
+  if (!areAllOffline && pace.coordination !== 'local') return
+  const why = areAllOffline ? 'no host of the app is online' : 'it cannot run with local coordination'
+  throw new FleetError(
+    'refused',
+    `cannot export ${release.layer}: its preDeploy command must run first, but ${why}; deploy without --export, and export once that rollout has finished`,
+  )
 }
 
 const localPace = (asked: RolloutStartOptions): RolloutStartOptions => ({
