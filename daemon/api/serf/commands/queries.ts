@@ -1,5 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import * as z from 'zod'
+import { LIMITS } from '../../../../protocol/index.ts'
+import { matcherOf } from '../../../../protocol/patterns/index.ts'
 import type { SerfAnswer } from '../backend.ts'
 import type { SerfClient } from '../client.ts'
 import { counter, flag, payload, type Seq, text, textMap, texts } from '../codec.ts'
@@ -27,6 +29,8 @@ export const query: Command = command(
     // Internal queries are forbidden, except for the ping that `serf reachability` sends.
     const ping = body.Name === `${INTERNAL_PREFIX}ping` && body.Payload.byteLength === 0
     if (body.Name.startsWith(INTERNAL_PREFIX) && !ping) return { error: TEXTS.internalPrefix }
+    // Validate the patterns as written: `unanchored` would balance `a)(b`, and a query for no member compiles nothing.
+    await matcherOf(Object.values(body.FilterTags), LIMITS.tagPattern)
     if (client.queries >= SERF_LIMITS.queries)
       return { error: `a client may have at most ${SERF_LIMITS.queries} queries under way; wait for one to end` }
     const answers = inOrder(client, seq)

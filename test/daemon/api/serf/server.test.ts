@@ -378,6 +378,13 @@ describe('queries', () => {
     expect(['web', 'webserver', 'my web', 'we'].map(value => whole.test(value))).toEqual([true, true, true, false])
   })
 
+  test.each(['(', 'a)(b'])('rejects the tag filter %s even if the node filter names no member', async role => {
+    const one = await client()
+    const reply = await one.ask('query', 1, { ...asked, Name: 'up', FilterTags: { role }, FilterNodes: ['nobody'] })
+    expect(reply).toEqual({ Seq: 1, Error: expect.stringContaining(`invalid regular expression "${role}"`) })
+    expect(fake.calls).toEqual([])
+  })
+
   test('replies with an error to a rejected query and keeps the connection open', async () => {
     fake.answer = async () => {
       throw new Error('the payload is too large')
