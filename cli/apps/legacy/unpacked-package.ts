@@ -28,11 +28,11 @@ export async function packageUse(path: string, run: RunSettings): Promise<Packag
   return { keepsPackages: used === undefined, warnings: [warning] }
 }
 
-/** Splits all strings in a value into words. Paths under $FLEET_SLOT or $PWD are made relative. */
+/** Splits all strings in a value into words. Paths under $PWD are made relative. */
 function wordsOf(value: unknown): string[] {
   if (typeof value === 'object' && value !== null) return Object.values(value).flatMap(wordsOf)
   if (typeof value !== 'string') return []
-  const words = value.replaceAll(/\$\{?(FLEET_SLOT|PWD)\b\}?|\$\(pwd\)/g, '.').split(/[\s"'=:;,()[\]&|<>]+/)
+  const words = value.replaceAll(/\$\{?PWD\b\}?|\$\(pwd\)/g, '.').split(/[\s"'=:;,()[\]&|<>]+/)
   return words.filter(Boolean).map(word => posix.normalize(word))
 }
 

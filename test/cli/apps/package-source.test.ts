@@ -67,7 +67,7 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
   })
 
   test.each([
-    { command: ['java', '-jar', '${FLEET_SLOT}/app.jar'] },
+    { command: 'java -jar $PWD/app.jar' },
     { command: 'java -jar ./*.jar' },
     { command: 'java -cp .:app.jar com.example.Main' },
     { command: 'java com.example.Main', env: { CLASSPATH: 'app.jar' } },
@@ -87,11 +87,14 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
     },
   )
 
-  test('warns about a jar that the command does not use', async () => {
-    const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', { command: 'serve' })
-    expect(listingOf(slot)).toEqual(['644 app.jar'])
-    expect(warnings).toEqual([expect.stringMatching(/run\.command does not refer to it; .* \.zip name/)])
-  })
+  test.each(['serve', 'serve --slot $FLEET_SLOT', 'java -jar $FLEET_SLOT/app.jar'])(
+    'warns about a jar that the command "%s" does not use',
+    async command => {
+      const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', { command })
+      expect(listingOf(slot)).toEqual(['644 app.jar'])
+      expect(warnings).toEqual([expect.stringMatching(/run\.command does not refer to it; .* \.zip name/)])
+    },
+  )
 })
 
 test.each([
