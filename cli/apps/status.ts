@@ -2,7 +2,7 @@ import type { AppHost, AppView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { tableFor } from '../output/table.ts'
 import { plain, plural } from '../output/text.ts'
-import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
+import { lostQuorums, quorumOrRebootError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
 import { reasonsOf } from '../rollouts/reasons.ts'
 import { noHostsNote, readApps, requireApp } from './group.ts'
 import { leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from './misplaced.ts'
@@ -20,12 +20,12 @@ export async function status(
   const [answer, lost] = await Promise.all([readApps(context, { app, group }), lostQuorums(context, group)])
   if (app !== undefined && answer.apps.length === 0) {
     const unreadable = lost.find(each => answer.unknown.includes(each.group))
-    if (unreadable !== undefined) throw quorumError(unreadable)
+    if (unreadable !== undefined) throw await quorumOrRebootError(context, unreadable)
     await requireApp(context, app, group)
   }
   const misplaced = context.json ? [] : await Promise.all(answer.apps.map(each => placementProblem(context, each)))
   const noHosts = context.json || answer.apps.length > 0 ? undefined : await noHostsNote(context, group)
-  showAfterQuorumLoss(context, lost, answer, () => {
+  await showAfterQuorumLoss(context, lost, answer, () => {
     const { apps, unknown } = answer
     const offline = new Set(lost.filter(each => each.offline).map(each => each.group))
     const unreadable = unknown

@@ -1,6 +1,7 @@
 import pLimit from 'p-limit'
 import { toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
+import { rebootingGroups } from '../rollouts/quorum.ts'
 import { readAuthority } from '../trust/authority.ts'
 import { VERSION } from '../version.ts'
 import { gatherFetches } from './images.ts'
@@ -63,6 +64,7 @@ export async function gather(context: Context): Promise<Facts> {
     fetches,
     ...releases,
     ...voters,
+    rebooting: await rebootingGroups(context, voters.voters ?? []),
     ...invites,
     ...sharedUsers,
   }

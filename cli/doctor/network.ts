@@ -5,6 +5,7 @@ import { withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort, plural } from '../output/text.ts'
 import { diagnoseMember, IDENTITY, lockedOut } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names, offlineReport } from './types.ts'
+import { isRebootingVoter, waitForReboot } from './voters.ts'
 
 /**
  * Returns the peers that are expected to answer. Skips suspect peers, because the failure detector handles them. Also
@@ -54,6 +55,8 @@ const FLEET: Check = {
       return [{ severity: 'warning', what: quorumLoss(offline), mend: advice, on: info.name, run: command }]
     }
     const others = members.filter(({ id, status }) => id !== info.id && status !== 'left')
+    if (others.length > 0 && checkup.links === 0 && others.every(({ id }) => isRebootingVoter(facts, id)))
+      return [waitForReboot(facts, 'this daemon has no connections, because every other member is rebooting')]
     if (others.length > 0 && checkup.links === 0)
       return [
         {
@@ -158,8 +161,11 @@ const MEMBERS: Check = {
   inspect(facts) {
     const { members, checkup, info } = facts
     const tried = new Map(checkup.peers.map(peer => [peer.node, peer.port]))
-    const failed = withoutSuperseded(members).filter(({ status }) => status === 'failed')
-    const found: Finding[] = []
+    const down = withoutSuperseded(members).filter(({ status }) => status === 'failed')
+    const failed = down.filter(({ id }) => !isRebootingVoter(facts, id))
+    const found = down
+      .filter(({ id }) => isRebootingVoter(facts, id))
+      .map(({ name }) => waitForReboot(facts, `${name} is listed as failed while it reboots`))
     const report = (some: Facts['members'], how: string): void => {
       if (some.length === 0) return
       const [first] = some

@@ -7,7 +7,7 @@ import { alternativesOf, reasonsOf, sentenceOf } from '../rollouts/reasons.ts'
 import { diagnoseMember, permitsOf } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 import { fleetctlMismatch, tooOldForLedger, upgradesNeeded } from './upgrades.ts'
-import { QUORUM } from './voters.ts'
+import { isRebootingVoter, QUORUM, waitForReboot } from './voters.ts'
 
 /** Returns the rollout's app name if another app has a rollout in the same group, so that the two can be told apart. */
 const appAmong = (all: readonly RolloutStatusView[], { group, app }: RolloutStatusView): string | undefined =>
@@ -17,11 +17,15 @@ const appAmong = (all: readonly RolloutStatusView[], { group, app }: RolloutStat
  * Reports a paused or blocked rollout. If hosts are blocking the rollout, suggests fixing them first, because resuming
  * would not unblock it.
  */
-function stopped(status: RolloutStatusView, { rollouts, info }: Facts): Finding[] {
+function stopped(status: RolloutStatusView, facts: Facts): Finding[] {
+  const { rollouts, info } = facts
   const { group, generation, phase, blocked, remedy } = status
   if (phase !== 'paused' && blocked === undefined) return []
   const app = appAmong(rollouts, status)
   const title = `generation ${generation}${app === undefined ? '' : ` (${app})`} of group ${group}`
+  const blockers = blocked?.hosts ?? []
+  if (phase !== 'paused' && blockers.length > 0 && blockers.every(({ node }) => isRebootingVoter(facts, node)))
+    return [waitForReboot(facts, `${title} is waiting for ${names(blockers.map(({ name }) => name))} to reboot`)]
   const orders = phase === 'paused' ? alternativesOf({ ...status, app }) : []
   const why = reasonsOf(status)
   const lead = blocked
@@ -47,6 +51,8 @@ function deadPermits(facts: Facts): Finding[] {
   return permitsOf(facts)
     .filter(({ node }) => !live.has(node) && !blockers.has(node))
     .map(({ node, name, group }): Finding => {
+      if (isRebootingVoter(facts, node))
+        return waitForReboot(facts, `in group ${group}, ${name} holds a permit while it reboots`)
       const diagnosis = diagnoseMember(facts, { id: node, name, group })
       return {
         severity: 'problem',

@@ -29,6 +29,8 @@ export interface Facts {
   /** The voters' status in each group. If the query failed, `votersError` has the reason instead. */
   readonly voters?: readonly GroupVoters[]
   readonly votersError?: string
+  /** The entries of `voters` that lack a quorum only because a rollout is rebooting the missing voters. */
+  readonly rebooting?: readonly GroupVoters[]
   readonly promises: readonly HostPromiseView[]
   /**
    * The apps that should be running a release (an image with run settings). Empty if the daemon is too old to report

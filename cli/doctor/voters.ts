@@ -4,7 +4,7 @@ import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural } from '../output/text.ts'
-import { RENEW_RECOVERIES } from '../rollouts/quorum.ts'
+import { missingVoters, RENEW_RECOVERIES, rebootText } from '../rollouts/quorum.ts'
 import { type Check, type Facts, type Finding, type LedgerFact, names, offlineReport } from './types.ts'
 
 /** Asks the daemon to check whether each voter can vote. fleetd 0.1 lacks this route and answers `not-found`. */
@@ -31,9 +31,22 @@ export const QUORUM: Check = {
   },
 }
 
+export const isRebootingVoter = ({ rebooting = [] }: Facts, id: string): boolean =>
+  rebooting.flatMap(missingVoters).some(({ node }) => node === id)
+
+/** Builds the finding for a symptom of a voter's planned reboot, which needs no repair. */
+export const waitForReboot = ({ info }: Facts, what: string): Finding => ({
+  severity: 'problem',
+  what,
+  mend: 'Wait for the reboot to finish.',
+  on: info.name,
+  run: 'fleetctl members --watch',
+})
+
 function inspectGroup(facts: Facts, fact: LedgerFact): Finding[] {
   const asked = facts.voters?.find(({ group }) => group === fact.group)
   if (asked?.offline === true) return []
+  if (asked !== undefined && facts.rebooting?.includes(asked)) return [waitForReboot(facts, rebootText(asked))]
   if (asked !== undefined && (asked.recover !== null || asked.cutOff === true)) {
     const { advice, command } = quorumRemedy(asked)
     const on = asked.cutOff === true ? 'another member' : facts.info.name

@@ -4,7 +4,7 @@ import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
-import { lostQuorums, quorumError } from './quorum.ts'
+import { isOnlyRebooting, lostQuorums, missingVoters, quorumError } from './quorum.ts'
 
 const INTERVAL_MS = 5_000
 
@@ -20,18 +20,13 @@ export async function requireQuorum(context: Context, group: string): Promise<vo
 
 type QuorumState = 'quorum' | 'rebooting' | 'slow' | 'lost'
 
-const missingVoters = ({ voters }: GroupVoters): GroupVoters['voters'] =>
-  voters.filter(({ problem }) => problem !== null)
-
 /**
  * Classifies the state of the quorum. Returns `rebooting` if every missing voter is being rebooted by the rollout and
  * none is overdue.
  */
 function stateOf(lost: GroupVoters | undefined, permits: RolloutStatusView['permits']): QuorumState {
   if (lost === undefined) return 'quorum'
-  const rebooting = permits.filter(({ rebootBy = 0 }) => Date.now() < rebootBy).map(({ node }) => node)
-  const missing = missingVoters(lost)
-  if (missing.length > 0 && missing.every(({ node }) => rebooting.includes(node))) return 'rebooting'
+  if (isOnlyRebooting(lost, permits)) return 'rebooting'
   return lost.mayBeSlow === true ? 'slow' : 'lost'
 }
 

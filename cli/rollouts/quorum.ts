@@ -1,5 +1,5 @@
 // Reports that a group has lost its quorum (a majority of its voters), or is at risk of losing it.
-import type { GroupVoters, Result } from '../../protocol/api/index.ts'
+import type { GroupVoters, Result, RolloutStatusView } from '../../protocol/api/index.ts'
 import { distinctLosses, quorumLoss, quorumRemedy } from '../../protocol/diagnosis.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
@@ -15,6 +15,39 @@ export const lostQuorums = ({ client }: Context, group: string | undefined): Pro
     () => [],
   )
 
+export const missingVoters = ({ voters }: GroupVoters): GroupVoters['voters'] =>
+  voters.filter(({ problem }) => problem !== null)
+
+/** Whether every missing voter is being rebooted by a rollout, and none is overdue. */
+export function isOnlyRebooting(lost: GroupVoters, permits: RolloutStatusView['permits']): boolean {
+  const rebooting = permits.filter(({ rebootBy = 0 }) => Date.now() < rebootBy).map(({ node }) => node)
+  const missing = missingVoters(lost)
+  return missing.length > 0 && missing.every(({ node }) => rebooting.includes(node))
+}
+
+/**
+ * Picks the groups that lack a quorum only because of planned reboots. Uses the list of rollouts, which the daemon
+ * serves without a quorum. Picks none for JSON output, which reports every lost quorum alike.
+ */
+export async function rebootingGroups(
+  { client, json }: Context,
+  groups: readonly GroupVoters[],
+): Promise<GroupVoters[]> {
+  const lost = groups.filter(({ recover, quorumRevoked }) => recover !== null && quorumRevoked !== true)
+  if (json || lost.length === 0) return []
+  const permits = await client.call('GET /v1/rollouts').then(
+    ({ rollouts, concurrent = [] }) => [...rollouts, ...concurrent].flatMap(({ permits }) => permits),
+    () => [],
+  )
+  return lost.filter(each => isOnlyRebooting(each, permits))
+}
+
+export function rebootText(lost: GroupVoters): string {
+  const names = missingVoters(lost).map(({ name }) => name)
+  const [noun, verb] = names.length === 1 ? ['voter', 'is'] : ['voters', 'are']
+  return `${noun} ${names.join(', ')} of group ${lost.group} ${verb} rebooting for the rollout, which continues when the ${noun} ${verb} back`
+}
+
 /** The command that re-signs the ledger recoveries that former operators signed. It applies the policy unchanged. */
 export const RENEW_RECOVERIES = 'fleetctl policy show --yaml > policy.yaml && fleetctl policy apply policy.yaml'
 
@@ -26,16 +59,18 @@ function quorumLines(lost: GroupVoters): string[] {
 }
 
 /** Like `context.show`, but first lists the groups without a quorum. JSON output has them under `lostQuorums`. */
-export function showAfterQuorumLoss(
+export async function showAfterQuorumLoss(
   context: Context,
   lost: readonly GroupVoters[],
   value: object,
   text: () => string,
-): void {
+): Promise<void> {
+  const rebooting = await rebootingGroups(context, lost)
+  const linesOf = (each: GroupVoters) => (rebooting.includes(each) ? [plain(rebootText(each))] : quorumLines(each))
   if (lost.length === 0) context.show(value, text)
   else
     context.show({ lostQuorums: lost, ...value }, () =>
-      [...distinctLosses(lost).flatMap(quorumLines), '', text()].join('\n'),
+      [...distinctLosses(lost).flatMap(linesOf), '', text()].join('\n'),
     )
 }
 
@@ -44,13 +79,19 @@ export function quorumError(lost: GroupVoters): FleetError {
   return new FleetError('no-quorum', `${quorumLoss(lost)}. ${advice} ${command}`)
 }
 
+/** Like `quorumError`, but suggests no remedy if the missing voters are only rebooting. */
+export async function quorumOrRebootError(context: Context, lost: GroupVoters): Promise<FleetError> {
+  const [rebooting] = await rebootingGroups(context, [lost])
+  return rebooting === undefined ? quorumError(lost) : new FleetError('no-quorum', rebootText(lost))
+}
+
 /**
  * Waits for the ledger read `read`, and checks the group's voters in the meantime. Throws `no-quorum`, with the remedy,
  * if the group has lost its quorum and this host has no local ledger to show.
  */
 export function unlessQuorumLost<T>(context: Context, group: string, read: Promise<T>): Promise<T> {
-  const checked = lostQuorums(context, group).then(([lost]) => {
-    if (lost !== undefined && !lost.local) throw quorumError(lost)
+  const checked = lostQuorums(context, group).then(async ([lost]) => {
+    if (lost !== undefined && !lost.local) throw await quorumOrRebootError(context, lost)
     return read
   })
   return Promise.race([read.catch(() => checked), checked])

@@ -96,7 +96,7 @@ export async function rolloutExplain(
   const explanation = await context.client.call('GET /v1/rollouts/:group/explain/:node', {
     params: { group: options.group ?? member.group, node: member.id },
   })
-  showAfterQuorumLoss(context, await lost, explanation, () => plain(`${member.name}: ${explanation.reason}`))
+  await showAfterQuorumLoss(context, await lost, explanation, () => plain(`${member.name}: ${explanation.reason}`))
   return
 }
 
