@@ -1,17 +1,26 @@
+import { setTimeout as wait } from 'node:timers/promises'
 import {
   type Authority,
   approvalsMissing,
+  FleetError,
   isUndeployment,
   type Plan,
   type RolloutStatusView,
   type Statement,
   toDocument,
+  toFleetError,
   UNDEPLOY_VERSIONS,
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { describePlacement } from '../output/placement.ts'
 import { plain, plural, span, stamp } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
+import { flagsFor, readRollout } from './find.ts'
 import { follow, type Report, reportOr } from './follow.ts'
+
+/** How long a plan is resubmitted while its outcome is unknown, and the pause before each attempt. */
+const RESUBMIT_FOR_MS = 30_000
+const RESUBMIT_PAUSE_MS = 3_000
 
 /** Describes the effects of a plan beyond installing its image: removal, restart, preDeploy and placement. */
 function effectsOf({ layer, version, purpose, placement, preDeploy }: Plan): string[] {
@@ -48,8 +57,44 @@ export function countSigned(authority: Authority, plan: Statement<Plan>): { sign
   return { signed: needed - approvalsMissing(authority, plan), needed }
 }
 
-export const submitPlan = ({ client }: Context, plan: Statement<Plan>): Promise<RolloutStatusView> =>
+const postPlan = ({ client }: Context, plan: Statement<Plan>): Promise<RolloutStatusView> =>
   client.call('POST /v1/rollouts', { body: { statement: toDocument(plan.bytes) } })
+
+/** Submits a plan. If the proposal times out, tries for a limited time to find out whether the plan started. */
+export async function submitPlan(context: Context, plan: Statement<Plan>): Promise<RolloutStatusView> {
+  try {
+    return await postPlan(context, plan)
+  } catch (error) {
+    const { code, message, detail } = toFleetError(error)
+    if (context.signal.aborted || (code !== 'timeout' && detail.proposed !== true)) throw error
+    const unknown = `${message}; the rollout may have started`
+    printWarnings(context, [plain(`${unknown}; retrying the same plan for about ${RESUBMIT_FOR_MS / 1000} s`)])
+    const status = await resubmit(context, plan)
+    if (status !== undefined) return status
+    const flags = flagsFor({ group: plan.body.group, app: plan.body.layer })
+    throw new FleetError(code, `${unknown}; check with: fleetctl rollout status ${flags}`, { cause: error, detail })
+  }
+}
+
+/** Returns undefined if the outcome stays unknown. Resubmitting is safe, because a ledger starts a plan only once. */
+async function resubmit(context: Context, plan: Statement<Plan>): Promise<RolloutStatusView | undefined> {
+  const { group, layer: app, generation } = plan.body
+  const deadline = performance.now() + RESUBMIT_FOR_MS
+  while (performance.now() < deadline) {
+    await wait(RESUBMIT_PAUSE_MS, undefined, { signal: context.signal })
+    try {
+      return await postPlan(context, plan)
+    } catch (error) {
+      const { code, detail } = toFleetError(error)
+      if (detail.refused === 'replayed') {
+        // This plan did start, and its rollout has already ended.
+        const status = await readRollout(context, { group, app }).catch(() => undefined)
+        if (status?.generation === generation) return status
+      } else if (context.signal.aborted || code === 'conflict' || code === 'refused') throw error
+    }
+  }
+  return undefined
+}
 
 /** Follows a submitted plan until it ends, unless `detach` is set. Returns the exit code. */
 export async function followPlan(

@@ -35,7 +35,8 @@ export async function ensureSpareCopy(context: Context, plan: Plan, options: Spa
     if (waited > MENTION_AFTER_MS && !isMentioned) {
       isMentioned = true
       line.clear()
-      context.hint(plain(`Copying ${plan.version} to ${name} before the rollout starts; --no-copy skips this.`))
+      const notice = plain(`Copying ${plan.version} to ${name} before the rollout starts; --no-copy skips this.`)
+      if (!context.json) context.terminal.stderr.write(`${notice}\n`)
     }
     line.draw(plain(`copying to ${name}: ${total === 0 ? 0 : Math.floor((100 * done) / total)}%`))
   }

@@ -121,7 +121,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   }
 
   const statusOrThrow = (answer: ProposerOutcome, what: string, app: string | undefined): RolloutStatusView => {
-    if (answer.type === 'no-quorum') throw new FleetError('no-quorum', `${what}: ${answer.reason}`)
+    // `proposed` tells the client that the change may have been committed, unlike after a failed read.
+    if (answer.type === 'no-quorum')
+      throw new FleetError('no-quorum', `${what}: ${answer.reason}`, { detail: { proposed: true } })
     const status = reports.statusIn(answer.value, app)
     // `unchanged` counts as success: most likely an earlier attempt of this proposal was committed.
     if (answer.type === 'committed' || answer.refusal.refused === 'unchanged') return status

@@ -1,0 +1,69 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { submitPlan } from '../../../cli/rollouts/approval.ts'
+import { ensureSpareCopy } from '../../../cli/rollouts/spare-copy.ts'
+import { FleetError } from '../../../protocol/index.ts'
+import { plan } from '../../rollout/ledger/fixtures.ts'
+
+vi.mock('node:timers/promises', () => ({ setTimeout: async (ms: number) => vi.advanceTimersByTime(ms) }))
+beforeEach(() => void vi.useFakeTimers({ toFake: ['performance'] }))
+afterEach(() => void vi.useRealTimers())
+
+const signed = plan({ layer: 'db' })
+const status = { generation: signed.body.generation }
+const undecided = new FleetError('no-quorum', 'no answer', { detail: { proposed: true } })
+const unreadable = new FleetError('no-quorum', 'cannot read the ledger')
+const conflict = (refused: string) => new FleetError('conflict', refused, { detail: { refused } })
+
+/** A piped fleetctl whose daemon gives these answers in order, and then repeats the last one. */
+function piped(...answers: object[]) {
+  const call = vi.fn(async () => {
+    const answer = answers.length > 1 ? answers.shift() : answers[0]
+    if (answer instanceof Error) throw answer
+    return answer
+  })
+  const [write, stream] = [vi.fn(), vi.fn()]
+  const { signal } = new AbortController()
+  const context = { client: { call, stream }, terminal: { stderr: { write } }, signal, hint: vi.fn() } as never
+  return { context, call, stream, stderr: () => write.mock.calls.join('') }
+}
+
+test.each([undecided, new FleetError('timeout', 'slow')])('resubmits the same plan after $code', async error => {
+  const { context, call, stderr } = piped(error, unreadable, status)
+  expect(await submitPlan(context, signed)).toBe(status)
+  expect(call.mock.calls[2]).toEqual(call.mock.calls[0])
+  expect(stderr()).toContain('may have started')
+})
+
+test('finds a rollout that ended before the plan was resubmitted', async () => {
+  expect(await submitPlan(piped(undecided, conflict('replayed'), status).context, signed)).toBe(status)
+})
+
+test('reports a stale plan if another plan started instead', async () => {
+  const stale = conflict('stale')
+  await expect(submitPlan(piped(undecided, stale).context, signed)).rejects.toBe(stale)
+})
+
+test('keeps the error code and names the status command if the outcome stays unknown', async () => {
+  await expect(
+    submitPlan(piped(undecided, new FleetError('unavailable', 'down')).context, signed),
+  ).rejects.toMatchObject({
+    code: 'no-quorum',
+    message: expect.stringMatching(/may have started.*rollout status --group \w+ --app db/),
+  })
+  expect(performance.now()).toBeLessThan(45_000)
+})
+
+test.each([unreadable, conflict('replayed')])('fails at once if the first answer is $message', async error => {
+  await expect(submitPlan(piped(error, status).context, signed)).rejects.toBe(error)
+})
+
+test('announces the image copy before the first percentage when piped', async () => {
+  const { context, stream, stderr } = piped()
+  stream.mockImplementation(async (_route, _request, onProgress) => {
+    vi.advanceTimersByTime(10_000)
+    onProgress({ name: 'm1', done: 14, total: 100 })
+    return { problems: [] }
+  })
+  await ensureSpareCopy(context, signed.body, {})
+  expect(stderr()).toMatch(/^Copying .* skips this.\ncopying to m1: 14%\n$/)
+})
