@@ -35,7 +35,7 @@ let daemons: Daemon[]
 beforeAll(async () => {
   shop = await shops()
   daemons = [...shop.daemons]
-}, 60_000)
+})
 afterAll(() => shop?.box.close())
 
 const audit = (daemon: Daemon, ...args: string[]) => daemon.json<AuditList>('audit', 'list', '--limit', '500', ...args)
