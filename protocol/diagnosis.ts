@@ -16,19 +16,31 @@ export interface HostFacts extends Named {
   readonly permit?: Pick<PermitView, 'token' | 'kind'> | undefined
   readonly isWrittenOff?: boolean
   /** The layer states from the host's last health report. */
-  readonly layers?: readonly { readonly state: string; readonly wholeHost?: true | undefined }[] | undefined
+  readonly layers?: readonly LayerFacts[] | undefined
   /**
    * The policy's `reclaimAfter`: how long the voters wait for a lost host. Unset if it does not apply to this ledger.
    */
   readonly reclaimAfterMs?: number | undefined
 }
 
+interface LayerFacts {
+  readonly state: string
+  readonly health?: string | undefined
+  readonly wholeHost?: true | undefined
+}
+
 export const remedyText = ({ advice, command }: Remedy): string => `${advice}, run: ${command}`
 
 export const hostText = ({ name, problem, remedy }: HostDiagnosis): string => `${name} ${problem} (${remedy})`
 
-const isReplacingSystem = ({ state, wholeHost }: NonNullable<HostFacts['layers']>[number]): boolean =>
+const isReplacingSystem = ({ state, wholeHost }: LayerFacts): boolean =>
   wholeHost === true && ['draining', 'starting', 'verifying', 'reverting'].includes(state)
+
+/** A host reports a program that is still starting as failing, and that report can outlast the host's permit. */
+function isOnlyStarting({ layers = [] }: HostFacts): boolean {
+  const failing = layers.filter(({ health }) => health === 'failing')
+  return failing.length > 0 && failing.every(({ state }) => state === 'starting')
+}
 
 /**
  * Explains why a host is out of service, and how to fix that. If another member has the same name, e.g. after the host
@@ -78,6 +90,8 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
       `fleetctl node readmit ${reference}`,
     )
   }
+  if (permit === undefined && isOnlyStarting(host))
+    return found('unhealthy', 'was still starting at its last health report', 'if this lasts', 'fleetctl status')
   if (permit === undefined)
     return found('unhealthy', 'fails its checks', 'repair the host; to see which check fails', 'fleetctl status')
   if (permit.kind === 'drain')

@@ -36,11 +36,13 @@ export function missingReplicas(view: AppView): string | undefined {
   if (needsHost && atLayerLimit !== undefined)
     return `${shortfall}; these hosts already have the maximum of ${LIMITS.layers} layers: ${listed(atLayerLimit)}`
   if (isUnassigned) return `${shortfall}; too few available hosts match its placement`
-  const outlook =
-    placement.failover === null
-      ? 'failover is set to never, so replicas are not moved automatically'
-      : `a replica moves after its host is down for ${span(placement.failover)}, if another host can take it`
-  return `${shortfall}; ${outlook}`
+  const hasHostDown = hosts.some(({ reachable }) => !reachable)
+  if (!hasHostDown && hosts.length >= placement.replicas) return shortfall
+  if (placement.failover === null)
+    return `${shortfall}; failover is set to never, so replicas are not moved automatically`
+  return hasHostDown
+    ? `${shortfall}; a replica moves after its host is down for ${span(placement.failover)}, if another host can take it`
+    : `${shortfall}; a replica has lost its host; if no other host can take it, add a host or scale the app down`
 }
 
 export const overcommittedHosts = ({ app, group, memory }: AppView): string | undefined =>

@@ -132,7 +132,7 @@ export class Resolver {
 
   private advice(name: string, version: Digest, current: Statement<Secret> | undefined): string {
     return isReplaced(version, current)
-      ? 'deploy again to use the current version'
+      ? "deploy the app again to use the secret's current value"
       : `run "fleetctl secret set ${name} --group ${this.init.group()}" and deploy again`
   }
 }

@@ -38,3 +38,14 @@ test('lists the hosts with too little memory for a replica', () => {
   expect(overcommittedHosts({ ...worker(null), memory })).toBeUndefined()
   expect(overcommittedHosts({ ...worker(null), memory: { ...memory, overcommitted: hosts } })).toContain('n2 has 100')
 })
+
+test('does not mention failover for a replica whose host is up', () => {
+  const view = worker(60_000, true, true)
+  expect(missingReplicas({ ...view, hosts: [view.hosts[0], { ...view.hosts[1], digest: null }] })).toBe(
+    'worker in web has 1 of 2 replicas',
+  )
+})
+
+test('advises adding a host if the host of a replica is no longer a member', () => {
+  expect(missingReplicas({ ...worker(60_000, true), assigned: 2 })).toContain('add a host or scale the app down')
+})

@@ -207,7 +207,7 @@ describe('secret resolution', () => {
     await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /secret set TOKEN --group web"/))
     await published('second-value')
     await expect(resolved(a, lost)).rejects.toEqual(
-      refusal('not-found', /\); deploy again to use the current version$/),
+      refusal('not-found', /\); deploy the app again to use the secret's current value$/),
     )
     await published(null)
     await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /was removed; run .* --group web"/))

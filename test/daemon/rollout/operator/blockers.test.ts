@@ -102,3 +102,10 @@ test('reports a host that is booting a new system as rebooting, not down', () =>
     'n0 is rebooting into a different system image and holds permit 1 (wait for the host to finish rebooting or,',
   )
 })
+
+test('does not advise repairing a host whose last report says that its app is starting', () => {
+  const starting = { layer: 'app', health: 'failing', state: 'starting' }
+  expect(rollout({ 3: { layers: [starting] } }).message).toContain('n3 was still starting at its last health report')
+  const both = [...FAILING.layers, { ...starting, layer: 'db' }]
+  expect(rollout({ 3: { layers: both } }).message).toContain('n3 fails its checks')
+})
