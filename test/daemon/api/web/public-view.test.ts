@@ -31,7 +31,7 @@ function pathsOfText(value: unknown, path: string): string[] {
 
 /** Matches fields that are safe to show because they hold only a name, an address or a code. */
 const NAMES =
-  /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by)$/
+  /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by|orderBy)$/
 /**
  * Matches fields that explain a blocked rollout. They are safe to show, because they hold only states and the names of
  * hosts and images.

@@ -212,7 +212,7 @@ describe('secret resolution', () => {
     await published(null)
     await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /was removed; run .* --group web"/))
     await published('third-value')
-    await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /was removed; deploy again/))
+    await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /was removed; deploy the app again/))
   })
 
   test('reports which hosts that hold the secret are unreachable', async () => {
