@@ -32,6 +32,8 @@ export interface FollowedLedger {
    * there is no quorum.
    */
   read(token: number | null, signal: AbortSignal): Promise<LedgerValue | null>
+  /** Whether this host has ever started a local plan in its group, and so may have abandoned a permit. */
+  hasLocalLedger?(): boolean
 }
 
 /** Gives each layer of this host the ledger that grants its permits: the group's, or one local to this host. */
@@ -102,6 +104,7 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
         // do in the group's ledger.
         return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)
       },
+      hasLocalLedger: () => own.known()?.ledgers.length !== 0,
       async read(token, signal) {
         const key = token === null ? keyOf(layer) : await keyOfPermit(token, layer)
         return key === undefined ? groups.read(ownGroup(), signal) : localLedgerOf(await own.load(), key).value

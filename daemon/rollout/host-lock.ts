@@ -22,9 +22,14 @@ export type LockMode = 'shared' | 'exclusive' | 'system'
 export interface HostLock {
   /**
    * Takes the lock and holds it until `end` is called. If a conflicting holder exists, returns a description of that
-   * holder instead.
+   * holder instead. A layer that follows a local ledger (`isLocal`) does not wait for another to release its permit,
+   * which can take as long as the host is offline.
    */
-  take(layer: string, mode?: LockMode): string | undefined
+  take(layer: string, mode?: LockMode, isLocal?: boolean): string | undefined
+  /** Records that a holder is back in service, and only has to release its permit. */
+  markReleasing(layer: string): void
+  /** Sets the function to call when `layer` keeps the lock from a layer that follows a local ledger. */
+  whenWanted(layer: string, listener: () => void): void
   /** Takes the lock unconditionally, for a holder that already has a permit, as after a restart. */
   resume(layer: string, mode?: LockMode): void
   end(layer: string): void
@@ -37,19 +42,31 @@ export interface HostLock {
 
 export function createHostLock(): HostLock {
   const held = new Map<string, LockMode>()
+  const releasing = new Set<string>()
+  const listeners = new Map<string, () => void>()
   const reasonOf = (holder: string): string => REASONS.get(holder) ?? `layer ${holder} of this host is being replaced`
   return {
-    take(layer, mode = 'exclusive') {
-      for (const [other, its] of held)
-        if (other !== layer && (mode !== 'shared' || its !== 'shared')) return reasonOf(other)
+    take(layer, mode = 'exclusive', isLocal = false) {
+      for (const [other, its] of held) {
+        if (other === layer || (isLocal && releasing.has(other))) continue
+        if (mode === 'shared' && its === 'shared') continue
+        if (isLocal) listeners.get(other)?.()
+        return reasonOf(other)
+      }
       held.set(layer, mode)
+      releasing.delete(layer)
       return undefined
     },
+    whenWanted: (layer, listener) => void listeners.set(layer, listener),
+    markReleasing: layer => void releasing.add(layer),
     reason: () => [...held.keys()].map(reasonOf)[0],
     isHeldBy: layer => held.has(layer),
     keepsDown: layer => [...held].some(([other, mode]) => REASONS.has(other) || (other !== layer && mode === 'system')),
     resume: (layer, mode = 'exclusive') => void held.set(layer, mode),
-    end: layer => void held.delete(layer),
+    end(layer) {
+      held.delete(layer)
+      releasing.delete(layer)
+    },
   }
 }
 

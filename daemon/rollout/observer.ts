@@ -3,6 +3,7 @@ import {
   appsOf,
   describePhase,
   isHostPermit,
+  isLocalToken,
   isOver,
   isPlaced,
   type LedgerValue,
@@ -178,8 +179,10 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     const { token, app } = permit
     const owners = layers.all.filter(({ name }) => name === (app ?? name))
     if (!owners.every(layer => layer.idle())) return
-    if (owners[0] !== undefined) return owners[0].releaseOrphaned(permit)
-    // No layer owns the permit: its layer was removed from the configuration, or the host never had any layers.
+    // A layer that follows its local ledger must not wait for the voters, so the permit is released without it.
+    const isAbandoned = app !== undefined && !isLocalToken(token) && host.local().has(app)
+    if (owners[0] !== undefined && !isAbandoned) return owners[0].releaseOrphaned(permit)
+    // No layer owns the permit: it was abandoned, its layer was removed from the configuration, or the host has none.
     if (app === undefined && hostLock.reason() !== undefined) return
     const reason = 'this host has no layer that needs the permit'
     host

@@ -4,6 +4,7 @@ import type { AppState, LedgerValue } from '../ledger/value.ts'
 import { moveOf } from './acquire-permit.ts'
 import { hasConsent, runsNothing } from './gates.ts'
 import { backoff, heldPermit, type ReplacementState, recordRead, setStatus } from './state.ts'
+import { isSuperseded, SUPERSEDED } from './stranded.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // Takes a layer down under its permit: drain, confirm the permit with a quorum read, flip.
@@ -32,6 +33,7 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
   // lost its permit.
   if (asked < since) return
   if (value === null) {
+    if (isSuperseded(m, intent)) return returnToService(m, intent, SUPERSEDED)
     m.stage = { ...m.stage, again: backoff(m, now) }
     // A host that is replaced by launching a new host (`surges`) has not been drained yet, and is still serving.
     if (m.surges)

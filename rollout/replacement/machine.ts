@@ -16,9 +16,9 @@ import { isInDoubt } from './cut-off.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
 import { onFlipFailed, onUndrainFailed } from './flip-failure.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
-import { leave, proposeRelease, release, released } from './release-permit.ts'
+import { abandon, leave, proposeRelease, release, released } from './release-permit.ts'
 import { onRemovalRead, onRemoved, onRemoveFailed } from './remove.ts'
-import { hasBegun, onResumeRead } from './resume.ts'
+import { hasBegun, onResumeRead, stopAwaitingVoters } from './resume.ts'
 import {
   backoff,
   becomeIdle,
@@ -31,6 +31,7 @@ import {
   setLedger,
   setStatus,
 } from './state.ts'
+import { awaitsVoters, isSuperseded } from './stranded.ts'
 import { drained, handOver, readBeforeDrain } from './surge.ts'
 import { isRebooting } from './system.ts'
 import { nextWake, runDue } from './timing.ts'
@@ -184,7 +185,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
         needsNoPermit: needsNoPermit(m),
         isInDoubt: isInDoubt(m),
         isRebooting: isRebooting(m),
-        awaitsContact: stage.at === 'verifying' && stage.awaitsContact === true,
+        awaitsContact: (stage.at === 'verifying' && stage.awaitsContact === true) || awaitsVoters(m),
         awaitsPreDeploy: stage.at === 'asking' && stage.wanted.awaitsPreDeploy ? stage.wanted.generation : undefined,
         waitingFor,
       }
@@ -218,7 +219,8 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   reportIfUnhealthy(m, now)
 }
 
-function onGranted(m: ReplacementState, now: Millis, { permit, apps = [], before }: Input<'granted'>): void {
+function onGranted(m: ReplacementState, now: Millis, input: Input<'granted'>): void {
+  const { permit, apps = [], before } = input
   // A `recover` permit only reserves disruption budget after a ledger recovery. It allows no update, so release it.
   if (permit.kind === 'recover') return releaseRecoveryPermit(m, permit)
   if (m.stage.at !== 'asking') return
@@ -226,6 +228,8 @@ function onGranted(m: ReplacementState, now: Millis, { permit, apps = [], before
   if (permit.token === m.givenBack)
     return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
   if (m.isLeaving) return release(m, permit, 'skipped', 'the host is leaving the fleet')
+  if (input.mayBeAbandoned === true)
+    return release(m, permit, 'skipped', 'the permit is left over from an earlier request')
   // Release a permit that was granted to an earlier request of another kind. A `renew` permit is for changes outside a
   // rollout. It is not interchangeable with a rollout's permit, because the ledger does not record its result.
   if ((permit.kind === 'renew') !== m.stage.wanted.converges)
@@ -402,9 +406,12 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'not-released':
       if (m.stage.at !== 'releasing') return
       if (input.gone) return released(m, now, m.stage.intent)
+      if (input.noQuorum === true && isSuperseded(m, m.stage.intent)) return abandon(m, now)
       m.stage = { ...m.stage, again: backoff(m, now) }
       m.waitingFor = `cannot release permit ${m.stage.intent.token}: ${input.reason}`
       return
+    case 'lock-wanted':
+      return stopAwaitingVoters(m)
     case 'leaving':
       return leave(m)
     case 'retire-failed':

@@ -74,6 +74,15 @@ export function released(m: ReplacementState, now: Millis, intent: ReleaseIntent
   clearIntent(m, now)
 }
 
+/**
+ * Forgets a permit whose release the voters have not confirmed (see stranded.ts). It is never used again, because
+ * a host with a local ledger uses only newly granted permits (`mayBeAbandoned`).
+ */
+export function abandon(m: ReplacementState, now: Millis): void {
+  m.givenBack = null
+  clearIntent(m, now)
+}
+
 export function retire(m: ReplacementState, intent: ReleaseIntent): void {
   m.stage = { at: 'retiring', intent, again: null }
   m.effects.push({ type: 'retire' })

@@ -4,8 +4,9 @@ import type { LedgerValue } from '../ledger/value.ts'
 import { drain, reread, resumeFlip, returnToService } from './drain-and-flip.ts'
 import { proposeRelease, released } from './release-permit.ts'
 import { backoff, heldPermit, type ReplacementState, recordRead, setStatus } from './state.ts'
+import { awaitsVoters, isSuperseded, SUPERSEDED } from './stranded.ts'
 import { reportOn } from './system.ts'
-import type { Intent, ReplaceIntent } from './types.ts'
+import type { Intent, ReleaseIntent, ReplaceIntent } from './types.ts'
 import { recover, revert, succeed, verify } from './verify-health.ts'
 
 // Resumes a layer's update after a daemon restart, from the record of it that was saved to disk (the intent).
@@ -16,6 +17,7 @@ export function onResumeRead(m: ReplacementState, now: Millis, intent: Intent, v
     // If the host has already switched images, verify or revert without waiting for a quorum: the new image may be the
     // reason why the voters are unreachable.
     if (intent.act === 'replace' && hasBegun(m, intent)) return carryOn(m, now, intent)
+    if (isSuperseded(m, intent)) return stopAwaitingVoters(m)
     m.stage = { at: 'resuming', intent, again: backoff(m, now) }
     return
   }
@@ -41,14 +43,24 @@ function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerV
     setStatus(m, 'verifying', reason)
     return recover(m, now)
   }
-  if (intent.act === 'release') {
-    m.stage = { at: 'releasing', intent, again: null }
-    return proposeRelease(m, intent)
-  }
+  if (intent.act === 'release') return releaseAgain(m, intent)
   // Launching and terminating a host are both idempotent, so either can be repeated.
   if (m.surges) return intent.failure === null ? reread(m, now, intent) : revert(m, intent, intent.failure)
   if (hasBegun(m, intent)) return carryOn(m, now, intent)
   drain(m, now, intent)
+}
+
+/** Goes on to release the permit without the quorum read that the layer is waiting for (see stranded.ts). */
+export function stopAwaitingVoters(m: ReplacementState): void {
+  const { stage } = m
+  if (!awaitsVoters(m) || (stage.at !== 'resuming' && stage.at !== 'rereading')) return
+  if (stage.intent.act === 'release') releaseAgain(m, stage.intent)
+  else if (stage.at === 'rereading' || !hasBegun(m, stage.intent)) returnToService(m, stage.intent, SUPERSEDED)
+}
+
+function releaseAgain(m: ReplacementState, intent: ReleaseIntent): void {
+  m.stage = { at: 'releasing', intent, again: null }
+  proposeRelease(m, intent)
 }
 
 function carryOn(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {

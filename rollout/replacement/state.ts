@@ -100,8 +100,8 @@ export type Stage =
        */
       readonly contact?: 'asked' | 'checked'
       /**
-       * Set if an update with `coordination: local` missed its health deadline while the host was offline, and cannot
-       * roll back. The layer then waits for the network, possibly for months.
+       * Set if an update missed its health deadline while the host was offline, and cannot roll back. The layer then
+       * waits for the network, possibly for months.
        */
       readonly awaitsContact?: true
     }

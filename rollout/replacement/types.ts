@@ -197,6 +197,8 @@ export type ReplacementInput =
   | {
       readonly type: 'granted'
       readonly permit: Permit
+      /** The permit is older than the request, and this host may have forgotten that it proposed its release. */
+      readonly mayBeAbandoned?: boolean
       readonly apps?: readonly string[] | undefined
       readonly before?: HostCondition | undefined
     }
@@ -232,7 +234,9 @@ export type ReplacementInput =
   /**
    * The permit release was not committed. It is retried unless `gone` says that the ledger no longer holds the permit.
    */
-  | { readonly type: 'not-released'; readonly gone: boolean; readonly reason: string }
+  | { readonly type: 'not-released'; readonly gone: boolean; readonly noQuorum?: true; readonly reason: string }
+  /** Another layer's local plan waits for the host lock, which this layer holds. */
+  | { readonly type: 'lock-wanted' }
   /** The node is about to leave the fleet, so it gives up its permit and asks for no other. */
   | { readonly type: 'leaving' }
   /** Terminating this host failed. */

@@ -5,6 +5,7 @@ import { activePhase, isForward } from '../ledger/stages.ts'
 import { canFallBack, isLastAttempt, missedDeadline, PROMPT_RETURN_MS } from './cut-off.ts'
 import { release } from './release-permit.ts'
 import { POLL_MS, type ReplacementState, type Stage, save, setStatus } from './state.ts'
+import { isSuperseded } from './stranded.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // After the flip, waits until the layer has stayed healthy and peers have confirmed its health. Otherwise reverts to
@@ -51,7 +52,10 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return revert(m, intent, 'the rollout is rolling back')
   if (m.ledger?.plan === intent.plan && m.ledger.stopped && intent.from === null)
     return release(m, intent, 'skipped', 'the rollout failed on another host')
-  if (m.stage.awaitsContact === true && m.ledger !== null && m.ledger.plan !== intent.plan)
+  const isReplaced = isLocalToken(intent.token)
+    ? m.ledger !== null && m.ledger.plan !== intent.plan
+    : isSuperseded(m, intent)
+  if (m.stage.awaitsContact === true && isReplaced)
     return release(m, intent, 'skipped', 'a newer rollout started before this update was verified')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
@@ -74,6 +78,7 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
         'rolledback',
         `the layer was still unhealthy when another generation started: ${m.health.reason}`,
       )
+    if (!m.surges && missedDeadline(m, m.stage, now).wasCutOff) m.stage = { ...m.stage, awaitsContact: true }
   }
   if (healthySince === null || now - healthySince < intent.minHealthy) return
   if (confirm === 'not-yet' || (confirm !== 'asked' && now >= confirm)) {
@@ -111,7 +116,7 @@ export const nextConfirmation = (now: Millis, healthySince: Millis | null): Mill
 
 function keepVerifying(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
   verify(m, now, intent)
-  if (m.stage.at === 'verifying' && isLocalToken(intent.token)) m.stage = { ...m.stage, awaitsContact: true }
+  if (m.stage.at === 'verifying' && !m.surges) m.stage = { ...m.stage, awaitsContact: true }
 }
 
 export function onContactChecked(m: ReplacementState, now: Millis, isCutOff: boolean): void {

@@ -186,6 +186,7 @@ export function createLayer(init: LayerInit): Layer {
     ...createLayerView(init, shared, { machine, staging, progress }),
     start() {
       isStarted = true
+      hostLock.whenWanted(layer, () => input({ type: 'lock-wanted' }))
       let outdated: string | undefined
       driver.onHealth(() => {
         if (outdated !== driver.settings().outdated) {

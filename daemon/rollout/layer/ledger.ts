@@ -1,6 +1,12 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
-import type { LedgerAction, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
+import {
+  isLocalLedger,
+  isLocalToken,
+  type LedgerAction,
+  type ReplacementEffect,
+  type ReplacementInput,
+} from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import { lockModeFor, permitOfLayer } from '../host-lock.ts'
 import { NO_MEMBER_LIST } from '../member-list.ts'
@@ -19,6 +25,8 @@ const REPORT_RETRY_MS = 30_000
  * short so that the daemon can enforce the update's health deadline itself, before the automatic rollback timer fires.
  */
 const RESUME_TIMEOUT_MS = 10_000
+/** How long a request about a permit of the group may hold up a layer that now follows a local ledger. */
+const SUPERSEDED_TIMEOUT_MS = 5_000
 
 /**
  * Turns the replacement state machine's effects into ledger proposals, and returns each outcome as an input for the
@@ -48,10 +56,14 @@ export function createLayerLedger(
   /** The permit whose release was last logged. */
   let loggedToken: number | undefined
   let pending: Report | undefined
+  const limitFor = (token: number | null): AbortSignal =>
+    token !== null && !isLocalToken(token) && isLocalLedger(shared.value)
+      ? timeLimit(SUPERSEDED_TIMEOUT_MS, signal)
+      : signal
   return {
     async askPermit({ converges, failing }) {
       const mode = init.lockMode ?? lockModeFor(shared.value, node)
-      const reason = init.hostLock.take(layer, mode)
+      const reason = init.hostLock.take(layer, mode, isLocalLedger(shared.value))
       if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
       // If this layer serves no traffic, do not count unavailable members against the budget. Updating the layer causes
       // no further outage, and this host may be replacing one of those members.
@@ -74,7 +86,9 @@ export function createLayerLedger(
       // earlier daemon process obtained it.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)
-        return { type: 'granted', permit, apps: grant.apps, before: driver.system && conditionOf(init) }
+        const mayBeAbandoned =
+          answer.type === 'refused' && !isLocalToken(permit.token) && ledger.hasLocalLedger?.() === true
+        return { type: 'granted', permit, mayBeAbandoned, apps: grant.apps, before: driver.system && conditionOf(init) }
       }
       const refusal =
         answer.type === 'refused' ? answer.refusal : { refused: 'budget' as const, reason: 'no permit was granted' }
@@ -82,7 +96,7 @@ export function createLayerLedger(
     },
     async reread(token, asked, isResuming) {
       const isTimed = init.hasFallback === true || driver.system !== undefined
-      const limit = isResuming && isTimed ? timeLimit(RESUME_TIMEOUT_MS, signal) : signal
+      const limit = isResuming && isTimed ? timeLimit(RESUME_TIMEOUT_MS, signal) : limitFor(token)
       return { type: 'reread', asked, value: await ledger.read(token, limit) }
     },
     async release(release) {
@@ -96,6 +110,7 @@ export function createLayerLedger(
       } catch (error) {
         return { type: 'not-released', gone: false, reason: toFleetError(error).message }
       }
+      if (!isLocalToken(token) && driver.surge === undefined) init.hostLock.markReleasing(layer)
       // Log before releasing the permit, so that logs never show the next host going down before this one is back.
       if (loggedToken !== token)
         log.info(
@@ -105,8 +120,9 @@ export function createLayerLedger(
       loggedToken = token
       // Truncate the reason, because a hook's output may be longer than the voters accept.
       const cause = reason.slice(0, LIMITS.reason)
-      const answer = await ledger.propose({ ...release, node, reason: cause, now: now() }, signal)
-      if (answer.type === 'no-quorum') return { type: 'not-released', gone: false, reason: answer.reason }
+      const answer = await ledger.propose({ ...release, node, reason: cause, now: now() }, limitFor(token))
+      if (answer.type === 'no-quorum')
+        return { type: 'not-released', gone: false, noQuorum: true, reason: answer.reason }
       const gone = !answer.value.permits.some(permit => permit.node === node && permit.token === token)
       // Record the permit's release in the audit log even if this proposal was refused: an earlier attempt may have
       // committed without its response arriving.

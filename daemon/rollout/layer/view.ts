@@ -40,8 +40,8 @@ export interface LayerView {
   /** Whether the layer is switching images in a way that may reboot the host. */
   isRebooting(): boolean
   /**
-   * Whether the layer still holds a permit from its own ledger (`coordination: local`) only because the host is offline
-   * and so cannot verify the new image's health. The layer gives up such a permit for a newer plan.
+   * Whether the layer still holds a permit only because the host is offline, and so cannot verify the new image's
+   * health or reach the voters. The layer gives up such a permit for a newer plan with `coordination: local`.
    */
   awaitsContact(): boolean
   /**

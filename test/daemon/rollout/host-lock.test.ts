@@ -59,3 +59,15 @@ test('a layer may use only a permit that matches its app and lock mode', () => {
   expect(permitOfLayer(old, node, 'app', 'shared')).toBeUndefined()
   expect(permitOfLayer(drained, node, 'app', 'exclusive')).toBeUndefined()
 })
+
+test('only a layer with a local ledger may pass a holder that is releasing its permit', () => {
+  const lock = createHostLock()
+  lock.resume('nav')
+  expect(lock.take('radio', 'shared', true)).toContain('nav')
+  lock.markReleasing('nav')
+  expect(lock.take('radio', 'shared')).toContain('nav')
+  expect(lock.take('radio', 'shared', true)).toBeUndefined()
+  for (const layer of ['nav', 'radio']) lock.end(layer)
+  lock.resume('nav')
+  expect(lock.take('radio', 'shared', true)).toContain('nav')
+})
