@@ -29,6 +29,7 @@ export {
   type QueryOrigin,
   type Totals,
 } from './queries/index.ts'
+export type { DeviceSnapshot } from './state/devices.ts'
 export { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame, type GossipKind } from './state/frames.ts'
 export type { MemberSnapshot, Status } from './state/members.ts'
 export { createNodeIndex, type NodeIndex } from './state/node-index.ts'

@@ -75,6 +75,9 @@ export function createInputHandler(components: Components): (now: Millis, input:
         return responder.notifySuspect(now, input.peer)
       case 'gossip':
         return sync.learned(now, merger.take(now, [input.heard]))
+      case 'restore':
+        merger.take(now, input.statements)
+        return tracker.markRestored(input.validForMs)
       case 'missed':
         return sync.fetch(now, input.peer, input.node)
       case 'join':

@@ -2,6 +2,7 @@ import { documentId, type Millis, millis } from '../protocol/index.ts'
 import { type Components, createComponents } from './components.ts'
 import { createInputHandler } from './inputs.ts'
 import { brokenInvariants } from './invariants.ts'
+import { snapshotDevices } from './state/devices.ts'
 import { viewOf } from './state/members.ts'
 import { isNews } from './state/statements.ts'
 import type { Membership, MembershipEffect, MembershipInit, MembershipInput } from './state/types.ts'
@@ -100,6 +101,8 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     },
     record: node => table.entries.get(node)?.record,
     vitals: node => table.entries.get(node)?.vitals,
+    devices: () => snapshotDevices(tracker.members, tracker.devicesValidForMs()),
+    isRestored: node => tracker.isRestored(node) && !redial.linked(node),
     links: () => [...redial.links().keys()],
     hasSynced: sync.hasSynced,
     neighbours: () => [...neighbours()],

@@ -54,7 +54,10 @@ const FLEET: Check = {
       const { advice, command } = quorumRemedy(offline)
       return [{ severity: 'warning', what: quorumLoss(offline), mend: advice, on: info.name, run: command }]
     }
-    const others = members.filter(({ id, status }) => id !== info.id && status !== 'left')
+    // Intermittent members are expected to be out of reach.
+    const others = members.filter(
+      each => each.id !== info.id && each.status !== 'left' && each.class !== 'intermittent',
+    )
     if (others.length > 0 && checkup.links === 0 && others.every(({ id }) => isRebootingVoter(facts, id)))
       return [waitForReboot(facts, 'this daemon has no connections, because every other member is rebooting')]
     if (others.length > 0 && checkup.links === 0)

@@ -33,7 +33,7 @@ export interface FollowedLedger {
    */
   read(token: number | null, signal: AbortSignal): Promise<LedgerValue | null>
   /** Whether this host has ever started a local plan in its group, and so may have abandoned a permit. */
-  hasLocalLedger?(): boolean
+  hasLocalLedger(): boolean
 }
 
 /** Gives each layer of this host the ledger that grants its permits: the group's, or one local to this host. */

@@ -12,6 +12,7 @@ import {
   type Recovery,
 } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import { isAlone } from '../cluster/members/directory.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 
@@ -87,7 +88,7 @@ export async function unreachedPeers(
   node: Pick<NodeContext, 'network' | 'directory' | 'trust' | 'dataDir'>,
 ): Promise<readonly NodeId[] | undefined> {
   const { self } = node.network
-  if (node.directory.all().some(({ id }) => id !== self)) return undefined
+  if (!isAlone(node.directory, self)) return undefined
   const peers = (await node.dataDir.peers.load().catch(() => [])).map(([peer]) => peer).filter(peer => peer !== self)
   const firstGroups = Object.values(node.trust.demand().chain[0]!.body.groups)
   const isFounder = firstGroups.some(({ genesisVoters }) => genesisVoters.includes(self))

@@ -26,8 +26,8 @@ export function createAbsence(tracker: Pick<StatusTracker, 'relearn' | 'postpone
   let informedAt = start
   const isStale = (now: Millis): boolean => now - informedAt >= STALE_AFTER_MS
   const relearn = (now: Millis): void => {
+    tracker.relearn(now - informedAt)
     informedAt = now
-    tracker.relearn()
   }
   return {
     informed(now) {

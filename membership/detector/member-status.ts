@@ -2,6 +2,7 @@ import { type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import type { AddressBook } from '../overlay/address-book.ts'
 import type { Overlay } from '../overlay/overlay.ts'
 import type { Profile } from '../profiles.ts'
+import { devicesValidForMs, isDevice, REMEMBERED_MS } from '../state/devices.ts'
 import { dismissalOf } from '../state/dismissals.ts'
 import {
   createMemberStore,
@@ -12,13 +13,11 @@ import {
   viewOf,
 } from '../state/members.ts'
 import type { NodeIndex } from '../state/node-index.ts'
-import type { MembershipTable } from '../state/table.ts'
+import type { MemberEntry, MembershipTable } from '../state/table.ts'
 import type { MemberEvent } from '../state/types.ts'
 import type { SuspicionTimers } from './suspect-to-failed.ts'
 
 const DAY_MS = 24 * 3_600_000
-/** How long reaped members stay in the table, unlisted, so that late gossip does not bring them back. */
-const REMEMBERED_MS = 6 * DAY_MS
 const MAX_REAPED = 2_000
 /**
  * The extra time for which an overdue intermittent member stays listed, since the device may be in storage or at sea.
@@ -52,8 +51,18 @@ export interface StatusTracker {
    * their messages.
    */
   postpone(now: Millis, by: number): void
-  /** Forgets all members but keeps their addresses. As after a restart, the list is then learned from peers. */
-  relearn(): void
+  /**
+   * Forgets the members that a restart after `absentMs` would forget, but keeps their addresses. The list is then
+   * learned from peers.
+   */
+  relearn(absentMs: number): void
+  /**
+   * Notes that the listed devices date from before a downtime, so the next news about each may be old too.
+   * `validForMs` is the result of `devicesValidForMs` before the downtime.
+   */
+  markRestored(validForMs: number): void
+  isRestored(node: NodeId): boolean
+  devicesValidForMs(): number
   /** Marks expired suspects as failed and silent intermittent members as away or overdue, and reaps old members. */
   wake(now: Millis): void
   nextAt(): number
@@ -90,6 +99,9 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
   const members = createMemberStore(init.nodeIndex, table)
   /** Members that are expected to be away at times. */
   const intermittent = new Set<NodeId>()
+  /** Devices with no news since this node's downtime. */
+  let restored = new Set<NodeId>()
+  let restoredValidForMs = 0
   const sweepIntervalMs = Math.min(SWEEP_INTERVAL_MS, profile.reapAfter / 2)
   let sweepAt = init.start + sweepIntervalMs
 
@@ -145,10 +157,22 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     member.reaped = true
   }
 
+  const lastSignedAt = (now: Millis, { record, vitals }: MemberEntry): Millis =>
+    millis(Math.min(now, Math.max(record.clock, vitals?.clock ?? 0) + init.leadMs()))
+  const markRestored = (validForMs: number): void => {
+    restored = new Set([...intermittent].filter(node => node !== self))
+    restoredValidForMs = validForMs
+  }
+  const validForMs = (): number => {
+    // A node that has heard from nobody since its downtime cannot conclude that it is the only online host.
+    const hasNews = table.entries.size > restored.size + 1
+    return Math.min(devicesValidForMs(members, self), hasNews ? Number.POSITIVE_INFINITY : restoredValidForMs)
+  }
+
   const introduce = (now: Millis, node: NodeId): void => {
     const entry = table.entries.get(node)!
-    const { record, vitals, suspicions } = entry
-    const signedAt = millis(Math.min(now, Math.max(record.clock, vitals?.clock ?? 0) + init.leadMs()))
+    const { record, suspicions } = entry
+    const signedAt = lastSignedAt(now, entry)
     const absent = record.body.class === 'intermittent'
     const member = members.add(node, now)
     if (absent) {
@@ -180,6 +204,7 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     if (evicted !== undefined) overlay.put(evicted, 'none')
     timers.cancel(member)
     intermittent.delete(member.id)
+    restored.delete(member.id)
     members.delete(member)
     table.remove(member.id)
   }
@@ -219,7 +244,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
       const { body } = known.entry.record
       // If the member is marked as left, e.g. by force-leave, do not count its health report as contact: the report may
       // be an old one that arrived late. A member that is really alive will send a new member record.
-      if (change.record || (change.vitals && known.status !== 'left')) known.heardAt = now
+      if (change.record || (change.vitals && known.status !== 'left'))
+        known.heardAt = restored.delete(node) ? millis(Math.max(known.heardAt, lastSignedAt(now, known.entry))) : now
       if (change.vitals && known.entry.vitals?.body.coordinate !== undefined) known.coordinate = undefined
       if (body.class === 'intermittent') {
         intermittent.add(node)
@@ -261,9 +287,15 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
         member.heardAt = millis(Math.min(now, member.heardAt + by))
       }
     },
-    relearn() {
-      for (const member of [...members.values()]) if (member.id !== self) forgetMember(member)
+    relearn(absentMs) {
+      const limitMs = validForMs()
+      for (const member of [...members.values()])
+        if (member.id !== self && !(absentMs < limitMs && isDevice(member))) forgetMember(member)
+      markRestored(limitMs)
     },
+    markRestored,
+    isRestored: node => restored.has(node),
+    devicesValidForMs: validForMs,
     wake(now) {
       for (const node of timers.expire(now)) {
         const member = members.get(node)!

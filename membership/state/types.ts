@@ -12,6 +12,7 @@ import type {
   Vitals,
 } from '../../protocol/index.ts'
 import type { Profile } from '../profiles.ts'
+import type { DeviceSnapshot } from './devices.ts'
 import type { Frame, GossipKind } from './frames.ts'
 import type { MemberSnapshot, Status } from './members.ts'
 import type { NodeIndex } from './node-index.ts'
@@ -85,6 +86,8 @@ export type MembershipInput =
   | { readonly type: 'frame'; readonly peer: NodeId; readonly frame: Frame }
   | { readonly type: 'heard'; readonly peer: NodeId }
   | { readonly type: 'gossip'; readonly heard: VerifiedStatement }
+  /** The statements that an earlier run saved from `devices()`. */
+  | { readonly type: 'restore'; readonly statements: readonly VerifiedStatement[]; readonly validForMs: number }
   /**
    * A neighbour gossiped an update about `node` that this node cannot decode, because it missed an earlier statement.
    */
@@ -158,11 +161,15 @@ export interface Membership {
   status(node: NodeId): Status | undefined
   record(node: NodeId): Statement<NodeRecord> | undefined
   vitals(node: NodeId): Statement<Vitals> | undefined
+  /** The statements about intermittent members, for the next run to restore. */
+  devices(): DeviceSnapshot
+  /** Whether a device is listed only because this node remembers it from before a restart or suspend. */
+  isRestored(node: NodeId): boolean
   /** Peers that currently have a link to this node. */
   links(): readonly NodeId[]
   /**
-   * Whether the first sync with a peer has completed. Until then the member table is incomplete, because it is not
-   * saved across restarts.
+   * Whether the first sync with a peer has completed. Until then the member table is incomplete, because only
+   * intermittent members are saved across restarts.
    */
   hasSynced(now: Millis): boolean
   /** Peers that the overlay assigns to this node as neighbours. */

@@ -4,7 +4,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/epoch/, 'fleetd advances its restart counter to avoid reusing an earlier value'],
   [/^state\/fleet/, 'this node must rejoin the fleet with a new invite'],
   [/^state\/ledger\//, 'this node does not vote in the affected group until the other voters have restored its state'],
-  [/^state\/(revocations|documents\/|roll)/, "the file's content will be restored from other members"],
+  [/^state\/(revocations|documents\/|roll|devices)/, "the file's content will be restored from other members"],
   [
     /^state\/voter-offers/,
     'this node has forgotten which groups it agreed to vote in, so a group might make it a voter even after it leaves the fleet',

@@ -35,7 +35,7 @@ const NAME = new RegExp(`^(?:${PART}/)?${PART}$`)
  * Files that get no spare copy, because peers can restore them, or because they change often and matter little. A
  * voter's state (`ledger/`) may only be restored from the other voters.
  */
-const UNSPARED = /^(documents\/|ledger\/|(roll|time|handlers|promises)$)/
+const UNSPARED = /^(documents\/|ledger\/|(roll|devices|time|handlers|promises)$)/
 /**
  * Files whose damage is an error. Treating them as missing could create a second fleet or ledger, or let a voter forget
  * its Paxos promises.

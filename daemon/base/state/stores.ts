@@ -23,6 +23,13 @@ export interface FleetState {
   readonly certificate: Uint8Array
 }
 
+/** The signed statements about intermittent members, and how long after `savedAt` they may be restored. */
+interface DeviceList {
+  readonly savedAt: number
+  readonly validForMs: number
+  readonly messages: readonly Uint8Array[]
+}
+
 /** Typed access to the state files. Writes resolve once they are synced to disk. */
 export interface Stores {
   readonly fleet: {
@@ -40,6 +47,10 @@ export interface Stores {
   readonly peers: {
     load(): Promise<readonly (readonly [NodeId, readonly Address[]])[]>
     save(peers: readonly (readonly [NodeId, readonly Address[]])[]): Promise<void>
+  }
+  readonly devices: {
+    load(): Promise<DeviceList | undefined>
+    save(devices: DeviceList): Promise<void>
   }
   /** The bootstrap addresses from the node's invite, kept until the node has reached its first peer. */
   readonly bootstrap: {
@@ -80,6 +91,11 @@ const envelope = (max: number) =>
     .transform(bytes => new Uint8Array(bytes))
 const fleetSchema = z.tuple([z.array(envelope(LIMITS.policy)).min(1), envelope(LIMITS.certificate)])
 const revocationsSchema = z.array(envelope(LIMITS.revocation))
+const devicesSchema = z.object({
+  savedAt: z.number(),
+  validForMs: z.number(),
+  messages: z.array(envelope(Number.MAX_SAFE_INTEGER)),
+})
 const addressesSchema = z.array(z.string().transform(text => text as Address))
 const peerSchema = z.tuple([z.string().transform(text => parseNodeId(text)), addressesSchema])
 const parsePeers = (bytes: Uint8Array) => mapInTurns(decodeList(bytes), peer => peerSchema.parse(peer))
@@ -123,6 +139,10 @@ export function createStores(files: Omit<Files, 'check' | 'close'>, root: string
     peers: {
       load: async () => (await read('peers', parsePeers)) ?? [],
       save: async peers => files.writeDurably('peers', joinList(await peerEncodings(() => mapInTurns(peers, encode)))),
+    },
+    devices: {
+      load: () => load('devices', devicesSchema),
+      save: devices => files.writeDurably('devices', encode(devices)),
     },
     bootstrap: {
       load: async () => (await load('bootstrap', addressesSchema)) ?? [],

@@ -46,6 +46,12 @@ export interface MemberDirectory
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
 
+/** Whether this node has heard of no other member since it started. Devices that it only remembers do not count. */
+export const isAlone = (directory: MemberDirectory, self: NodeId): boolean =>
+  directory
+    .all()
+    .every(each => each.id === self || (each.class === 'intermittent' && directory.members()?.isRestored(each.id)))
+
 const unavailable = (members: readonly MemberSnapshot[]): UnavailableMember[] =>
   members.slice(0, LIMITS.roster).map(({ id, zone }) => ({ node: id, zone }))
 

@@ -33,6 +33,7 @@ import { fittingSigner } from './fitting-signer.ts'
 import { createUpgradeReporter, upgradeNeededFor } from './needs-upgrade.ts'
 import { createReportDeltas, type HeadCarrier } from './report-deltas.ts'
 import { type Runner, type RunnerInit, runOnNetwork } from './runner.ts'
+import { openSavedDevices } from './saved-devices.ts'
 import { createVerifier, type VerifierInit } from './verifier.ts'
 
 const LEAVE_GRACE_MS = 500
@@ -57,6 +58,7 @@ export interface MemberReader {
    */
   firstSync(): 'done' | 'pending' | 'alone'
   knows(node: NodeId): boolean
+  isRestored: Membership['isRestored']
   stats(): ReturnType<Membership['stats']>
 }
 
@@ -99,7 +101,7 @@ export interface Members extends MemberReader, LocalMember, DocumentGossip, Pick
 }
 
 export interface MembersInit extends VerifierInit, RunnerInit {
-  readonly store: Pick<Stores, 'peers' | 'documents'>
+  readonly store: Pick<Stores, 'peers' | 'devices' | 'documents'>
   readonly profile: Profile
   readonly epoch: number
   readonly record: SelfRecord
@@ -155,8 +157,9 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   const reportUpgrade = createUpgradeReporter(needsUpgrade => changeRecord({ needsUpgrade }), log)
 
   const peers = await store.peers.load()
+  const devices = await openSavedDevices(init, open, () => machine.devices())
   const expectsPeersUntil = exactNow() + (peers.length > 0 ? RECONNECT_MS : 0)
-  const machine = createMembership({
+  const machine: Membership = createMembership({
     self: network.self,
     profile: init.profile,
     random: init.random,
@@ -211,6 +214,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
         return
       case 'event':
         trust.remember(effect.member.id)
+        if (effect.member.class === 'intermittent') devices.changed()
         init.onEvent(effect.event, effect.member)
         return
       case 'document':
@@ -229,6 +233,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     void applyDocument(init, document, true, runner.signal)
   }
   await yieldIfBusy()
+  input({ type: 'restore', statements: devices.restored, validForMs: devices.validForMs })
   // Catch up on address changes and links from before membership started, because those events were dropped.
   if (!isDeepStrictEqual(own.addresses, network.addresses())) changeRecord({ addresses: [...network.addresses()] })
   for (const peer of network.links()) input({ type: 'linkUp', peer })
@@ -245,6 +250,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       return machine.links().length > 0 || exactNow() < expectsPeersUntil ? 'pending' : 'alone'
     },
     knows: node => machine.knows(node),
+    isRestored: node => machine.isRestored(node),
     stats: () => machine.stats(),
     duplicate: duplicates.last,
     join: (addresses, peer) => input({ type: 'join', addresses, peer }),
@@ -277,6 +283,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     stop() {
       runner.stop()
       deltas.stop()
+      devices.stop()
     },
     events: runner.events,
     gossip,

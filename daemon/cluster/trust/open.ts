@@ -1,7 +1,7 @@
 import { type Millis, nodeIdOf } from '../../../protocol/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import type { TrustedClock } from '../../base/trusted-clock.ts'
-import type { MemberDirectory } from '../members/directory.ts'
+import { isAlone, type MemberDirectory } from '../members/directory.ts'
 import type { Roll } from './roll.ts'
 import { createTrust, type Trust, type TrustInit } from './trust.ts'
 
@@ -31,7 +31,7 @@ export async function openTrust(
     known: node => directory.knows(node) || roll.has(node),
     remember: roll.add,
     isNewcomer: () => roll.size() <= 1,
-    alone: () => directory.all().every(({ id }) => id === self),
+    alone: () => isAlone(directory, self),
     ...listeners,
   })
   for (const policy of trust.authority()?.chain ?? []) latest.signed(policy.clock)

@@ -86,8 +86,7 @@ export function createLayerLedger(
       // earlier daemon process obtained it.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)
-        const mayBeAbandoned =
-          answer.type === 'refused' && !isLocalToken(permit.token) && ledger.hasLocalLedger?.() === true
+        const mayBeAbandoned = answer.type === 'refused' && !isLocalToken(permit.token) && ledger.hasLocalLedger()
         return { type: 'granted', permit, mayBeAbandoned, apps: grant.apps, before: driver.system && conditionOf(init) }
       }
       const refusal =

@@ -39,19 +39,29 @@ const signed = (body: Recovery, key = peers.fleet.operator) =>
 
 /**
  * Starts a host. In its member list, running members are alive and the nodes in `failed` have the status `listedAs`.
- * `knew` is the peer list stored on the host's disk.
+ * `knew` is the peer list stored on the host's disk, and `restored` are the devices that it remembers.
  */
 async function host(
   at: number,
   disk?: Map<string, Uint8Array>,
-  { failed = [] as NodeId[], knew = [] as NodeId[], hostClass = 'cloud', listedAs = 'failed' } = {},
+  {
+    failed = [] as NodeId[],
+    knew = [] as NodeId[],
+    hostClass = 'cloud',
+    listedAs = 'failed',
+    restored = [] as NodeId[],
+  } = {},
 ) {
   const peer = await peers.start(at, disk)
   const member = (id: NodeId, status: string) => ({
     ...{ id, status, name: `n${ids.indexOf(id)}`, group: 'web', zone: 'z', class: 'cloud', addresses: [] },
     layers: [{ layer: 'app', digest: image('v1') }],
   })
-  const all = () => [...peers.up.map(({ self }) => member(self, 'alive')), ...failed.map(id => member(id, listedAs))]
+  const all = () => [
+    ...peers.up.map(({ self }) => member(self, 'alive')),
+    ...failed.map(id => member(id, listedAs)),
+    ...restored.map(id => ({ ...member(id, 'away'), class: 'intermittent' })),
+  ]
   const node = {
     ...{
       network: peer.network,
@@ -63,6 +73,7 @@ async function host(
     trust: { demand: () => authority },
     directory: {
       members: () => ({
+        isRestored: (id: NodeId) => restored.includes(id),
         links: () =>
           all()
             .map(({ id }) => id)
@@ -114,6 +125,11 @@ test('a member cannot block a recovery by reporting a very long list of hosts', 
 test('a host that has never reached another member does not suggest or prepare a ledger recovery', async () => {
   const alone = await host(5)
   await expect(alone.draft()).rejects.toThrow(/has never reached another member/)
+  expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
+})
+
+test('a restarted host that lists only remembered devices does not suggest a ledger recovery', async () => {
+  const alone = await host(1, diskWith(last, first), { knew: ids.slice(2, 4), restored: [ids[5]!] })
   expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
 })
 

@@ -22,7 +22,11 @@ async function start(network = {}) {
       ...network,
     },
     trust: { sign: unsigned },
-    store: { peers: { load: async () => [] }, documents: { load: async () => [] } },
+    store: {
+      peers: { load: async () => [] },
+      devices: { load: async () => undefined },
+      documents: { load: async () => [] },
+    },
     profile: lan(),
     epoch: 1,
     record: record(SELF).body,

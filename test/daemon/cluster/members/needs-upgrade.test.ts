@@ -37,7 +37,11 @@ async function needAfter(...messages: Uint8Array[]): Promise<string | undefined>
       sign: <T>(kind: StatementKind<T>, body: T) => sign(kind, home.id, NOW, body, [self.key]),
       remember: () => {},
     },
-    store: { peers: { load: async () => [] }, documents: { load: async () => [] } },
+    store: {
+      peers: { load: async () => [] },
+      devices: { load: async () => undefined },
+      documents: { load: async () => [] },
+    },
     ...{ profile: lan(), epoch: 1, record: record(self), random: seededRandom(1), log: quiet },
     ...{ now: () => NOW, exactNow: () => NOW, onEvent: () => {} },
   } as unknown as MembersInit)

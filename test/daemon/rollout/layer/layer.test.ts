@@ -49,6 +49,7 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
           return { type: 'committed', value: ledger }
         },
         read: async () => null,
+        hasLocalLedger: () => false,
       },
       intents: { initial: intent, save: async () => undefined },
       images: {
