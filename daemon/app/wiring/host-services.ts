@@ -20,7 +20,7 @@ export interface HostServices {
 
 export async function createHostServices(
   { node, config, health, memberNetwork }: DaemonContext,
-  { store, retention }: ImageServices,
+  { store, images, retention }: ImageServices,
   state: HostAvailability,
 ): Promise<HostServices> {
   const { dataDir, network, trust, directory, audit, now, latest, random, log } = node
@@ -55,6 +55,7 @@ export async function createHostServices(
     node: network.self,
     name: config.name,
     store,
+    images,
     note: audit.note,
     during: retention.during,
     now,

@@ -3,12 +3,15 @@ import type { Logger } from 'pino'
 import { type Digest, type LayerDrift, type Millis, millis, toFleetError } from '../../../protocol/index.ts'
 import { driftOf, type ImageStore } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
+import { timeLimit } from '../../base/time-limit.ts'
 import type { MonitoredLayer, Tainter } from './tainter.ts'
 
 /** The read rate of a drift scan. At this rate, a scan uses about 1% of a disk's bandwidth and 1% of a CPU core. */
 const SCAN_BYTES_PER_SECOND = 8 * 1024 * 1024
 /** How much is read between two sleeps. */
 const BATCH_BYTES = 1024 * 1024
+/** How long a scan waits for a lost image. The next scan continues the download. */
+const FETCH_TIMEOUT_MS = 10 * 60_000
 
 export interface Scanner {
   /** Compares a directory with its image. Unlike `scan`, it runs immediately and does not taint the slot. */
@@ -25,6 +28,10 @@ export interface Scanner {
 
 export interface ScannerInit {
   readonly store: ImageStore
+  readonly images: {
+    isOffered(image: Digest): boolean
+    fetch(image: Digest, options: { signal: AbortSignal }): Promise<unknown>
+  }
   /** Pins an image against garbage collection while `work` runs. */
   readonly during: <T>(image: NonNullable<LayerDrift['image']>, work: () => Promise<T>) => Promise<T>
   readonly now: () => Millis
@@ -45,6 +52,14 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
       }),
     )
 
+  /** Like `diff`, but fetches the image from a peer if this host's store has lost it. */
+  const diffOrFetch: Scanner['diff'] = (slot, digest, directory, signal) =>
+    diff(slot, digest, directory, signal).catch(async error => {
+      if (toFleetError(error).code !== 'not-found' || !init.images.isOffered(digest)) throw error
+      await init.images.fetch(digest, { signal: timeLimit(FETCH_TIMEOUT_MS, signal) })
+      return diff(slot, digest, directory, signal)
+    })
+
   const scan = (slot: MonitoredLayer, signal: AbortSignal): Promise<void> =>
     scans(async () => {
       signal.throwIfAborted()
@@ -55,7 +70,7 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
       const install = installOf(slot)
       const record = (result: LayerDrift['compared']) => compared.set(slot.name, { install, result })
       try {
-        const drift = await diff(slot, digest, directory, signal)
+        const drift = await diffOrFetch(slot, digest, directory, signal)
         // The slot may have been replaced, or opened for a hotfix, during the scan.
         const after = slot.driver.current()
         if (installOf(slot) !== install || after.marks.some(({ why }) => why === 'hotfix')) return
