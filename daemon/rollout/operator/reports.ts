@@ -10,6 +10,7 @@ import {
 } from '../../../protocol/index.ts'
 import {
   type AppState,
+  activePhase,
   appState,
   appsOf,
   isForward,
@@ -19,6 +20,7 @@ import {
   rolloutsIn,
   settled,
 } from '../../../rollout/index.ts'
+import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Holders } from '../../images/index.ts'
@@ -32,6 +34,7 @@ import { archivedOutcome, historyOf, remediesOf, statusOf } from './status.ts'
 export const OPTIONAL_READ_TIMEOUT_MS = 5_000
 /** The shorter timeout for a status request on a host that is not connected to any member. */
 const OFFLINE_READ_TIMEOUT_MS = 1_000
+const EXPIRED = 'the plan has expired, so no more hosts are updated: abort this rollout and start a new one'
 
 /** Rollout status and history for operators. Without `app`, a status method reports the group's newest rollout. */
 export interface RolloutReports {
@@ -104,6 +107,8 @@ export function createRolloutReports(
         appOf: layer => appState(whole, layer, plans),
       })
     const missingImage = missingIn(status)
+    const isWaiting = !value.local && isForward(activePhase(value)) && status.pending > 0
+    const hasExpired = isWaiting && plan !== undefined && wallClock() > plan.body.notAfter
     // Omit rollouts with `coordination: local` that are only waiting for offline devices. Listing them as active would
     // make it ambiguous which rollout an operator's command refers to.
     const otherActive = activeIn(whole)
@@ -113,6 +118,7 @@ export function createRolloutReports(
     return {
       ...status,
       ...(missingImage && { missingImage, reason: joined(status.reason, describeMissing(missingImage).text) }),
+      ...(hasExpired && { reason: joined(status.reason, EXPIRED) }),
       ...(blocked === undefined ? {} : { blocked }),
       ...remediesOf(value, plans, nameOf, blocked !== undefined),
       ...(otherActive.length === 0 ? {} : { otherActive }),
