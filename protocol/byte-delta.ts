@@ -79,7 +79,8 @@ export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uin
  */
 export function applyDelta(base: Uint8Array, delta: Uint8Array, maxBytes: number): Uint8Array {
   const parts = decode(delta, 2 * maxBytes)
-  if (!Array.isArray(parts)) throw new FleetError('corrupt', 'malformed delta')
+  if (!Array.isArray(parts))
+    throw new FleetError('corrupt', 'malformed delta: it is not a list of changes to the base message')
   const pieces: Uint8Array[] = []
   let bytes = 0
   for (let at = 0; at < parts.length; at++) {

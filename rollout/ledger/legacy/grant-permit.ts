@@ -104,7 +104,8 @@ function grantConvergence(
   const { phase } = settled(value)
   if (phase === 'paused') return refuse('phase', `the rollout is paused: ${value.reason}`)
   const waits = converge === plan.layer ? isForward(phase) : phase === 'reversing'
-  if (waits && failing !== true) return refuse('turn', `waiting for generation ${value.generation}, which is ${phase}`)
+  if (waits && failing !== true)
+    return refuse('turn', `this host must wait for the rollout of generation ${value.generation} (${phase})`)
   const over = overLimit(value, plan, action, budgetOutsideRollout(plan))
   return over ?? withPermit(value, { node, zone, kind: 'renew', since: now })
 }

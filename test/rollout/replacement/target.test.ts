@@ -201,7 +201,7 @@ describe.each([
     expect(moveOf(ledger, 'v0', { failing: true })).toMatchObject(goesTo(version))
   })
 
-  test('later reinstalls and catch-up wait for the windows of the last deploy, but a missed rollback does not', () => {
+  test('a host waits for the last deploy’s window to reinstall or catch up, but applies a missed rollback at once', () => {
     const ledger = deployed().roll(version, change)
     expect(moveOf(ledger, version, { mark })).toMatchObject(waits(/maintenance window/))
     expect(moveOf(ledger, 'v0')).toMatchObject(command === 'rollback' ? goesTo(version) : waits(/maintenance window/))
