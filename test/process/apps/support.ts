@@ -1,4 +1,5 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { uptime } from 'node:os'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
 import { isRunning } from '../../compat/support.ts'
@@ -39,18 +40,29 @@ export function deployOf(box: Sandbox, name: string, version: string, options: R
   return ['deploy', directory, '--version', version]
 }
 
+const startsFile = ({ dir }: Daemon, app: string): string => join(dir, 'data', app, 'starts')
+
 /** Every start of an app on a host, oldest first. */
-export function startsOf({ dir }: Daemon, app: string): { pid: number; version: string }[] {
-  const file = join(dir, 'data', app, 'starts')
+export function startsOf(host: Daemon, app: string): { pid: number; version: string }[] {
+  const file = startsFile(host, app)
   const lines = existsSync(file) ? readFileSync(file, 'utf8').matchAll(/^(\d+) (.+)$/gm) : []
   return [...lines].map(([, pid, version]) => ({ pid: Number(pid), version: version! }))
+}
+
+/** Whether a process started well after its pid was written to `file`, which means that the kernel reused the pid. */
+function isReused(pid: number, file: string): boolean {
+  try {
+    const startTicks = Number(readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1)!.split(' ')[19])
+    return Date.now() - uptime() * 1_000 + startTicks * 10 > statSync(file).mtimeMs + 5_000
+  } catch {
+    return false
+  }
 }
 
 /** The version of each live process of an app, sorted. */
 export const running = (hosts: readonly Daemon[], app: string): string[] =>
   hosts
-    .flatMap(host => startsOf(host, app))
-    .filter(({ pid }) => isRunning(pid))
+    .flatMap(host => startsOf(host, app).filter(({ pid }) => !isReused(pid, startsFile(host, app)) && isRunning(pid)))
     .map(({ version }) => version)
     .sort()
 
