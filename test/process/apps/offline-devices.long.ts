@@ -4,9 +4,7 @@ import { test } from 'vitest'
 import type { MemberView } from '../../../protocol/index.ts'
 import { sandbox } from '../../support/daemons.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
-import { deployOf, running } from './support.ts'
-
-const POLL = { timeout: 60_000, interval: 200 }
+import { deployOf, POLL, running } from './support.ts'
 
 test.concurrent.for(['SIGTERM', 'SIGKILL'] as const)(
   'the only online host remembers an offline device after %s, until the device is revoked',

@@ -2,11 +2,13 @@ import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
+import { processInfo } from '../../../daemon/host/drivers/process/process-table.ts'
 import { isRunning } from '../../compat/support.ts'
 import type { Daemon, Sandbox } from '../../support/daemons.ts'
 import { PATIENT, writeFiles } from '../deploy/fleet.ts'
 
 export const POLL = { timeout: 60_000, interval: 200 }
+const MS_PER_TICK = 10
 
 export interface ReleaseOptions {
   /** The shell script that the program runs once it has recorded its start. */
@@ -51,12 +53,10 @@ export function startsOf(host: Daemon, app: string): { pid: number; version: str
 
 /** Whether a process started well after its pid was written to `file`, which means that the kernel reused the pid. */
 function isReused(pid: number, file: string): boolean {
-  try {
-    const startTicks = Number(readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1)!.split(' ')[19])
-    return Date.now() - uptime() * 1_000 + startTicks * 10 > statSync(file).mtimeMs + 5_000
-  } catch {
-    return false
-  }
+  const info = processInfo(pid)
+  if (info === undefined) return false
+  const startedAt = Date.now() - uptime() * 1_000 + Number(info.startTime) * MS_PER_TICK
+  return startedAt > (statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? Date.now()) + 5_000
 }
 
 /** The version of each live process of an app, sorted. */
