@@ -80,14 +80,17 @@ export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uin
 export function applyDelta(base: Uint8Array, delta: Uint8Array, maxBytes: number): Uint8Array {
   const parts = decode(delta, 2 * maxBytes)
   if (!Array.isArray(parts))
-    throw new FleetError('corrupt', 'malformed delta: it is not a list of changes to the base message')
+    throw new FleetError('corrupt', 'a peer sent a malformed delta update: it is not a list of changes')
   const pieces: Uint8Array[] = []
   let bytes = 0
   for (let at = 0; at < parts.length; at++) {
     const piece = parts[at] instanceof Uint8Array ? (parts[at] as Uint8Array) : copyOf(base, parts[at], parts[++at])
     bytes += piece.byteLength
     if (bytes > maxBytes)
-      throw new FleetError('too-large', `the message decoded from a delta exceeds ${maxBytes} bytes`)
+      throw new FleetError(
+        'too-large',
+        `a delta update from a peer is too large: the decoded message exceeds ${maxBytes} bytes`,
+      )
     pieces.push(piece)
   }
   return Buffer.concat(pieces, bytes)
@@ -96,7 +99,10 @@ export function applyDelta(base: Uint8Array, delta: Uint8Array, maxBytes: number
 function copyOf(base: Uint8Array, from: unknown, length: unknown): Uint8Array {
   const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0
   if (!isCount(from) || !isCount(length) || from + length > base.byteLength)
-    throw new FleetError('corrupt', 'malformed delta: it copies a byte range outside the base message')
+    throw new FleetError(
+      'corrupt',
+      'a peer sent a malformed delta update: it refers to bytes outside the message that it updates',
+    )
   return base.subarray(from, from + length)
 }
 

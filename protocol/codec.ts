@@ -37,7 +37,7 @@ function unpack(bytes: Uint8Array): unknown {
     // msgpackr adds a DataView property to its input, so pass a new view to avoid modifying the caller's array.
     return packr.decode(bytes.subarray())
   } catch (cause) {
-    throw new FleetError('corrupt', 'not valid msgpack', { cause })
+    throw new FleetError('corrupt', 'malformed message: the data is not valid msgpack', { cause })
   }
 }
 
@@ -52,7 +52,7 @@ export function* decodeList(bytes: Uint8Array): Generator<unknown> {
     at += plainLength(bytes.subarray(start))
     yield unpack(bytes.subarray(start, at))
   }
-  if (at !== bytes.byteLength) throw new FleetError('corrupt', 'message has trailing bytes')
+  if (at !== bytes.byteLength) throw new FleetError('corrupt', 'malformed message: it has unexpected trailing bytes')
 }
 
 /** Makes a list of values that are already encoded. */

@@ -27,7 +27,7 @@ function decodeAnyKind(bytes: Uint8Array): { kind: string; statement: Uint8Array
   const raw = decode(bytes, LIMITS.plan + 1024)
   if (Array.isArray(raw) && raw.length === 2 && isName(raw[0]) && raw[1] instanceof Uint8Array)
     return { kind: raw[0], statement: raw[1] }
-  throw new FleetError('corrupt', 'invalid fleet document')
+  throw new FleetError('corrupt', 'cannot read a signed fleet document: the data is damaged or in the wrong format')
 }
 
 /**

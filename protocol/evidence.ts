@@ -63,7 +63,10 @@ export function encodeEvidence(evidence: Evidence): { readonly digest: Digest; r
 /** Throws `too-large` or `corrupt` on invalid evidence. */
 export function openEvidence(bytes: Uint8Array): Evidence {
   if (bytes.byteLength > LIMITS.evidence)
-    throw new FleetError('too-large', `the evidence is ${bytes.byteLength} bytes; the limit is ${LIMITS.evidence}`)
+    throw new FleetError(
+      'too-large',
+      `the evidence bundle is ${bytes.byteLength} bytes; the limit is ${LIMITS.evidence}`,
+    )
   let value: unknown
   try {
     value = JSON.parse(Buffer.from(bytes).toString())
@@ -71,6 +74,7 @@ export function openEvidence(bytes: Uint8Array): Evidence {
     value = undefined
   }
   const found = check(evidenceSchema, value)
-  if (!found.success) throw new FleetError('corrupt', 'invalid evidence bundle')
+  if (!found.success)
+    throw new FleetError('corrupt', 'cannot read the evidence bundle: the data is damaged or in the wrong format')
   return found.data
 }

@@ -37,7 +37,10 @@ export function encodeIndexDelta(index: readonly ChunkRef[], base: readonly Chun
 export function applyIndexDelta(delta: Uint8Array, base: readonly ChunkRef[], chunks: number): Uint8Array {
   const view = Buffer.from(delta.buffer, delta.byteOffset, delta.byteLength)
   const invalid = (): FleetError =>
-    new FleetError('corrupt', 'the chunk index delta is malformed or does not match its base image')
+    new FleetError(
+      'corrupt',
+      'cannot rebuild the chunk index of an image: the received delta is malformed or does not match its base image',
+    )
   const index = Buffer.alloc(chunks * INDEX_ENTRY_BYTES)
   let filled = 0
   for (let at = 0; at < view.byteLength; ) {

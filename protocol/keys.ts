@@ -28,7 +28,8 @@ export function generateKeyPair(): KeyPair {
 
 /** Derives a key pair from a 32-byte seed. */
 export function keyPairFromSeed(seed: Uint8Array): KeyPair {
-  if (seed.byteLength !== 32) throw new RangeError(`an Ed25519 seed has 32 bytes, got ${seed.byteLength}`)
+  if (seed.byteLength !== 32)
+    throw new RangeError(`invalid private key: an Ed25519 seed must have 32 bytes, got ${seed.byteLength}`)
   const privateKey = createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, seed]), format: 'der', type: 'pkcs8' })
   const spki = createPublicKey(privateKey).export({ type: 'spki', format: 'der' })
   return {

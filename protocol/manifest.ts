@@ -166,7 +166,10 @@ export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
     !hasItsBlobs(parsed.data) ||
     (parsed.data.format === 2) !== (parsed.data.release !== undefined)
   )
-    throw new FleetError('corrupt', `image ${expected.slice(0, 12)}: not a manifest that this version understands`)
+    throw new FleetError(
+      'corrupt',
+      `image ${expected.slice(0, 12)}: the manifest is invalid, or this version of fleetd cannot read it`,
+    )
   return parsed.data
 }
 

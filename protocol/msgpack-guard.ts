@@ -17,7 +17,8 @@ const MAX_ENTRIES = 32 * 1024
  * extension types away from msgpackr, which would compile record readers from their untrusted bytes.
  */
 export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
-  if (plainLength(bytes, maxValues) !== bytes.byteLength) throw new FleetError('corrupt', 'message has trailing bytes')
+  if (plainLength(bytes, maxValues) !== bytes.byteLength)
+    throw new FleetError('corrupt', 'malformed message: it has unexpected trailing bytes')
 }
 
 /** Returns the byte length of the first msgpack value in `bytes`. Throws like `assertPlain`. */
@@ -84,7 +85,11 @@ export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
       enter(length(2 << (tag - 0xdc))) // array
     else if (tag === 0xde || tag === 0xdf)
       enterMap(length(2 << (tag - 0xde))) // map
-    else throw new FleetError('corrupt', 'message contains an extension type; only plain msgpack is accepted')
+    else
+      throw new FleetError(
+        'corrupt',
+        'malformed message: it contains a msgpack extension type, which fleetd does not accept',
+      )
   }
   return at
 }

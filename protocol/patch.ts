@@ -74,23 +74,25 @@ export function makePatch(chunk: Uint8Array, salt: Uint8Array, names: Uint8Array
 export function applyPatch(patch: Uint8Array, pieces: readonly Uint8Array[], length: number): Uint8Array {
   const raw = decode(patch, LIMITS.channelFrame)
   const [steps, rest] = Array.isArray(raw) ? (raw as unknown[]) : []
-  if (!Array.isArray(steps) || !(rest instanceof Uint8Array)) throw new FleetError('corrupt', 'invalid chunk patch')
+  if (!Array.isArray(steps) || !(rest instanceof Uint8Array))
+    throw new FleetError('corrupt', 'invalid patch for an image chunk: the data is damaged or in the wrong format')
   const chunk = new Uint8Array(length)
   let at = 0
   let taken = 0
   for (const step of steps as unknown[]) {
-    if (!Number.isSafeInteger(step)) throw new FleetError('corrupt', 'invalid chunk patch')
+    if (!Number.isSafeInteger(step))
+      throw new FleetError('corrupt', 'invalid patch for an image chunk: the data is damaged or in the wrong format')
     const number = step as number
     const isRest = number < 0
     const piece = isRest ? rest.subarray(taken, taken - number) : pieces[number]
     const isShort = isRest && piece?.byteLength !== -number
     if (piece === undefined || isShort || at + piece.byteLength > length)
-      throw new FleetError('corrupt', 'invalid chunk patch: it copies data that is out of range')
+      throw new FleetError('corrupt', 'invalid patch for an image chunk: it copies data that is out of range')
     if (isRest) taken += piece.byteLength
     chunk.set(piece, at)
     at += piece.byteLength
   }
   if (at !== length || taken !== rest.byteLength)
-    throw new FleetError('corrupt', 'invalid chunk patch: its length does not match the chunk')
+    throw new FleetError('corrupt', 'invalid patch for an image chunk: its length does not match the chunk')
   return chunk
 }

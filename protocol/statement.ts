@@ -124,7 +124,7 @@ function tooLarge<T>({ domain, maxBytes, tooLarge: words }: StatementKind<T>, by
   return new FleetError(
     'too-large',
     words === undefined
-      ? `${domain}: ${bytes} bytes is over the limit of ${maxBytes}`
+      ? `${domain}: the signed statement is too large: ${bytes} bytes is over the limit of ${maxBytes}`
       : `${words.subject} take ${bytes} bytes together, over the limit of ${maxBytes}; ${words.remedy}`,
   )
 }
@@ -146,10 +146,15 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
   // Copy the input, because the decoded byte strings point into it and the caller may reuse the buffer.
   const own = bytes.byteLength > kind.maxBytes ? bytes : new Uint8Array(bytes)
   const envelope = check(envelopeSchema, decode(own, kind.maxBytes, MAX_ENVELOPE))
-  if (!envelope.success) throw new FleetError('corrupt', `${kind.domain}: not a signed envelope`)
+  if (!envelope.success)
+    throw new FleetError(
+      'corrupt',
+      `${kind.domain}: cannot read the signed statement: the data is damaged or in the wrong format`,
+    )
   const [signed, signatures] = envelope.data
   const head = check(headSchema, decode(signed, kind.maxBytes, MAX_VALUES))
-  if (!head.success) throw new FleetError('corrupt', `${kind.domain}: the signed part is malformed`)
+  if (!head.success)
+    throw new FleetError('corrupt', `${kind.domain}: cannot read the signed statement: its content is malformed`)
   const [domain, statedFleet, clock, rawBody] = head.data
   if (domain !== kind.domain && !isLaterDomain(domain, kind.domain))
     throw new FleetError('corrupt', `expected a statement of kind ${kind.domain}, got ${JSON.stringify(domain)}`)
@@ -158,7 +163,10 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
   const body = check(kind.schema, rawBody)
   const critical = criticalPaths(rawBody)
   if (critical === undefined)
-    throw new FleetError('corrupt', `${kind.domain}: the "critical" field must be a list of field names`)
+    throw new FleetError(
+      'corrupt',
+      `${kind.domain}: the signed statement is malformed: its "critical" field must be a list of field names`,
+    )
   const unknown =
     domain === kind.domain
       ? notUnderstood(kind.schema, rawBody, critical, body.success ? undefined : body.issue)
@@ -198,7 +206,7 @@ function verifiedSigners(
     if (signers.includes(key))
       throw new FleetError('corrupt', `${domain}: the statement is signed twice by the same key`)
     if (!verifySignature(key, signed, signature))
-      throw new FleetError('unauthorized', `${domain}: a signature does not verify`)
+      throw new FleetError('unauthorized', `${domain}: the statement has an invalid signature`)
     signers.push(key)
   }
   return signers
@@ -207,7 +215,8 @@ function verifiedSigners(
 /** The id of an envelope's statement, without verifying it. Throws `corrupt` or `too-large` on an invalid envelope. */
 export function idOf(bytes: Uint8Array): Digest {
   const envelope = check(envelopeSchema, decode(bytes, LIMITS.plan))
-  if (!envelope.success) throw new FleetError('corrupt', 'not a signed envelope')
+  if (!envelope.success)
+    throw new FleetError('corrupt', 'cannot read the signed statement: the data is damaged or in the wrong format')
   return sha256(envelope.data[0])
 }
 
@@ -220,7 +229,10 @@ export function readUnverified<T>(
   const head = envelope.success ? check(headSchema, decode(envelope.data[0], kind.maxBytes, MAX_VALUES)) : undefined
   const body = head?.success === true ? check(kind.schema, head.data[3]) : undefined
   if (head?.success !== true || body?.success !== true)
-    throw new FleetError('corrupt', `${kind.domain}: malformed statement`)
+    throw new FleetError(
+      'corrupt',
+      `${kind.domain}: cannot read a stored statement: the data is damaged or in the wrong format`,
+    )
   return { body: body.data, clock: head.data[2] as Millis, bytes }
 }
 

@@ -32,7 +32,7 @@ async function groupsOf({ client }: Context): Promise<string[]> {
   if (!members.some(({ features }) => features !== undefined))
     throw new FleetError(
       'refused',
-      `the daemon at ${client.address} is fleetd ${version}, which is too old for releases; upgrade it`,
+      `the daemon at ${client.address} is fleetd ${version}, which is too old for "fleetctl deploy"; upgrade it`,
     )
   return [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
 }

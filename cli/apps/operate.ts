@@ -36,7 +36,7 @@ export async function requireManifest(
   if (manifest !== undefined) return manifest
   throw new FleetError(
     'not-found',
-    `no reachable host has ${version ?? short(digest)} any more; deploy it again from its source`,
+    `no reachable host has release ${version ?? short(digest)} any more; deploy it again from its source`,
   )
 }
 
@@ -58,7 +58,7 @@ export async function restart(
   if (running.length === 0)
     throw new FleetError(
       'refused',
-      `${only?.name ?? 'no host'} ${only ? 'does not run' : 'runs'} ${target.version}; see "fleetctl status ${name}"`,
+      `nothing to restart: ${only?.name ?? 'no host'} ${only ? 'does not run' : 'runs'} ${target.version}; see "fleetctl status ${name}"`,
     )
   const signer = await signerFor(context, app)
   const manifest = await requireManifest(context, target)

@@ -93,7 +93,7 @@ export async function locateTree({ path, source, exclude }: DeployFile): Promise
     const remedy = source.includes(':')
       ? `if you meant a container image, write docker://${source} or ${IN_FLEET}${source}`
       : 'build the source first, or correct the path; a local container image needs its tag, as in shop:latest'
-    throw new FleetError('bad-input', `${path}: source: there is no ${root}; ${remedy}`)
+    throw new FleetError('bad-input', `${path}: source: there is no file or directory ${root}; ${remedy}`)
   }
   // Exclude the deploy file too, so that changing only settings requires no content transfer.
   const itself = relative(await realpath(root), await realpath(path))

@@ -16,7 +16,8 @@ export async function* eventsOf(stream: AsyncIterable<Uint8Array>): AsyncGenerat
   let data: string[] = []
   for await (const part of stream) {
     rest += decoder.decode(part, { stream: true })
-    if (rest.length > MAX_EVENT_CHARS) throw new FleetError('too-large', 'the daemon sent an event that is too large')
+    if (rest.length > MAX_EVENT_CHARS)
+      throw new FleetError('too-large', "cannot read the daemon's response stream: one of its messages is too large")
     const lines = rest.split('\n')
     rest = lines.pop()!
     for (const line of lines) {

@@ -50,7 +50,7 @@ export async function connectTls(
 
 function verifyCertificate(socket: TLSSocket, address: string, expected: string | undefined): void {
   const shown = socket.getPeerX509Certificate()?.fingerprint256
-  if (shown === undefined) throw new FleetError('unauthorized', `${address} presented no certificate`)
+  if (shown === undefined) throw new FleetError('unauthorized', `the server at ${address} presented no TLS certificate`)
   if (expected === undefined) {
     if (socket.authorized) return
     throw new FleetError(

@@ -178,7 +178,7 @@ function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
     if (info?.fleet != null) {
       const error = new FleetError(
         'refused',
-        `the host belongs to fleet ${short(info.fleet)}, so it cannot join a new one`,
+        `the host belongs to fleet ${short(info.fleet)}, so it cannot join a new fleet`,
       )
       job.failures.push({ host: host.name, error })
     }

@@ -35,7 +35,7 @@ export function positive(text: string): number {
 
 /** Parses a whole number that may be 0. */
 export function count(text: string): number {
-  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('expected a whole number, or 0')
+  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('expected a whole number of at least 0')
   return text === '0' ? 0 : positive(text)
 }
 

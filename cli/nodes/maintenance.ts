@@ -101,7 +101,7 @@ export const drain = command({
     // The drain failed or was cancelled. `drain` is null if the node has already returned to service since the last
     // poll.
     const why = drainFailure === '' ? 'the host was undrained before the drain finished' : drainFailure
-    throw new FleetError('conflict', `${name} stays in service: ${why}`)
+    throw new FleetError('conflict', `the drain did not complete, so ${name} stays in service: ${why}`)
   },
   begun: 'is being drained, and counts against the disruption budget',
   over: name => `is drained; put it back into service with: fleetctl node undrain ${name}`,

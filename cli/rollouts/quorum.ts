@@ -108,7 +108,7 @@ export function voteWarnings({ keptVotes = [], handingOff, lastMember, moving }:
   )
   if (moving !== undefined)
     warnings.push(
-      'warning: if this node is a voter, it has not transferred that role yet; see the daemon log for the outcome',
+      'warning: this node may still have a voter role to transfer to another member; see the daemon log for the outcome',
     )
   if (handingOff === true)
     warnings.push('warning: this node is still transferring its voter roles; see the daemon log for the outcome')

@@ -33,7 +33,7 @@ export async function undo(context: Context, { app, to, ...flags }: Options): Pr
   if (earlier === undefined)
     throw new FleetError(
       'refused',
-      `cannot undo generation ${generation}: it rolled out ${image.version} again, and there is no previous image to roll back to; ${hasEnded(status) ? 'roll out a different image' : `end it with: fleetctl rollout abort ${flagsFor(status)}`}`,
+      `cannot undo generation ${generation}: it redeployed the same image (${image.version}), and there is no previous image to roll back to; ${hasEnded(status) ? 'roll out a different image' : `end it with: fleetctl rollout abort ${flagsFor(status)}`}`,
     )
   context.hint(
     `Generation ${generation} redeployed the same image (${image.version}), so a new rollout will go back to ${imageName(earlier)}.`,

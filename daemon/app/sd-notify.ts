@@ -32,7 +32,7 @@ export function notify(
         log.warn(
           { err: missing ? undefined : error },
           missing
-            ? `NOTIFY_SOCKET is set, but there is no systemd-notify program to send ${state} with; install it, or use Type=exec in the unit`
+            ? `cannot send ${state} to systemd: NOTIFY_SOCKET is set, but the systemd-notify program was not found; install it, or use Type=exec in the unit`
             : `failed to send the ${state} notification to systemd`,
         )
       }

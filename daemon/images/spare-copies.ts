@@ -195,6 +195,10 @@ function createHolder({ images, has, hasRoom }: SpareCopiesInit) {
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, LIMITS.record))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${issueText(parsed.issue)}`)
+  if (!parsed.success)
+    throw new FleetError(
+      'corrupt',
+      `invalid request or response while copying an image to another member: ${issueText(parsed.issue)}`,
+    )
   return parsed.data
 }

@@ -42,7 +42,7 @@ interface Witnessed {
 export function serveNews(network: Network, newsOf: (group: string) => GroupNews | undefined): void {
   network.serve(SERVICE, (_from, body) => {
     const question = check(requestSchema, decode(body, LIMITS.name * 2))
-    if (!question.success) throw new FleetError('corrupt', 'invalid ledger-news request')
+    if (!question.success) throw new FleetError('corrupt', 'malformed request for the latest state of a ledger')
     const [group, epoch, version] = question.data
     return newsOf(group)?.noticeAfter({ epoch, version }) ?? new Uint8Array()
   })

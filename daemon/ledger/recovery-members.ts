@@ -41,7 +41,11 @@ export function createMemberCensus({
 }: Pick<NodeContext, 'network' | 'directory'>): (group: string, signal: AbortSignal) => Promise<Members> {
   network.serve(SERVICE, (_from, body) => {
     const group = check(fields.label, decode(body, LIMITS.name * 2))
-    if (!group.success) throw new FleetError('corrupt', 'invalid ledger-members request')
+    if (!group.success)
+      throw new FleetError(
+        'corrupt',
+        'cannot list the members for a ledger recovery: the request has an invalid group name',
+      )
     return encode(mayBeOut(directory.all(), group.data).slice(0, LIMITS.recoveredMembers))
   })
 

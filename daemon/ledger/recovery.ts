@@ -76,7 +76,8 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
     if (!view.acceptRecovery(body, { isNew, findDefect: stored => dispute(group, stored)?.reason })) return
     inForce.set(group, { copies: [statement], before })
     const defect = before && dispute(group, undefined)?.reason
-    if (defect !== undefined) log.warn({ group }, `the recovery of the ledger of group ${group} ${defect}`)
+    if (defect !== undefined)
+      log.warn({ group }, `this node disputes the recovery of the ledger of group ${group}: the recovery ${defect}`)
     const lost = body.lost.filter(voter => voter !== NO_NODE).length
     audit.note({
       kind: 'recovery',

@@ -80,7 +80,11 @@ export class Succession {
     this.#init = init
     node.network.serve(SYNC_SERVICE, async (from, body) => {
       const request = check(syncSchema, decode(body, LIMITS.rpcMessage))
-      if (!request.success) throw new FleetError('corrupt', 'a peer sent an invalid history of voter handovers')
+      if (!request.success)
+        throw new FleetError(
+          'corrupt',
+          'a peer sent malformed records of which node is the initial voter for new groups',
+        )
       return encode(await this.#receive(from, ...request.data))
     })
     node.network.serve(WITNESS_SERVICE, async (_from, body) => {
@@ -88,7 +92,7 @@ export class Succession {
       if (!position.success)
         throw new FleetError(
           'corrupt',
-          'a peer sent an invalid index when requesting the list of past initial voters (the nodes that create new ledgers)',
+          'a peer sent a malformed request for the records of which node is the initial voter for new groups',
         )
       return encode(await this.#testify(position.data))
     })
@@ -250,7 +254,7 @@ export class Succession {
     if (fields.counter.parse(length) < chain.length)
       throw new FleetError(
         'refused',
-        `${peer} rejected some of the handover records, which determine the initial voter for new groups`,
+        `peer ${peer} rejected some of the records of which node is the initial voter for new groups`,
       )
   }
 

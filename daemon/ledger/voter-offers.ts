@@ -71,7 +71,11 @@ export function decodeOffer(body: Uint8Array, members: Pick<LedgerMembers, 'isGr
   if (!offer.success)
     throw new FleetError('corrupt', 'a peer sent a malformed message about an invitation to become a voter')
   const [group] = offer.data
-  if (!members.isGroup(group)) throw new FleetError('refused', `the node has no record of group ${group}`)
+  if (!members.isGroup(group))
+    throw new FleetError(
+      'refused',
+      `the node cannot take part in changing the voters of group ${group}: it does not know that group`,
+    )
   return offer.data
 }
 

@@ -12,7 +12,7 @@ export function parseAddress(text: string): Address {
   if (endpoint === undefined) {
     throw new FleetError(
       'bad-input',
-      `not an address: ${JSON.stringify(text.slice(0, 120))}; expected HOST:PORT, [IPV6]:PORT or /ip4/HOST/tcp/PORT`,
+      `invalid network address ${JSON.stringify(text.slice(0, 120))}; expected HOST:PORT, [IPV6]:PORT or /ip4/HOST/tcp/PORT`,
     )
   }
   return addressOf(endpoint)
@@ -22,7 +22,7 @@ export function parseAddress(text: string): Address {
 export function endpointOf(address: Address): Endpoint {
   const endpoint = parseMultiaddr(address)
   if (endpoint === undefined)
-    throw new FleetError('bad-input', `not an address: ${JSON.stringify(String(address).slice(0, 120))}`)
+    throw new FleetError('bad-input', `invalid network address ${JSON.stringify(String(address).slice(0, 120))}`)
   return endpoint
 }
 

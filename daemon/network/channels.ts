@@ -33,7 +33,11 @@ export async function takeChannel(
 ): Promise<void> {
   const service = await nextFrame(over, timeLimit(OPEN_TIMEOUT_MS))
   const handler = service === undefined ? undefined : handlers.get(Buffer.from(service).toString())
-  if (handler === undefined) throw new FleetError('not-found', 'no such service')
+  if (handler === undefined)
+    throw new FleetError(
+      'not-found',
+      'refused a channel from a peer: it did not name a channel type that this daemon supports',
+    )
   handler(channelOver(peer, over))
 }
 
@@ -47,9 +51,11 @@ export async function openOver(session: Session, service: string, signal: AbortS
     stream = await session.connection.newStream(CHANNEL_PROTOCOL, { signal, runOnLimitedConnection: true })
     return await beginChannel(session.peer, frames(stream, LIMITS.channelFrame), service)
   } catch (cause) {
-    stream?.abort(new Error('channel not opened'))
+    stream?.abort(new Error('failed to open a channel to the peer'))
     const code = signal.aborted ? 'timeout' : 'unavailable'
-    throw new FleetError(code, `no channel ${service} to ${session.peer}: ${String(cause)}`, { cause })
+    throw new FleetError(code, `cannot open the ${service} channel to peer ${session.peer}: ${String(cause)}`, {
+      cause,
+    })
   }
 }
 

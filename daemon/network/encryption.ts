@@ -242,7 +242,8 @@ function decrypting(wire: Wire, { decrypt }: Keys): Pick<Duplex, 'source'> & Pic
             if (held.byteLength - at - 2 < length) break
             const message = held.subarray(at + 2, at + 2 + length)
             at += 2 + length
-            if (length < TAG) throw new Error('Noise message is shorter than its authentication tag')
+            if (length < TAG)
+              throw new Error('cannot decrypt a message from the peer: it is shorter than its authentication tag')
             const plain = opened ?? decrypt(message, message.subarray(0, length - TAG))
             opened = undefined
             yield plain

@@ -106,7 +106,9 @@ export function framesIn(
           if (++taken % FRAMES_PER_TURN === 0) await nextTurn()
         }
       } catch (error) {
-        throw isMalformed(error) ? new FleetError('corrupt', `malformed frame: ${error.message}`) : error
+        throw isMalformed(error)
+          ? new FleetError('corrupt', `the peer sent a malformed frame: ${error.message}`)
+          : error
       }
     },
   )

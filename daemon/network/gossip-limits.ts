@@ -28,7 +28,8 @@ let remaining: Record<Limit, number> = { ...DECODE_LIMITS }
 
 function charge(limit: Limit, count: number): void {
   remaining[limit] -= count
-  if (remaining[limit] < 0) throw new Error(`gossip frame exceeds ${limit} (${DECODE_LIMITS[limit]})`)
+  if (remaining[limit] < 0)
+    throw new Error(`a peer's gossip frame exceeds the limit ${limit} (${DECODE_LIMITS[limit]})`)
 }
 
 /**

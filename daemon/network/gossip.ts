@@ -152,7 +152,7 @@ export async function createGossip(
         )
       pubsub
         .publish(topicName(fleet, topic), message)
-        .catch(error => log.debug({ topic, reason: String(error) }, 'gossip not published'))
+        .catch(error => log.debug({ topic, reason: String(error) }, 'failed to publish a gossip message'))
     },
     stop: () => pubsub.stop(),
   }
@@ -218,7 +218,7 @@ function gatedRegistrar(real: Registrar, sessions: Sessions) {
       if (over.get(session.peer) === session) return resolve()
       const timer = setTimeout(() => {
         waiting.delete(session)
-        reject(new Error('gossip without a link'))
+        reject(new Error('refused gossip from a peer: no membership link to it was opened in time'))
       }, JOIN_TIMEOUT_MS)
       waiting.set(session, () => {
         clearTimeout(timer)

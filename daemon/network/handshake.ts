@@ -148,7 +148,11 @@ function assertProof(given: Uint8Array, expected: Uint8Array): void {
 
 async function read(over: Frames, signal: AbortSignal): Promise<Uint8Array> {
   const frame = await nextFrame(over, signal)
-  if (frame === undefined) throw new FleetError('unauthorized', 'the peer closed the connection during admission')
+  if (frame === undefined)
+    throw new FleetError(
+      'unauthorized',
+      'the peer closed the connection during the handshake that proves fleet membership',
+    )
   return frame
 }
 

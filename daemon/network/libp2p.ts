@@ -86,7 +86,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   }
 
   async function start(given: NetworkEvents): Promise<void> {
-    if (state !== 'new') throw new FleetError('internal', 'the network was already started')
+    if (state !== 'new') throw new FleetError('internal', 'internal error: cannot start peer networking a second time')
     assertInterfacesExist(options.interfaces ?? [])
     state = 'running'
     const gossip: NetworkEvents['gossip'] = (topic, message, from) => {

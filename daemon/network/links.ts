@@ -231,7 +231,10 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
       const link = up.get(peer)
       if (link === undefined) return false
       if (frame.byteLength === 0 || frame.byteLength > LIMITS.linkFrame) {
-        log.warn({ peer, bytes: frame.byteLength, limit: LIMITS.linkFrame }, 'dropped an empty or oversized link frame')
+        log.warn(
+          { peer, bytes: frame.byteLength, limit: LIMITS.linkFrame },
+          'did not send a membership message to a peer: the message is empty or too large',
+        )
         return false
       }
       if (link.over.queuedBytes + frame.byteLength > MAX_QUEUED_BYTES) return false
@@ -259,7 +262,7 @@ export function parseOpen(frame: Uint8Array | undefined): { id: string; after: r
   const [id, after] = Array.isArray(value) ? (value as unknown[]) : []
   const isId = (value: unknown): value is string => typeof value === 'string' && value.length === 16
   if (!isId(id) || !Array.isArray(after) || after.length > MAX_KNOWN || !after.every(isId))
-    throw new FleetError('corrupt', 'malformed request to open a link')
+    throw new FleetError('corrupt', 'the peer sent a malformed request to open a membership link')
   return { id, after }
 }
 
@@ -267,7 +270,8 @@ export function parseOpen(frame: Uint8Array | undefined): { id: string; after: r
 export function parseAnswer(frame: Uint8Array | undefined): boolean {
   const value = frame === undefined ? undefined : decode(frame, 256)
   const [accepted] = Array.isArray(value) ? (value as unknown[]) : []
-  if (typeof accepted !== 'boolean') throw new FleetError('corrupt', 'malformed response to a request to open a link')
+  if (typeof accepted !== 'boolean')
+    throw new FleetError('corrupt', 'the peer sent a malformed response to a request to open a membership link')
   return accepted
 }
 

@@ -71,7 +71,11 @@ export async function createNode(options: NodeOptions, onTls: (socket: Socket) =
       reconnectRetries: 0,
     },
   })
-  if (components === undefined) throw new FleetError('internal', 'libp2p did not initialize its transport')
+  if (components === undefined)
+    throw new FleetError(
+      'internal',
+      'internal error: cannot start peer networking: libp2p did not initialize its transport',
+    )
   // Disable peer store updates. libp2p takes a lock to record each new stream's protocol, but nothing reads those
   // records.
   Object.assign(libp2p.peerStore, { merge: async () => {} })
@@ -93,7 +97,7 @@ function withConnectTimeout(transport: Transport): Transport {
     const given = (): void => either.abort(options.signal.reason)
     options.signal.addEventListener('abort', given, { once: true })
     if (options.signal.aborted) given()
-    const late = Object.assign(new Error('no answer'), { code: 'ETIMEDOUT' })
+    const late = Object.assign(new Error('the TCP connection attempt timed out'), { code: 'ETIMEDOUT' })
     const timer = setTimeout(() => either.abort(late), CONNECT_TIMEOUT_MS)
     const upgradeOutbound: typeof options.upgrader.upgradeOutbound = (connection, rest) => {
       clearTimeout(timer)

@@ -19,7 +19,8 @@ export const encodeFailure = ({ code, message, detail }: FleetError): Uint8Array
 export function decodeRequest(frame: Uint8Array): RpcRequest {
   const value = decode(frame, RPC_FRAME)
   const [service, body] = Array.isArray(value) ? (value as unknown[]) : []
-  if (typeof service !== 'string' || !(body instanceof Uint8Array)) throw new FleetError('corrupt', 'malformed request')
+  if (typeof service !== 'string' || !(body instanceof Uint8Array))
+    throw new FleetError('corrupt', 'the peer sent a malformed RPC request')
   return { service, body }
 }
 
@@ -34,7 +35,8 @@ export function decodeResponse(frame: Uint8Array, onReusable?: () => void): Uint
   if (isReusable === true) onReusable?.()
   if (ok === true && result instanceof Uint8Array) return result
   const [code, message, detail] = ok === false && Array.isArray(result) ? (result as unknown[]) : []
-  if (typeof code !== 'string' || typeof message !== 'string') throw new FleetError('corrupt', 'malformed response')
+  if (typeof code !== 'string' || typeof message !== 'string')
+    throw new FleetError('corrupt', 'the peer sent a malformed RPC response')
   const known: ErrorCode = Object.hasOwn(EXIT_CODE, code) ? (code as ErrorCode) : 'internal'
   // Accept only a plain object: a byte array would expand to one entry per byte.
   const isDetail = typeof detail === 'object' && detail !== null && Object.getPrototypeOf(detail) === Object.prototype

@@ -54,6 +54,7 @@ export function returnStream(session: Session, { over }: RpcStream, isReusable: 
     return idle.delete(stream)
   }
   idle.set(stream, setTimeout(() => forget() && over.end(), KEEP_ALIVE_MS).unref())
-  const discard = (): void => void (forget() && over.abort(new Error('the server ended an idle stream')))
+  const discard = (): void =>
+    void (forget() && over.abort(new Error('discarding an idle RPC stream: it was closed or received unexpected data')))
   stream.next.then(discard, discard)
 }

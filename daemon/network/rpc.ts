@@ -76,7 +76,7 @@ export function serveRequests(
 }
 
 /** A shared abort reason. The default reason would capture a stack trace for every request. */
-const ANSWERED = new Error('the request has been answered')
+const ANSWERED = new Error('cancelled the remaining work for a request from a peer, because the request has ended')
 
 /** Resets the stream unless `work` settles in time. */
 function within<T>(timeoutMs: number, over: Frames, reason: string, work: Promise<T>): Promise<T> {
@@ -94,7 +94,10 @@ async function answer(
   try {
     const handler = handlers.get(service)
     if (handler === undefined)
-      throw new FleetError('not-found', `this daemon has no service named ${service.slice(0, 64)}`)
+      throw new FleetError(
+        'not-found',
+        `the daemon that received the request has no RPC service named ${service.slice(0, 64)}`,
+      )
     const response = await handler(session.peer, body, gone, session)
     if (response.byteLength > LIMITS.rpcMessage)
       throw new FleetError(
@@ -117,11 +120,11 @@ export async function ask(
   if (body.byteLength > LIMITS.rpcMessage)
     throw new FleetError(
       'too-large',
-      `a request may have at most ${LIMITS.rpcMessage} bytes, but this one has ${body.byteLength}`,
+      `a request to a peer may have at most ${LIMITS.rpcMessage} bytes, but this one has ${body.byteLength}`,
     )
   const release = await acquire(session, signal)
   let stream: RpcStream | undefined
-  const reset = (): void => stream?.over.abort(new Error('request failed'))
+  const reset = (): void => stream?.over.abort(new Error('the request to the peer failed or was cancelled'))
   signal.addEventListener('abort', reset, { once: true })
   try {
     stream = await takeStream(session, signal)

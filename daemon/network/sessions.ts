@@ -331,9 +331,12 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
     if (entry.session !== undefined) return
     waiting.delete(entry)
     const reason = cause instanceof Error ? cause.message : String(cause)
-    log.debug({ peer: entry.peer, reason, address: entry.connection.remoteAddr.toString() }, 'peer not admitted')
-    entry.reject(new FleetError('unauthorized', `not admitted: ${reason}`, { cause }))
-    entry.connection.abort(new Error('not admitted'))
+    log.debug(
+      { peer: entry.peer, reason, address: entry.connection.remoteAddr.toString() },
+      'closing a peer connection that was not admitted',
+    )
+    entry.reject(new FleetError('unauthorized', `the connection was not admitted: ${reason}`, { cause }))
+    entry.connection.abort(new Error('the connection was not admitted: the fleet membership check failed'))
   }
 
   function reconsider(entry: Entry): void {
@@ -348,7 +351,7 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
       { peer, reason: verdict?.reason ?? 'this node has left the fleet' },
       'disconnecting a peer that is no longer admitted to the fleet',
     )
-    entry.session.abort(new Error('no longer admitted'))
+    entry.session.abort(new Error('the peer is no longer admitted to the fleet, or this node has left it'))
   }
 
   return { begin, accept, reconsider }

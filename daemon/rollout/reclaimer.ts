@@ -74,7 +74,7 @@ export function createReclaimer(
         await reclaim(group, next.node, next.tokens).catch(error =>
           log.debug(
             { group, err: error },
-            'could not stop counting a failed host against the disruption budget; will retry',
+            'failed to reclaim a lost host, so it still counts against the disruption budget; will retry',
           ),
         )
       await pause(INTERVAL_MS, signal)

@@ -113,12 +113,14 @@ function fieldsOf(frame: EventFrame): readonly unknown[] {
 
 /** Decodes an event frame. Throws `corrupt` or `too-large` if it is invalid, and the caller then closes the link. */
 export function decodeEventFrame(frame: Uint8Array): EventFrame {
-  if (!isEventFrame(frame)) throw new FleetError('corrupt', 'the received data is not an event frame')
+  if (!isEventFrame(frame))
+    throw new FleetError('corrupt', 'cannot read an event message from a peer: the data is in the wrong format')
   const raw = decode(frame.subarray(1), LIMITS.linkFrame)
   const type: unknown = Array.isArray(raw) ? raw[0] : undefined
   if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type))
-    throw new FleetError('corrupt', 'the received data is not an event frame of a known type')
+    throw new FleetError('corrupt', 'cannot read an event message from a peer: its type is missing or unknown')
   const parsed = check<EventFrame>(SCHEMAS[type as EventFrame['type']], raw)
-  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} event frame: ${issueText(parsed.issue)}`)
+  if (!parsed.success)
+    throw new FleetError('corrupt', `a peer sent a malformed event message of type ${type}: ${issueText(parsed.issue)}`)
   return parsed.data
 }

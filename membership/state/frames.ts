@@ -211,9 +211,13 @@ export function decodeFrame(frame: Uint8Array): Frame {
   const raw = decode(frame, LIMITS.linkFrame)
   const type: unknown = Array.isArray(raw) ? raw[0] : undefined
   if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type))
-    throw new FleetError('corrupt', 'not a membership frame')
+    throw new FleetError('corrupt', 'cannot read a membership message from a peer: its type is missing or unknown')
   const parsed = check<Frame>(SCHEMAS[type as Frame['type']], raw)
-  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} frame: ${issueText(parsed.issue)}`)
+  if (!parsed.success)
+    throw new FleetError(
+      'corrupt',
+      `a peer sent a malformed membership message of type ${type}: ${issueText(parsed.issue)}`,
+    )
   return parsed.data
 }
 
@@ -223,7 +227,8 @@ export const encodeGossip = (gossipKind: GossipKind, statement: Uint8Array): Uin
 /** Decodes a gossip message. Throws `corrupt` or `too-large`, or NeedsUpgradeError for an unknown kind of statement. */
 export function decodeGossip(message: Uint8Array): Item {
   const item = decode(message, LIMITS.gossip + 1024)
-  if (!isItem(item)) throw new FleetError('corrupt', 'not a membership message')
+  if (!isItem(item))
+    throw new FleetError('corrupt', 'cannot read membership gossip from a peer: the data is in the wrong format')
   if (!isKnown(item)) throw new NeedsUpgradeError('a membership message', `the kind "${item[0]}"`)
   return item
 }

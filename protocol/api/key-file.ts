@@ -102,7 +102,8 @@ function parse(content: string): KeyFile {
     value = undefined
   }
   const file = keyFileSchema.safeParse(value)
-  if (!file.success) throw new FleetError('corrupt', 'not a key file: make one with "fleetctl key new"')
+  if (!file.success)
+    throw new FleetError('corrupt', 'the key file is damaged or is not a key file; make one with "fleetctl key new"')
   return file.data
 }
 

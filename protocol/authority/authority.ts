@@ -14,7 +14,11 @@ import type { Authority } from './types.ts'
 /** Verifies a policy chain and builds its authority. Throws `unauthorized` or `corrupt` on an invalid link. */
 export function authorityFrom(chain: readonly Uint8Array[], expected?: FleetId): Authority {
   const [first, ...rest] = chain
-  if (first === undefined) throw new FleetError('bad-input', 'the policy chain is empty; it must contain policy 1')
+  if (first === undefined)
+    throw new FleetError(
+      'bad-input',
+      'the policy chain is empty; it must contain at least the initial policy (version 1)',
+    )
   const root = open(POLICY, '', first)
   if (expected !== undefined && (root.id as string) !== expected) {
     throw new FleetError(

@@ -26,7 +26,10 @@ export function assertOperator(authority: Authority, statement: Statement<unknow
 
 export function assertSelfSigned(statement: Statement<unknown>, subject: NodeId): void {
   if (statement.signers.length !== 1 || statement.signers[0] !== keyOf(subject)) {
-    throw new FleetError('unauthorized', `${statement.domain}: must be signed only by the node that it describes`)
+    throw new FleetError(
+      'unauthorized',
+      `${statement.domain}: the statement has the wrong signers: it must be signed only by the node that it describes`,
+    )
   }
 }
 

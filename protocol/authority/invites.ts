@@ -17,7 +17,10 @@ export function openInvite(authority: Authority, bytes: Uint8Array): Statement<I
 export function inviteOf(authority: Authority, certificate: Statement<Certificate>): Statement<Invite> {
   const invite = openInvite(authority, certificate.body.invite)
   if (certificate.signers.length !== 1 || certificate.signers[0] !== invite.body.key)
-    throw new FleetError('unauthorized', 'the certificate is not signed with the key of its invite')
+    throw new FleetError(
+      'unauthorized',
+      "the node's certificate is invalid: it is not signed with the key of its invite",
+    )
   return invite
 }
 

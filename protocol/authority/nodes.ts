@@ -28,7 +28,7 @@ export function openRecord(authority: Authority, bytes: Uint8Array, now: Millis)
   assertSelfSigned(record, record.body.node)
   const { node, invite } = checkCertificate(authority, record.body.certificate, now)
   if (node !== record.body.node)
-    throw new FleetError('unauthorized', "the member record contains a different node's certificate")
+    throw new FleetError('unauthorized', "the member record is invalid: it contains a different node's certificate")
   const body = withUnreadTags(record.body, invite.body)
   assertWithinInvite(body, invite.body)
   if (body.replaces !== undefined) assertLaunched(authority, node, body.replaces)
@@ -149,7 +149,10 @@ export function openPush(authority: Authority, bytes: Uint8Array, now: Millis): 
   assertSelfSigned(push, push.body.node)
   const { node } = checkCertificate(authority, push.body.certificate, now)
   if (node !== push.body.node)
-    throw new FleetError('unauthorized', "the registry push record contains a different node's certificate")
+    throw new FleetError(
+      'unauthorized',
+      "the registry push record is invalid: it contains a different node's certificate",
+    )
   assertMayPush(authority, node)
   assertNotFromTheFuture({ ...push, clock: push.body.at }, now)
   return push

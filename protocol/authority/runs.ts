@@ -33,7 +33,10 @@ export function assertMayStartRun(
   manifest: Manifest,
 ): void {
   if (caller === undefined || !order.signers.includes(caller))
-    throw new FleetError('unauthorized', "the caller's key did not sign this run request; it may be a replay")
+    throw new FleetError(
+      'unauthorized',
+      "refused to run the command: the caller's key did not sign this run request, so it may be a replay",
+    )
   assertMaySignRun(policy, caller, order.body, manifest)
   const missing = runApprovalsMissing(policy, order, manifest)
   if (missing > 0)

@@ -140,6 +140,6 @@ function entryOf(location: string, path: string, info: BigIntStats): SourceEntry
   if (!info.isSymbolicLink())
     throw refused(`it is ${info.isSocket() ? 'a socket' : info.isFIFO() ? 'a named pipe' : 'a device'}`)
   const target = readlinkSync(location, { encoding: 'buffer' })
-  if (!isUtf8(target)) throw refused('it links to a name that is not valid UTF-8')
+  if (!isUtf8(target)) throw refused('it is a link whose target is not valid UTF-8')
   return { type: 'symlink', path, target: target.toString() }
 }

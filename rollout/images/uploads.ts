@@ -53,7 +53,7 @@ export class ImageUpload {
     if (this.#index.length + refs.length > this.chunks)
       throw new FleetError(
         'bad-input',
-        `the uploaded index has more than the ${this.chunks} chunks that the client announced`,
+        `invalid image upload: its chunk index has more than the ${this.chunks} chunks that the client announced`,
       )
     return refs.flatMap((ref, position) => {
       this.#index.push(ref)
@@ -73,7 +73,10 @@ export class ImageUpload {
       const start = at + POSITION_BYTES
       const ref = start <= view.byteLength ? this.#index[view.readUInt32BE(at)] : undefined
       if (ref === undefined)
-        throw new FleetError('bad-input', "the client sent a chunk that is not in the upload's index")
+        throw new FleetError(
+          'bad-input',
+          "invalid image upload: the client sent a chunk that is not in the upload's index",
+        )
       at = start + ref.length
       const chunk = verifyChunk(ref.digest, view.subarray(start, at))
       if (chunk === undefined)

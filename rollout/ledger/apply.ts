@@ -15,7 +15,8 @@ export { genesis } from './legacy/apply.ts'
  * `plansNeeded` lists.
  */
 export function apply(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerValue | Refusal {
-  if (value.successors !== null) return refuse('closed', `ledger epoch ${value.epoch} accepts no more writes`)
+  if (value.successors !== null)
+    return refuse('closed', `the ledger is moving to a new epoch, and epoch ${value.epoch} accepts no more writes`)
   const refusal = refuseIfNewer(value) ?? (action.type === 'write-off' ? refuseIfSuperseded(value, action) : undefined)
   if (refusal !== undefined) return refusal
   if (action.type === 'reconfigure') return reconfigure(value, action)
@@ -81,9 +82,12 @@ function reconfigure(
 ): LedgerValue | Refusal {
   // Refuse a list of voters that was chosen in an earlier epoch: one of them may have left the fleet since.
   if (of !== undefined && of !== value.epoch)
-    return refuse('stale', `the new voters were chosen in epoch ${of}, but the ledger is in epoch ${value.epoch}`)
+    return refuse(
+      'stale',
+      `the voter change is out of date: it was requested in epoch ${of}, but the ledger is in epoch ${value.epoch}`,
+    )
   if (voters.length % 2 === 0 || voters.length > 7)
-    return refuse('phase', `a ledger has 1, 3, 5 or 7 voters, not ${voters.length}`)
+    return refuse('phase', `a ledger must have 1, 3, 5 or 7 voters, not ${voters.length}`)
   if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice in the list of new voters')
   // Refuse a new voter that was declared permanently lost after this change was requested. With too many dead voters,
   // the next epoch could never reach a quorum.
@@ -95,7 +99,11 @@ function reconfigure(
 }
 
 function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
-  if (epoch !== value.epoch) return refuse('stale', `the ledger is in epoch ${value.epoch}, not ${epoch}`)
+  if (epoch !== value.epoch)
+    return refuse(
+      'stale',
+      `cannot start a new ledger epoch: the request is out of date (the ledger is in epoch ${value.epoch}, not ${epoch})`,
+    )
   // Any member can ask to close an epoch, which uses up an epoch number. Reserve the upper half of the epoch numbers
   // (see `ERA`) for changes of voters, so that such requests cannot use them all up.
   if (epoch % ERA >= ERA / 2)
@@ -109,7 +117,9 @@ function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
 /** Returns the initial value of the epoch that follows `closed`. */
 export function successor(closed: LedgerValue): LedgerValue {
   if (closed.successors === null)
-    throw new RangeError(`epoch ${closed.epoch} of the ledger of ${closed.group} is not closed`)
+    throw new RangeError(
+      `internal error: cannot change the voters after epoch ${closed.epoch}: the ledger of group ${closed.group} names no new voters`,
+    )
   return {
     ...closed,
     version: closed.version + 1,

@@ -33,7 +33,8 @@ export function refuseIfSuperseded(
  */
 export function readmit(value: LedgerValue, action: ActionOf<'readmit'>): LedgerValue | Refusal {
   const { node, signedAt } = action
-  if (signedAt === undefined) return refuse('phase', 'a readmission needs a signed order')
+  if (signedAt === undefined)
+    return refuse('phase', 'cannot readmit the node: the request has no signed order from an operator')
   const superseded = refuseIfSuperseded(value, action)
   if (superseded !== undefined)
     return isFenced(value, node) ? superseded : refuse('unchanged', 'this node is not written off')

@@ -18,7 +18,8 @@ export function permitKindFor(
     case 'canary':
     case 'rolling':
       if (hasBit(value.ok, index)) return refuse('unchanged', 'the node was already updated in this rollout')
-      if (hasBit(value.failed, index)) return refuse('turn', 'the node failed in this rollout')
+      if (hasBit(value.failed, index))
+        return refuse('turn', 'the node failed in this rollout, so it gets no further update permit')
       if (failing || index < stageEnd(value, plan)) return 'replace'
       return refuse(
         'turn',
@@ -34,6 +35,6 @@ export function permitKindFor(
       return refuse('phase', 'the rollout is paused')
     default:
       if (isBehind(value, plan, index)) return value.phase === 'done' ? 'replace' : 'revert'
-      return refuse('phase', `generation ${value.generation} is ${value.phase}`)
+      return refuse('phase', `cannot grant an update permit: generation ${value.generation} is ${value.phase}`)
   }
 }

@@ -76,7 +76,7 @@ export interface HostCondition {
 /** The state of the operating system switch that ran under permit `token`, as the driver reports it at startup. */
 export type SwitchReport = { readonly token: number } & (
   | { readonly state: 'switching' | 'on-trial' | 'committed' }
-  /** `isUnproven`: the cause may have been a power cut rather than the image. */
+  /** `isUnproven` is true if the switch may have failed because of a power cut rather than a bad image. */
   | { readonly state: 'failed'; readonly reason: string; readonly isUnproven: boolean }
 )
 

@@ -126,7 +126,7 @@ test('force-leave rejects a live node, and lets any member remove or prune a fai
   const others = daemons.slice(0, 4)
   const alive = await asked.ctl('force-leave', 'n4')
   expect(alive.code).toBe(5)
-  expect(alive.stderr).toContain('n4 is alive; run "fleetctl leave" on it')
+  expect(alive.stderr).toContain('cannot mark n4 as left: it is alive; run "fleetctl leave" on it')
 
   expect((await asked.ctl('reachability')).code).toBe(0)
   // A frozen daemon is still listed as alive for a moment. `fleetctl reachability` must report it as missing.

@@ -131,7 +131,7 @@ const changed = (bytes: Uint8Array): Uint8Array => {
  */
 const CASES: readonly [string, () => Uint8Array, number, RegExp, boolean][] = [
   ['forged', () => signed({}, generateKeyPair()), 403, /not signed by an operator/, true],
-  ['tampered with', () => changed(signed({})), 403, /does not verify/, true],
+  ['tampered with', () => changed(signed({})), 403, /has an invalid signature/, true],
   ['expired', () => signed({ notAfter: (Date.now() - 1_000) as Millis }), 422, /expired on 20/, true],
   [
     'from a stale generation',

@@ -128,7 +128,7 @@ describe('a signed statement', () => {
       { numRuns: 1000 },
     )
     for (const value of [null, 1, [], {}, [bytes], [bytes, []], [bytes, [[]]], ['text', []], { 0: bytes, 1: [] }])
-      refused(NOTE, encode(value), 'corrupt', /not a signed envelope/)
+      refused(NOTE, encode(value), 'corrupt', /signed statement: the data is damaged/)
   })
 
   it('rejects a statement of the wrong kind or fleet', () => {
@@ -145,9 +145,9 @@ describe('a signed statement', () => {
   it('requires at least one signature and verifies every signature', () => {
     const [a, b] = keys(2)
     const body = encode([NOTE.domain, FLEET, NOW, note()])
-    refused(NOTE, envelope(body, []), 'corrupt', /not a signed envelope/)
+    refused(NOTE, envelope(body, []), 'corrupt', /signed statement: the data is damaged/)
     const stolen = encode([body, [[Uint8Array.from(Buffer.from(a!.publicKey, 'hex')), b!.sign(body)]]])
-    refused(NOTE, stolen, 'unauthorized', /does not verify/)
+    refused(NOTE, stolen, 'unauthorized', /has an invalid signature/)
     const half = encode([
       body,
       [
@@ -155,7 +155,7 @@ describe('a signed statement', () => {
         [Uint8Array.from(Buffer.from(b!.publicKey, 'hex')), a!.sign(body)],
       ],
     ])
-    refused(NOTE, half, 'unauthorized', /does not verify/)
+    refused(NOTE, half, 'unauthorized', /has an invalid signature/)
   })
 
   it('rejects duplicate signers and more than 16 signers', () => {
@@ -163,7 +163,7 @@ describe('a signed statement', () => {
     const body = encode([NOTE.domain, FLEET, NOW, note()])
     refused(NOTE, envelope(body, [key, key]), 'corrupt', /twice/)
     expect(open({ ...NOTE, maxBytes: 4096 }, FLEET, envelope(body, keys(16))).signers).toHaveLength(16)
-    refused({ ...NOTE, maxBytes: 4096 }, envelope(body, keys(17)), 'corrupt', /not a signed envelope/)
+    refused({ ...NOTE, maxBytes: 4096 }, envelope(body, keys(17)), 'corrupt', /signed statement: the data is damaged/)
   })
 
   it('rejects a statement with too many msgpack values', () => {

@@ -43,7 +43,7 @@ async function readEnvFiles(project: Project, service: Field): Promise<[string, 
     const file = pathFrom(named.node.directory, named.text())
     const bytes = await readIfThere(file)
     if (bytes === undefined) {
-      item.drop(`there is no ${file}${isRequired ? '; add its variables to run.env and run.secrets' : ''}`)
+      item.drop(`there is no file ${file}${isRequired ? '; add its variables to run.env and run.secrets' : ''}`)
       continue
     }
     for (const entry of project.variables.with(values).parse(file, decodeText(bytes), isRaw)) values.set(...entry)

@@ -117,7 +117,9 @@ function reviewDependencies({ dependsOn }: Service, services: readonly Service[]
 function reviewData(name: string, field: Field, image: Image, storage: Storage, users: Map<string, string>): void {
   for (const [source, volume] of storage.kept) {
     if (users.has(source))
-      volume.review(`apps cannot share volumes, so this service and ${users.get(source)} each get a separate ${source}`)
+      volume.review(
+        `apps cannot share volumes, so this service and ${users.get(source)} each get a separate volume for ${source}`,
+      )
     else users.set(source, name)
   }
   if (storage.kept.size > 0)

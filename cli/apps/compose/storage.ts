@@ -84,7 +84,8 @@ async function bindSource(project: Project, mount: Mount): Promise<string | unde
     return field.drop(
       'the source path is specific to this machine; use a named volume, or COPY the files into the image',
     )
-  if (/^\/etc\/(localtime|timezone)$/.test(source)) return field.drop('set TZ in run.env instead')
+  if (/^\/etc\/(localtime|timezone)$/.test(source))
+    return field.drop("the host's time zone file is not mounted; set TZ in run.env instead")
   const path = resolve(field.node.directory, source)
   const inside = relative(resolve(project.directory), path)
   if (source.startsWith('/') && inside.startsWith('..')) {

@@ -54,7 +54,7 @@ export async function runSession(
         if (reply.type !== 'hello' || provenKey(reply.proof, socket) !== publicKeyOf(order.body.node))
           throw new FleetError(
             'unauthorized',
-            'the other end of the connection could not prove that it is the chosen host; nothing was run',
+            "cannot verify the host's identity: the peer could not prove that it is the chosen host; nothing was run",
           )
         const size = hasTerminal ? { ...sizeOf(terminal), name: terminalName(terminal) } : null
         send({ type: 'start', order: order.bytes, proof: proveKey(key, socket), terminal: size })

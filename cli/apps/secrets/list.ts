@@ -37,7 +37,7 @@ export async function secretVersions(
   if (untrusted !== undefined)
     throw new FleetError(
       'refused',
-      `secret ${untrusted.name} was set by a key that is no longer an operator; set it again with "fleetctl secret set ${untrusted.name} --group ${group}"`,
+      `secret ${untrusted.name} was set by a key that is no longer an operator key; set it again with "fleetctl secret set ${untrusted.name} --group ${group}"`,
     )
   return Object.fromEntries(wanted.map(({ name, version }) => [name, version]))
 }

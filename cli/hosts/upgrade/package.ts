@@ -52,7 +52,7 @@ export function installationOf(program: string): string {
   if ([DAEMON, 'node'].every(name => existsSync(join(directory, name)))) return directory
   throw new FleetError(
     'bad-input',
-    `this fleetctl runs from ${directory}, which is not a self-contained installation; pass the path of ${KINDS}`,
+    `no package was given, and this fleetctl runs from ${directory}, which is not a self-contained installation; pass the path of ${KINDS}`,
   )
 }
 

@@ -62,7 +62,7 @@ export class Listing {
     if (path === '' && member.type === 'directory') return
     if (path === '') throw new MemberError(name, 'is not a valid file name')
     if (member.type === 'symlink' && member.target.length > MAX_PATH_BYTES)
-      throw new MemberError(name, 'links to a name that is too long')
+      throw new MemberError(name, 'is a symbolic link whose target is too long')
     if (++this.#count > MAX_ENTRIES)
       throw new MemberError(name, `makes the archive exceed the limit of ${MAX_ENTRIES} entries`)
     this.#members.set(path, { ...member, path })

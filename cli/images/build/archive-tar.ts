@@ -70,7 +70,7 @@ async function addMember(
   if (type === 'directory') return listing.add(name, { type, mode })
   if (type === 'link') return listing.addHardLink(name, target)
   if (type === 'symlink') {
-    if (target.includes('\ufffd')) throw new MemberError(name, 'links to a name that is not valid UTF-8')
+    if (target.includes('\ufffd')) throw new MemberError(name, 'is a link whose target is not valid UTF-8')
     return listing.add(name, { type, target })
   }
   if (type === 'fifo') return listing.addSpecial(name, 'a named pipe')

@@ -69,7 +69,7 @@ async function addMember(zip: ZipFile, member: Entry, { listing, spool, signal }
   }
   const target = member.uncompressedSize > MAX_PATH_BYTES ? undefined : await buffer(content)
   if (target === undefined || !isUtf8(target))
-    throw new MemberError(name, 'links to a name that is too long or not valid UTF-8')
+    throw new MemberError(name, 'is a symbolic link whose target is too long or not valid UTF-8')
   listing.add(name, { type: 'symlink', target: target.toString() })
 }
 

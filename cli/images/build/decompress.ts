@@ -64,7 +64,7 @@ async function* unbzip2(path: string): AsyncGenerator<Uint8Array> {
     const result = await exited
     if (result instanceof Error)
       throw new FleetError('bad-input', 'the file is compressed with bzip2, which is not installed; install bzip2')
-    if (result !== 0) throw new Error('bzip2 cannot decode it')
+    if (result !== 0) throw new Error('bzip2 cannot decode the data')
   } finally {
     child.kill()
   }

@@ -45,7 +45,7 @@ export async function upload(context: Context, measured: Measured, manifest: Man
   if (built.digest !== sha256(bytes))
     throw new FleetError(
       'corrupt',
-      `the daemon at ${context.client.address} reported digest ${built.digest} for the uploaded image; expected ${sha256(bytes)}`,
+      `the upload failed verification: the daemon at ${context.client.address} reported digest ${built.digest} for the uploaded image; expected ${sha256(bytes)}`,
     )
   return built
 }

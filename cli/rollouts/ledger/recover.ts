@@ -74,7 +74,7 @@ export async function ledgerRecover(
   )
   if (ledger.permits.length > 0)
     context.hint(
-      `Each host counts as down until it releases its permit, which running hosts do automatically. Run "fleetctl node write-off" for hosts that are gone. To see which still hold a permit, run: fleetctl ledger show ${params.group}`,
+      `After a recovery, each host holds a permit and counts as down until it releases the permit, which running hosts do automatically. Run "fleetctl node write-off" for hosts that are gone. To see which still hold a permit, run: fleetctl ledger show ${params.group}`,
     )
   return
 }

@@ -275,7 +275,7 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
     const finish = phase === 'paused' ? whenPaused : 'wait for it'
     throw new FleetError(
       'conflict',
-      `${what}generation ${generation} of group ${group} is ${phase}; ${finish}, or end it with: fleetctl rollout abort ${flags}`,
+      `cannot start a new rollout: ${what}generation ${generation} of group ${group} is ${phase}; ${finish}, or end it with: fleetctl rollout abort ${flags}`,
       { detail: { generation, phase } },
     )
   }
@@ -291,7 +291,7 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
     const { layer, requires } = draft.lacking[0]!
     throw new FleetError(
       'refused',
-      `${draft.image.version} requires that layer ${layer} runs ${requires.slice(0, 12)}, but no host of group ${group} runs that image; roll out the required image first`,
+      `${draft.image.version} requires that layer ${layer} runs image ${requires.slice(0, 12)}, but no host of group ${group} runs that image; roll out the required image first`,
     )
   }
   if (draft.denied.includes(draft.image.digest) && request.force !== true) {

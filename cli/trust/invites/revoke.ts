@@ -63,7 +63,7 @@ function findInvite(
     if (fleet === authority.fleet) return invite
     throw new FleetError(
       'refused',
-      `the token is for fleet ${short(fleet)}, not for this fleet ${short(authority.fleet)}`,
+      `cannot revoke the invite: its token is for fleet ${short(fleet)}, not for this fleet ${short(authority.fleet)}`,
     )
   }
   if (!/^[0-9a-f]{4,64}$/i.test(given))

@@ -88,7 +88,7 @@ export async function applyPolicy(
   if (lacking !== undefined)
     throw new FleetError(
       'refused',
-      `the policy needs ${lacking}; save your signature with --sign FILE, and have others run: fleetctl policy approve FILE`,
+      `cannot apply the new policy yet: it needs ${lacking}; save your signature with --sign FILE, and have others run: fleetctl policy approve FILE`,
     )
   await submitPolicy(context, signed, operator)
   return

@@ -107,7 +107,7 @@ export function changes(before: Policy, after: Policy): string[] {
             ]),
       ]
     }),
-    ...keys('setting of a newer release,', unknownSettings(before), unknownSettings(after)),
+    ...keys('setting from a newer fleetd version,', unknownSettings(before), unknownSettings(after)),
   ]
 }
 

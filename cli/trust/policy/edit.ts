@@ -51,6 +51,6 @@ async function edit(file: string, { terminal: { env, stdin, stdout } }: Context)
   if (code !== 0)
     throw new FleetError(
       'bad-input',
-      `the editor (${editor}) exited with ${code}; nothing was applied, and your edits remain in ${file}`,
+      `the editor (${editor}) exited with status ${code}; nothing was applied, and your edits remain in ${file}`,
     )
 }

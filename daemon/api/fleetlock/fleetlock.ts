@@ -95,7 +95,11 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
       try {
         await app.listen({ ...endpoint })
       } catch (error) {
-        throw new FleetError('unavailable', `--fleetlock ${address}: ${(error as Error).message}`, { cause: error })
+        throw new FleetError(
+          'unavailable',
+          `cannot listen for FleetLock clients on ${address}: ${(error as Error).message}; choose a different address with --fleetlock`,
+          { cause: error },
+        )
       }
       const { port } = app.server.address() as { port: number }
       return formatEndpoint({ ...endpoint, port })

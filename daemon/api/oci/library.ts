@@ -195,7 +195,7 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     if (blobAt.span.size > MAX_DOCUMENT_BYTES)
       throw new FleetError(
         'too-large',
-        `a manifest of ${blobAt.span.size} bytes is over the limit of ${MAX_DOCUMENT_BYTES}`,
+        `cannot read the image's manifest: it is ${blobAt.span.size} bytes, over the limit of ${MAX_DOCUMENT_BYTES}`,
       )
     const pieces: Uint8Array[] = []
     for await (const piece of read(blobAt, 0, blobAt.span.size, timeLimit(MANIFEST_TIMEOUT_MS))) pieces.push(piece)

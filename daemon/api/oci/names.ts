@@ -54,7 +54,11 @@ export function repository(parts: readonly string[], ns?: string): string {
   const name = [...(ns === undefined || ns === '' ? [] : [ns.toLowerCase().replace(':', '_')]), ...parts].join('/')
   const found = fields.repository.safeParse(name)
   if (!found.success)
-    throw new OciError(400, 'NAME_INVALID', `${quoted(name)}: ${found.error.issues[0]?.message ?? 'not a repository'}`)
+    throw new OciError(
+      400,
+      'NAME_INVALID',
+      `invalid repository name ${quoted(name)}: ${found.error.issues[0]?.message ?? 'not a repository'}`,
+    )
   return name
 }
 

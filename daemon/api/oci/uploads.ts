@@ -137,7 +137,10 @@ export function createUploads(
       )
     const stated = range === undefined ? undefined : range.end - range.start + 1
     if (stated !== undefined && contentLength !== undefined && Number(contentLength) !== stated)
-      throw outOfRange(session, `Content-Range says ${stated} bytes, Content-Length ${contentLength.slice(0, 20)}`)
+      throw outOfRange(
+        session,
+        `Content-Range says ${stated} bytes, but Content-Length says ${contentLength.slice(0, 20)}`,
+      )
     if (body === undefined) return
     const { blob } = session
     const before = { bytes: session.bytes, hash: session.hash.copy(), chunks: blob.refs.length, tail: blob.tail }
@@ -196,9 +199,14 @@ export function createUploads(
       })
     const all = [...sessions.values()].reduce((sum, { bytes }) => sum + bytes, staging.bytes())
     if (all + more > limits.total)
-      throw new OciError(413, 'SIZE_INVALID', `pending uploads are over their total limit of ${limits.total} bytes`, {
-        headers,
-      })
+      throw new OciError(
+        413,
+        'SIZE_INVALID',
+        `cannot accept more data: unfinished pushes to this registry would exceed their total limit of ${limits.total} bytes`,
+        {
+          headers,
+        },
+      )
   }
 
   return {

@@ -55,7 +55,7 @@ export async function assertDeployerMayRun(
     if (version !== actual)
       throw new FleetError(
         'refused',
-        `the plan is for ${version}, but its image digest refers to ${actual}; create the plan again`,
+        `the plan is for ${version}, but its image digest belongs to a different release, ${actual}; create the plan again`,
       )
   } catch (error) {
     planRefused(audit.note, statement, plan, error)

@@ -33,7 +33,11 @@ export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signa
   const { members } = memberFinder(cluster)
   let addresses: readonly Address[]
   if ('token' in join) {
-    if (!isToken(join.token)) throw new FleetError('bad-input', 'the given value is not an invite token')
+    if (!isToken(join.token))
+      throw new FleetError(
+        'bad-input',
+        'cannot join the fleet: the given value is not an invite token; get one with "fleetctl invite" on a member',
+      )
     const token = readToken(cluster, join.token)
     await cluster.enter(token)
     addresses = token.bootstrap
@@ -96,7 +100,10 @@ export function forceLeave({ cluster }: MemberActionDeps, reference: string, pru
 function dismiss(cluster: MemberActionDeps['cluster'], { id, name, status }: MemberSnapshot, prune: boolean): void {
   const revoke = `revoke it permanently ("fleetctl revoke ${name} --reason ...")`
   if (isReachable({ status }))
-    throw new FleetError('refused', `${name} is alive; run "fleetctl leave" on it, or ${revoke}`)
+    throw new FleetError(
+      'refused',
+      `cannot mark ${name} as left: it is alive; run "fleetctl leave" on it, or ${revoke}`,
+    )
   if (status === 'away')
     throw new FleetError(
       'refused',

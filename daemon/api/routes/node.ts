@@ -60,7 +60,10 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
         throw new FleetError('refused', `this daemon is already a member of fleet ${trust.demand().fleet.slice(0, 12)}`)
       const parsed = parseToken(token, wallClock())
       if (Buffer.compare(chain[0]!, parsed.chain[0]!) !== 0)
-        throw new FleetError('bad-input', 'the invite token and the policy belong to different fleets')
+        throw new FleetError(
+          'bad-input',
+          'cannot create the fleet: the invite token and the policy in the request belong to different fleets',
+        )
       await cluster.enter(parsed)
       return info()
     },

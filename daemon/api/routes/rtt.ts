@@ -27,7 +27,7 @@ export function rttOf(self: NodeId, from: MemberSnapshot, to: MemberSnapshot): R
     const names = [from, to].filter(({ coordinate }) => coordinate === null).map(({ name }) => name)
     throw new FleetError(
       'not-found',
-      `${names.join(' and ')} ${names.length > 1 ? 'have' : 'has'} no network coordinate yet; a node gets one a few seconds after it joins`,
+      `cannot estimate the round-trip time: ${names.join(' and ')} ${names.length > 1 ? 'have' : 'has'} no network coordinate yet; a node gets one a few seconds after it joins`,
     )
   }
   return {

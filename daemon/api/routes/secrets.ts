@@ -83,7 +83,7 @@ async function assertUnused(deps: Deps, secret: Secret, signal: AbortSignal): Pr
   if (apps.length > 0)
     throw new FleetError(
       'conflict',
-      `secret ${secret.name} is used by the current release of ${apps.join(', ')}; first deploy a release without it, or undeploy the app`,
+      `cannot remove secret ${secret.name}: it is used by the current release of ${apps.join(', ')}; first deploy a release without it, or undeploy the app`,
     )
   if (lookupError !== undefined)
     throw new FleetError(
@@ -147,7 +147,7 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
         if (entry.statement.body.group !== group)
           throw new FleetError(
             'bad-input',
-            `the signed secret change is for group ${entry.statement.body.group}, not ${group}`,
+            `the change to the secret was signed for group ${entry.statement.body.group}, but submitted to group ${group}`,
           )
         if (entry.payload === null) await assertUnused(deps, entry.statement.body, signal)
       })

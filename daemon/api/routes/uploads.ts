@@ -91,7 +91,7 @@ function assertSameContent(manifest: Manifest, source: StoredImage): void {
   if (contentOf(manifest) !== contentOf(source.manifest))
     throw new FleetError(
       'bad-input',
-      `the uploaded manifest does not describe the content of its source image ${source.digest.slice(0, 12)}`,
+      `cannot create the image: the uploaded manifest does not describe the content of its source image ${source.digest.slice(0, 12)}`,
     )
 }
 
@@ -100,7 +100,7 @@ async function assertSpareRoom(retention: Retention, bytes: number): Promise<voi
   if (bytes > Math.min(quota - used, free - minFree))
     throw new FleetError(
       'no-space',
-      `the daemon has less free space than the ${mib(bytes)} that spareBytes requires; omit spareBytes to let it remove unused images to make room`,
+      `cannot start the upload: the image store does not have the requested ${mib(bytes)} free (spareBytes); omit spareBytes to let the daemon remove unused images to make room`,
     )
 }
 

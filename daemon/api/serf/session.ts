@@ -88,10 +88,10 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
   } catch (error) {
     socket.end()
     const { code, message } = toFleetError(error)
-    if (code !== 'internal') log.debug(`Serf client ${nameOf(socket)} is disconnected: ${message}`)
+    if (code !== 'internal') log.debug(`disconnected Serf client ${nameOf(socket)}: ${message}`)
     // Socket errors are routine and not logged. Anything else is unexpected.
     else if ((error as NodeJS.ErrnoException).code === undefined)
-      log.error({ err: error }, 'serving a Serf client failed')
+      log.error({ err: error }, 'disconnected a Serf client after an unexpected error')
   } finally {
     clearTimeout(handshakeTimer)
     stopping.removeEventListener('abort', end)

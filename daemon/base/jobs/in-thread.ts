@@ -48,5 +48,5 @@ async function runThread(bundle: URL, input: unknown, daemon: DaemonCalls, signa
   await Promise.all(calls)
   if (ending !== undefined) return unwrap(ending)
   signal.throwIfAborted()
-  throw failure ?? new Error(`the worker thread for ${bundle.pathname} ended without a result`)
+  throw failure ?? new Error(`internal error: the worker thread for ${bundle.pathname} ended without a result`)
 }

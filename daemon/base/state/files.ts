@@ -63,7 +63,7 @@ export async function openFiles(
   }
 
   const pathOf = (name: string): string => {
-    if (!NAME.test(name)) throw new FleetError('internal', `invalid state file name: ${name}`)
+    if (!NAME.test(name)) throw new FleetError('internal', `internal error: invalid state file name: ${name}`)
     return join(root, name)
   }
 

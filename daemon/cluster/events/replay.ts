@@ -36,7 +36,7 @@ export async function* replay(
   if (cursor !== undefined && cursor > source.durable())
     throw new FleetError(
       'bad-input',
-      `cursor ${cursor} is ahead of this node's newest event, ${source.durable()}; cursors differ between nodes, so use one from this node`,
+      `cannot read events after cursor ${cursor}: this node's newest event has cursor ${source.durable()}; cursors differ between nodes, so use one from this node`,
       { detail: { cursor, newest: source.durable() } },
     )
   let at = cursor ?? buffer.oldest() - 1

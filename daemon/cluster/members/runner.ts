@@ -72,7 +72,7 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
       }
     },
     deliver: (peer, frame) => input({ type: 'frame', peer, frame }),
-    onError: error => log.error({ err: error }, 'failed to handle a membership frame'),
+    onError: error => log.error({ err: error }, 'failed to handle a membership gossip message from a peer'),
   })
 
   const perform = (effect: MembershipEffect, step: number): void => {

@@ -116,7 +116,10 @@ export function createAsker(init: AskerInit): Asker {
     })
     if (!parsed.success) {
       const [issue] = parsed.error.issues
-      throw new FleetError('bad-input', `query ${issue?.path.join('.')}: ${issue?.message ?? 'invalid value'}`)
+      throw new FleetError(
+        'bad-input',
+        `invalid query field ${issue?.path.join('.')}: ${issue?.message ?? 'invalid value'}`,
+      )
     }
     return trust.sign(QUERY, parsed.data)
   }

@@ -117,7 +117,10 @@ export function createReplies(init: RepliesInit): Replies {
     if (deadline === undefined || may === 'late')
       throw new FleetError('timeout', `cannot answer query ${query.body.name}: its deadline has passed`)
     if (may === 'twice')
-      throw new FleetError('conflict', `this node has already sent its ${type} to query ${query.body.name}`)
+      throw new FleetError(
+        'conflict',
+        `cannot send a second ${type} to query ${query.body.name}: this node has already sent one`,
+      )
     return deliver(query, trust.sign(ANSWER, { node: network.self, query: query.id, type, payload }), deadline)
   }
 

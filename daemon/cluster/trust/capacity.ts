@@ -42,7 +42,7 @@ export async function assertRoomForPolicy(
   if (await fits([...chain, next].map(({ bytes }) => bytes))) return
   throw new FleetError(
     'refused',
-    `cannot apply policy ${next.body.version}: invite tokens contain every policy version, and are near their size limit. There is room only for policies that remove a key; for other changes, move the hosts to a new fleet`,
+    `cannot apply policy ${next.body.version}: the policy history, which every invite token contains, would exceed its size limit. Only policies that remove a key are still accepted; for other changes, move the hosts to a new fleet`,
   )
 }
 

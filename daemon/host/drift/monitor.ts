@@ -148,7 +148,8 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
       const { body } = order
       const chosen =
         body.layer === null ? slots.filter(({ driver }) => driver.current().digest !== undefined) : [slotOf(body.layer)]
-      if (chosen.length === 0) throw new FleetError('refused', 'this node has no installed layers')
+      if (chosen.length === 0)
+        throw new FleetError('refused', 'cannot apply the taint or hotfix order: this node has no installed layers')
       await tainter.apply(order, chosen)
     },
     report,

@@ -63,7 +63,8 @@ export function createTainter({ note, latest, log }: TainterInit): Tainter {
         case 'extend':
         case 'clear': {
           const open = slot.driver.current().marks.find(({ why }) => why === 'hotfix')
-          if (open === undefined) throw new FleetError('not-found', `layer ${slot.name} has no hotfix`)
+          if (open === undefined)
+            throw new FleetError('not-found', `layer ${slot.name} has no hotfix to extend or clear`)
           if (body.act === 'extend') assertHotfixTime(body.until, latest())
           const due = body.act === 'clear' ? latest() : body.until
           const why = body.reason === '' ? open.reason : body.reason
@@ -78,7 +79,11 @@ export function createTainter({ note, latest, log }: TainterInit): Tainter {
 }
 
 function assertHotfixTime(until: Millis, now: Millis): void {
-  if (until <= now) throw new FleetError('refused', "the hotfix's end time is in the past")
+  if (until <= now)
+    throw new FleetError(
+      'refused',
+      "cannot start or extend the hotfix: its end time is in the past according to this host's clock",
+    )
   if (until - now > MAX_HOTFIX_MS)
     throw new FleetError(
       'refused',

@@ -233,7 +233,10 @@ export function createBaseDriver(
         if (image === INSTALLED_SYSTEM && runner.system !== undefined) return runner.flip(image, signal, options)
         if (slots.find(image) === undefined) {
           const name = `image ${image.slice(0, 12)}`
-          throw new FleetError('not-found', `no slot of layer ${layer} holds ${name}; stage it first`)
+          throw new FleetError(
+            'not-found',
+            `cannot switch layer ${layer} to ${name}: the image is not unpacked in any of its slots`,
+          )
         }
         const { keepSettings = false, restartFor = restartedFor, unpack } = options
         const scratch = runner.perImage?.scratch(image) ?? []

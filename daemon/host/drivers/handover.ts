@@ -82,7 +82,7 @@ export function createHandover(config: InstanceConfig, init: DriverInit, old: Ol
       if (before !== null && before.image !== image)
         throw new FleetError(
           'refused',
-          `replacement host ${before.host} was already launched with a different image and must be terminated first`,
+          `cannot launch another replacement host: ${before.host} was already launched with a different image and must be terminated first`,
         )
       const host =
         before?.host ?? `${succession.name.replace(/-[0-9a-f]{6}$/, '').slice(0, 56)}-${randomBytes(3).toString('hex')}`

@@ -119,7 +119,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
         if (cwd === undefined)
           throw new FleetError(
             'not-found',
-            `no slot of layer ${layer} holds image ${image.slice(0, 12)}; stage it first`,
+            `cannot launch a replacement host for layer ${layer}: image ${image.slice(0, 12)} is not unpacked in any of the layer's slots`,
           )
         await handover.launch(image, cwd)
       }),

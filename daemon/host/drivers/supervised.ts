@@ -100,7 +100,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     // its health checks still need their environment.
     const recorded = await this.program.leftoverVariables()
     await this.resolve(recorded).catch(error =>
-      this.init.log.error({ err: error }, "cannot resolve the program's settings"),
+      this.init.log.error({ err: error }, "cannot prepare the program's environment from its run settings"),
     )
     await this.program.adoptOrStart({ ...spec, uid: this.started?.shell.account?.uid }, stopTimeout)
   }
@@ -224,7 +224,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       this.proving = undefined
     }
     if (digest === undefined || pin === undefined || pin.proven) return
-    const logError = (error: unknown): void => this.init.log.error({ err: error }, 'cannot update the run settings')
+    const logError = (error: unknown): void =>
+      this.init.log.error({ err: error }, "cannot save or apply the program's run settings")
     if (health === 'passing')
       this.proving ??= setTimeout(
         () => this.pins.get(digest) === pin && this.pins.set(digest, { ...pin, proven: true }).catch(logError),

@@ -108,7 +108,11 @@ export async function createEvidence(init: {
 
   network.serve(SERVICE.keep, async (from, body) => {
     const evidence = openEvidence(body)
-    if (evidence.node !== from) throw new FleetError('unauthorized', 'a node may only submit its own diagnostics')
+    if (evidence.node !== from)
+      throw new FleetError(
+        'unauthorized',
+        'refused to store the evidence bundle: a node may submit only its own evidence',
+      )
     const digest = sha256(body)
     if (bundles.has(digest)) return new Uint8Array()
     if (!pace.take(now(), RECEIVE_LIMIT.each))

@@ -72,7 +72,9 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
     if (node === network.self) return readLocal(request)
     return withDeadline(outer, PAGE_TIMEOUT_MS, async signal => {
       const answer = await network.request(node, SERVICE, encode(request), { signal }).catch(error => {
-        throw signal.aborted ? new FleetError('timeout', `timed out after ${PAGE_TIMEOUT_MS / 1000} s`) : error
+        throw signal.aborted
+          ? new FleetError('timeout', `the log request timed out after ${PAGE_TIMEOUT_MS / 1000} s`)
+          : error
       })
       return parse(pageSchema, answer)
     })

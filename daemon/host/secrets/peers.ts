@@ -58,7 +58,11 @@ export class SecretPeers {
   admission(node: NodeId, certificate: Uint8Array): MayHold {
     const { trust, group, now } = this.init
     const claims = node === this.self ? group() : this.groupOf(node)
-    if (claims === undefined) throw new FleetError('unavailable', `node ${node} is not in this host's member list yet`)
+    if (claims === undefined)
+      throw new FleetError(
+        'unavailable',
+        `cannot tell which secrets node ${node} may hold: it is not in this host's member list yet`,
+      )
     return admissionOf(trust.demand(), { node, certificate, claims }, now())
   }
 

@@ -38,7 +38,7 @@ export async function importBundle(
   const parts = readBundle(source, digest => context.store.image(digest)?.index)
   try {
     const { value: head } = await parts.next()
-    if (head?.type !== 'head') throw new FleetError('corrupt', 'the bundle has no header')
+    if (head?.type !== 'head') throw new FleetError('corrupt', 'the bundle is damaged: it does not start with a header')
     const { fleet } = context.trust.demand()
     if (head.fleet !== fleet)
       throw new FleetError(

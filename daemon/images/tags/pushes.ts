@@ -205,7 +205,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
         pushed,
         at: millis(Math.max(now(), before === undefined ? 0 : before.body.at + 1)),
       })
-      // Write before merging, so that a client that retries after a failed write is not told that the push exists.
+      // Save the push to disk before adding it to memory, so that a retry after a failed write does not find it there.
       await write(db.put(PREFIX + push.id, push.bytes))
       const written = take(push)
       if (written === undefined)

@@ -88,7 +88,10 @@ export function createPartReader(): PartReader {
       const from = bytes
       bytes += part.bytes.byteLength
       if (bytes > MAX_MESSAGE_BYTES || (part.bytes.byteLength === 0 && !part.last))
-        throw new FleetError('too-large', 'peer sent an oversized multi-part message or an empty part')
+        throw new FleetError(
+          'too-large',
+          'invalid image transfer data: the peer sent an oversized multi-part message or an empty part',
+        )
       if (held.byteLength < bytes) {
         const larger = Buffer.allocUnsafeSlow(Math.min(MAX_MESSAGE_BYTES, Math.max(bytes, 2 * held.byteLength)))
         held.copy(larger, 0, 0, from)
@@ -100,7 +103,10 @@ export function createPartReader(): PartReader {
       held = Buffer.alloc(0)
       bytes = 0
       if (message.type !== 'chunk' && message.type !== 'packed' && message.type !== 'patch')
-        throw new FleetError('corrupt', 'peer sent a multi-part message that is not a chunk')
+        throw new FleetError(
+          'corrupt',
+          'invalid image transfer data: the peer sent a multi-part message that is not a chunk',
+        )
       return message
     },
   }

@@ -56,6 +56,6 @@ export function assertPerApp(feature: string, value: LedgerValue, members: reado
   if (mayBeReplacingSystem(value, members))
     throw new FleetError(
       'conflict',
-      `${feature} needs the ledger's per-app format, but the ledger cannot be converted until an outstanding permit is released; see "fleetctl ledger show ${value.group}", and write off any permit holder that is permanently gone`,
+      `${feature} needs a newer ledger format, but the group's ledger cannot be converted until an outstanding permit is released; see "fleetctl ledger show ${value.group}", and write off any permit holder that is permanently gone`,
     )
 }

@@ -119,7 +119,7 @@ export function createBulk(init: BulkInit): Bulk {
     if (session === undefined || session.closed.aborted) return void socket.destroy()
     keep(session, socket)
     takeChannel(session.peer, framesOf(session, end), handlers).catch(error => {
-      log.debug({ peer: session.peer, reason: String(error) }, 'bulk connection rejected')
+      log.debug({ peer: session.peer, reason: String(error) }, 'rejected a bulk transfer connection from a peer')
       socket.destroy()
     })
   }
@@ -187,7 +187,10 @@ export function createBulk(init: BulkInit): Bulk {
         if (!signal.aborted && !session.closed.aborted) {
           if (unreached.size > 1_000) unreached.clear()
           unreached.set(session.peer, performance.now() + RETRY_AFTER_MS)
-          log.debug({ peer: session.peer, reason: String(error) }, 'bulk connection failed; falling back to libp2p')
+          log.debug(
+            { peer: session.peer, reason: String(error) },
+            'failed to open a bulk transfer connection; using the main connection to the peer instead',
+          )
         }
         return undefined
       }

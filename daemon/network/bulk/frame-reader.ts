@@ -26,7 +26,7 @@ export function createFrameReader(
           length += (byte & 0x7f) * 2 ** bits
           bits += 7
           if (length > maxFrame || (byte > 0x7f && bits === LENGTH_BITS))
-            throw new FleetError('corrupt', `malformed frame: longer than ${maxFrame} bytes`)
+            throw new FleetError('corrupt', `the peer sent a malformed frame: longer than ${maxFrame} bytes`)
           if (byte > 0x7f) continue
           frame = memory.take(length)
           filled = 0

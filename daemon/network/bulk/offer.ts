@@ -26,7 +26,7 @@ export function decodeOffer(body: Uint8Array): BulkOffer {
   const raw = decode(body, 16 * 1024)
   const [name, secret, addresses] = Array.isArray(raw) ? (raw as unknown[]) : []
   if (!isBytes(name, NAME) || !isBytes(secret, SECRET) || !isAddresses(addresses))
-    throw new FleetError('corrupt', 'malformed bulk connection offer')
+    throw new FleetError('corrupt', 'the peer sent a malformed response to a request for a bulk transfer connection')
   return { name: Buffer.from(name).toString('hex'), secret, addresses }
 }
 

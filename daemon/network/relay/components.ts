@@ -60,7 +60,7 @@ export function componentsFor(
     peerStore: { merge: async () => {}, all: async () => [] },
     transportManager: {
       async listen() {
-        throw new FleetError('refused', 'cannot listen on a relay without a reservation')
+        throw new FleetError('refused', 'cannot accept connections through a relay without first registering with it')
       },
     },
   }

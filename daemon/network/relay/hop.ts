@@ -54,7 +54,11 @@ export async function startRelayServer(
     const service = circuitRelayServer({ maxOutboundStopStreams: MAX_RELAYED_PER_PEER })(components)
     Object.assign(service, { reservationStore: slots })
     await start(service)
-    if (handler === undefined) throw new FleetError('internal', 'the relay library registered no stream handler')
+    if (handler === undefined)
+      throw new FleetError(
+        'internal',
+        'internal error: cannot act as a relay: the relay library registered no stream handler',
+      )
     return { handler, end: () => stop(service) }
   }
 

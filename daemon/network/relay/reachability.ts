@@ -148,7 +148,10 @@ export const encodeAddresses = (addresses: readonly Address[]): Uint8Array => en
 export function decodeAddresses(body: Uint8Array): readonly Address[] {
   const raw = decode(body, LIMITS.addresses * 300)
   if (!Array.isArray(raw) || raw.length > LIMITS.addresses || !raw.every(one => typeof one === 'string'))
-    throw new FleetError('corrupt', 'not a list of addresses')
+    throw new FleetError(
+      'corrupt',
+      'malformed request for a reachability check: its list of addresses is invalid or too long',
+    )
   return raw as Address[]
 }
 
@@ -156,7 +159,8 @@ export function decodeAddresses(body: Uint8Array): readonly Address[] {
 export function decodeReached(body: Uint8Array): boolean {
   const raw = decode(body, 64)
   const [reached] = Array.isArray(raw) ? (raw as unknown[]) : []
-  if (typeof reached !== 'boolean') throw new FleetError('corrupt', 'malformed reachability response')
+  if (typeof reached !== 'boolean')
+    throw new FleetError('corrupt', 'the peer sent a malformed response to a reachability check')
   return reached
 }
 

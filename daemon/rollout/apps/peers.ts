@@ -164,6 +164,10 @@ export const canBeAsked = (member: Pick<MemberSnapshot, 'status' | 'features'>):
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, 2 * LIMITS.manifest))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${issueText(parsed.issue)}`)
+  if (!parsed.success)
+    throw new FleetError(
+      'corrupt',
+      `invalid request or response between members about an app: ${issueText(parsed.issue)}`,
+    )
   return parsed.data
 }

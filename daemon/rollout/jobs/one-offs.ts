@@ -76,7 +76,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
   function validate(order: Statement<RunOrder>, caller: PublicKey | undefined): AcceptedRun {
     const { app, group, image, notAfter } = order.body
     if (order.body.node !== network.self || group !== node.labels().group)
-      throw new FleetError('refused', 'this request is addressed to a different host')
+      throw new FleetError('refused', 'cannot run the one-off command: it is addressed to a different host or group')
     const driver = layers.drivers.get(app)
     const manifest = driver?.current().digest === image ? init.manifestOf(image) : undefined
     if (manifest === undefined)
@@ -94,7 +94,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     if (latest() > notAfter)
       throw new FleetError(
         'refused',
-        `this request expired on ${new Date(notAfter).toISOString()}; check the clocks, or sign it again`,
+        `cannot run the one-off command: the signed request expired on ${new Date(notAfter).toISOString()}; check the clocks, or sign it again`,
       )
     const consent = consents.current()
     if (consent !== null && (consent.until <= latest() || consent.plan !== null))

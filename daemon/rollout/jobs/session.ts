@@ -68,7 +68,10 @@ export async function serveSession(stream: Duplex, key: KeyPair, start: StartCom
     )
     const run = async (): Promise<RunReply> => {
       if (first?.type !== 'start')
-        throw new FleetError('corrupt', 'the first message of the session must start a command')
+        throw new FleetError(
+          'corrupt',
+          'cannot run the one-off command: the client did not begin the session with a start request',
+        )
       const task = await start(first.order, provenKey(first.proof, socket), first.terminal ?? undefined)
       return converse(task, requests, send, closed)
     }

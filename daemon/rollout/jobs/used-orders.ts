@@ -35,9 +35,15 @@ export async function openUsedOrders(
   return ({ id, clock }) =>
     inTurn(async () => {
       if (used.orders.some(([each]) => each === id))
-        throw new FleetError('refused', 'this request has already been executed and cannot be replayed')
+        throw new FleetError(
+          'refused',
+          'the signed request for this one-off command has already been executed and cannot be replayed',
+        )
       if (clock <= used.forgottenUntil)
-        throw new FleetError('refused', 'this request is too old for this host to rule out a replay; sign it again')
+        throw new FleetError(
+          'refused',
+          'the signed request for this one-off command is too old for the host to tell whether it has already run; sign it again',
+        )
       const orders = [...used.orders, [id, clock] satisfies [unknown, unknown]].sort(([, a], [, b]) => a - b)
       const forgottenUntil = orders.splice(0, orders.length - MAX_REMEMBERED).at(-1)?.[1] ?? used.forgottenUntil
       await store.writeDurably(FILE, encode({ forgottenUntil, orders }))

@@ -133,7 +133,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       if (intent?.act === 'release')
         throw new FleetError(
           'conflict',
-          `the host is returning to service and is releasing permit ${intent.token}; try again`,
+          `the host cannot be drained now: it is returning to service and is releasing permit ${intent.token}; try again`,
         )
       if (intent !== null) return input({ type: 'drain', reason, by })
       const other = asking ? 'another drain request is already in progress' : hostLock.take(HOST)
@@ -171,7 +171,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     },
     undrain(by) {
       const { intent } = machine.view()
-      if (intent === null) throw new FleetError('conflict', 'the host is not drained')
+      if (intent === null) throw new FleetError('conflict', 'cannot undrain the host: it is not drained')
       if (intent.act !== 'leave' && intent.act !== 'stay') return
       input({ type: 'undrain' })
       logAndAudit(by, 'the host is returning to service', 'over')

@@ -104,7 +104,7 @@ export function createExplanations(init: {
         signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
       })
       const answer = check(answerSchema, decode(bytes, LIMITS.rpcMessage))
-      if (!answer.success) throw new FleetError('corrupt', 'invalid explain response')
+      if (!answer.success) throw new FleetError('corrupt', 'its reply to the explain request is malformed')
       return typeof answer.data === 'string' ? partsOfText(answer.data, member.layers) : answer.data
     } catch (error) {
       const permit = ledger.known(member.group)?.permits.find(({ node }) => node === member.id)
@@ -137,7 +137,7 @@ export function createExplanations(init: {
 
   return async (node, signal) => {
     const member = members.find(node)
-    if (member === undefined) throw new FleetError('not-found', `no member ${node}`)
+    if (member === undefined) throw new FleetError('not-found', `the fleet has no member ${node}`)
     const parts = await explain(member, signal)
     const need = member.needsUpgrade
     return need === undefined

@@ -110,7 +110,7 @@ const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length
 
 function refsAt(refs: readonly ChunkRef[], positions: readonly number[]): ChunkRef[] {
   if (positions.some(at => at >= refs.length))
-    throw invalidPatch('a compressed block refers to a chunk that is not in the index of the image or its base')
+    throw invalidPatch('it refers to a chunk that is in neither the new image nor the base image')
   return positions.map(at => refs[at]!)
 }
 

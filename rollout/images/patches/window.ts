@@ -25,7 +25,7 @@ export const encodeWindow = ({ targets, sources, frame }: PatchWindow): Uint8Arr
 export function decodeWindow(bytes: Uint8Array): PatchWindow {
   const raw = decode(bytes, MAX_ENCODED_WINDOW_BYTES)
   const [targets, sources, frame] = Array.isArray(raw) ? (raw as unknown[]) : []
-  if (!(frame instanceof Uint8Array)) throw invalidPatch('a window is malformed')
+  if (!(frame instanceof Uint8Array)) throw invalidPatch('a compressed block is malformed')
   return { targets: fromRuns(targets), sources: fromRuns(sources), frame }
 }
 

@@ -76,12 +76,13 @@ function headerOf(block: Buffer, offset: number): TarHeader {
   const base = textIn(block, 0, 100)
   // In old archives a trailing slash marks a directory.
   const type = flagged === 'file' && base.endsWith('/') ? 'directory' : flagged
-  if (type !== flagged && size > 0) throw refused('a directory has content')
+  if (type !== flagged && size > 0) throw refused('a directory entry in its tar archive has a non-zero size')
   if (isExtension(type) && size > MAX_EXTENSION_BYTES)
     throw refused(`it has a name or an extended header of ${size} bytes, over the limit of ${MAX_EXTENSION_BYTES}`)
   if (size > 0 && !isExtension(type) && !type.endsWith('file'))
-    throw refused('an entry has content but is not a regular file')
-  if (checksumOf(block) !== numberIn(block, 148, 156, 'checksum')) throw refused('a header has a wrong checksum')
+    throw refused('an entry in its tar archive has content but is not a regular file')
+  if (checksumOf(block) !== numberIn(block, 148, 156, 'checksum'))
+    throw refused('a header in its tar archive has a wrong checksum')
   // Read the path prefix only from ustar headers, because GNU headers use those bytes for other fields.
   const prefix = textIn(block, 257, 263) === 'ustar' ? textIn(block, 345, 500) : ''
   return {
@@ -117,7 +118,7 @@ function numberIn(block: Buffer, from: number, to: number, what: string): number
     const digits = /^ *([0-7]*)[ \0]*$/.exec(block.toString('latin1', from, to))?.[1]
     if (digits !== undefined) return digits === '' ? 0 : Number.parseInt(digits, 8)
   }
-  throw refused(`an entry has an invalid ${what}`)
+  throw refused(`an entry in its tar archive has an invalid ${what}`)
 }
 
 async function overridesOf({ type, offset, size }: TarHeader, reader: ContentReader): Promise<Overrides> {
@@ -127,7 +128,10 @@ async function overridesOf({ type, offset, size }: TarHeader, reader: ContentRea
   // Each record is `LENGTH KEY=VALUE` and a line feed.
   for (let at = 0; at < size; ) {
     const [head = '', length = '0', key = ''] = /^(\d+) ([^=]*)=/.exec(bytes.toString('latin1', at, at + 256)) ?? []
-    if (key === 'size' || key.startsWith('GNU.sparse')) throw refused('an extended header changes the size of an entry')
+    if (key === 'size' || key.startsWith('GNU.sparse'))
+      throw refused(
+        'an extended tar header changes the size of an entry (as for a sparse file), which is not supported',
+      )
     if (Number(length) <= head.length) break
     const value = bytes.toString('utf8', at + head.length, at + Number(length) - 1)
     if (key === 'path') overrides = { ...overrides, name: value }

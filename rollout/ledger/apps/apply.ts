@@ -130,7 +130,7 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
     case 'release': {
       const permit = ledger.permits.find(({ node, token }) => node === action.node && token === action.token)
       if (permit === undefined)
-        return refuse('stale', `cannot release the permit: token ${action.token} is not held by this node`)
+        return refuse('stale', `cannot release permit ${action.token}: it is not held by this node`)
       const permits = ledger.permits.filter(held => held !== permit)
       return moveAll({ ...ledger, permits }, action.now, (app, plan) => released(app, plan, permit, action))
     }
@@ -176,7 +176,7 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
     case 'stall':
       // Recheck that the rollout is still stalled, since a partition may have delayed this proposal.
       return stalled(before, plan, action.now) === undefined
-        ? refuse('unchanged', 'the rollout is not stalled')
+        ? refuse('unchanged', 'the rollout is not stalled, so it was not paused automatically')
         : pause(app, { code: 'stalled', detail: action.reason })
     case 'pause':
       return pause(app, operatorReason(action.reason))

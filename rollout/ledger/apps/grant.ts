@@ -40,7 +40,7 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
   if (isUnlisted(app) && ledger.permits.some(each => each.node === node && isUnlisted(each.app)))
     return refuse(
       'turn',
-      'waiting for the host to finish reinstalling another layer; the ledger has no rollout for either layer, so they cannot be reinstalled at the same time',
+      'waiting for the host to finish reinstalling another layer; layers that have no rollout in the ledger are reinstalled one at a time',
     )
   const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
   if (isRefusal(grant)) return grant
@@ -137,15 +137,18 @@ function convergenceKind(app: AppState, { failing }: Request): 'renew' | Refusal
 }
 
 function stepKind(app: AppState, request: Request, plan: Plan | undefined): Permit['kind'] | Refusal {
-  if (plan === undefined) return refuse('phase', `${app.layer} has no rollout`)
+  if (plan === undefined) return refuse('phase', `cannot grant an update permit: ${app.layer} has no rollout`)
   const seat = seatOf(request)
   const index = plan.roster.indexOf(seat)
   if (index < 0) return notInRoster(plan)
   const other = app.permits.find(permit => seatOf(permit) === seat)
   if (other !== undefined)
-    return refuse('turn', `another host holds permit ${other.token} for the same position in the plan's host list`)
+    return refuse('turn', `waiting for this host's predecessor or replacement to release permit ${other.token}`)
   if (app.local)
-    return refuse('turn', `plan ${plan.generation} uses local coordination: each node grants its own permit`)
+    return refuse(
+      'turn',
+      `the group's ledger grants no permits for plan ${plan.generation}, which uses local coordination: each node grants its own permit`,
+    )
   const kind = permitKindFor(app, plan, index, request.failing === true)
   if (kind !== 'replace') return kind
   if (hasFailed(app, plan)) return refuse('denied', limitReached(plan))

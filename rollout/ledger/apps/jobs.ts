@@ -57,7 +57,8 @@ export function claim(before: AppState, plan: Plan | undefined, action: ActionOf
   const { job: name, due, node, id, timeout, schedule, now } = action
   const job = before.jobs?.find(each => each.name === name)
   if (isUsed(job, due)) return refuse('unchanged', `a host has already claimed this run of job ${name}`)
-  if (job !== undefined && openRunOf(job) !== undefined) return refuse('turn', `${name} is still running`)
+  if (job !== undefined && openRunOf(job) !== undefined)
+    return refuse('turn', `cannot start job ${name}: its previous run has not finished`)
   if (isFenced(before, node)) return refuse('fenced', WRITTEN_OFF)
   const app = name === PRE_DEPLOY && plan !== undefined ? { ...unstalled(before, plan), progressAt: now } : before
   const refusal = name === PRE_DEPLOY ? refusePreDeploy(app, plan, action) : refuseJob(app, action)
@@ -70,7 +71,9 @@ export function claim(before: AppState, plan: Plan | undefined, action: ActionOf
     used: withUsed(job?.used ?? [], due),
     runs: [...(job?.runs ?? []), run].slice(-MAX_RUNS),
   })
-  return next.jobs!.length > MAX_JOBS ? refuse('turn', `${app.layer} has too many jobs running`) : next
+  return next.jobs!.length > MAX_JOBS
+    ? refuse('turn', `cannot start the job: ${app.layer} has too many jobs running`)
+    : next
 }
 
 function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): Refusal | undefined {
@@ -78,16 +81,25 @@ function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf
   if (plan?.preDeploy !== true || due !== app.generation)
     return refuse('stale', `rollout generation ${due} is not waiting for a pre-deploy command`)
   if (!isForward(app.phase)) return wrongPhase(app)
-  if (now > plan.notAfter) return refuse('expired', `plan ${due} has expired`)
+  if (now > plan.notAfter) return refuse('expired', `cannot start the pre-deploy command: plan ${due} has expired`)
   return plan.roster.includes(seat) ? undefined : notInRoster(plan)
 }
 
 function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusal | undefined {
   const { layer, target, assignment, jobsAfter = 0 } = app
-  if (target === null || assignment?.includes(node) === false) return refuse('turn', `the host does not run ${layer}`)
+  if (target === null || assignment?.includes(node) === false)
+    return refuse('turn', `cannot start the job: the host does not run ${layer}`)
   if (due <= jobsAfter)
-    return refuse('stale', 'the job may already have run: a ledger recovery may have lost the record of this run')
-  return Math.abs(due - now) > MAX_DISTANCE_MS ? refuse('expired', "the host's clock is wrong") : undefined
+    return refuse(
+      'stale',
+      'skipped this run of the job: it may already have run, and a ledger recovery may have lost the record of it',
+    )
+  return Math.abs(due - now) > MAX_DISTANCE_MS
+    ? refuse(
+        'expired',
+        "cannot start the job: its scheduled time is too far from the voter's current time; check the hosts' clocks",
+      )
+    : undefined
 }
 
 /**
@@ -98,7 +110,10 @@ export function finish(before: AppState, plan: Plan | undefined, action: ActionO
   const { job: name, due, node, id, outcome, code, now } = action
   const run = runOf(before, name, due)
   if (run?.id !== id || run.node !== node)
-    return refuse('stale', `the ledger has no record that this host started this run of job ${name}`)
+    return refuse(
+      'stale',
+      `cannot record the result: the ledger does not show that this host started this run of job ${name}`,
+    )
   if (run.end !== null && (run.end.outcome !== 'lost' || outcome === 'lost'))
     return refuse('unchanged', 'the ledger has already recorded this result')
   const job = before.jobs!.find(each => each.name === name)!

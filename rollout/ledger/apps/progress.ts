@@ -194,10 +194,10 @@ export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<'unw
   if (index < 0) return notInRoster(plan)
   // With `coordination: local`, a node may report a failure without having reported a successful update first.
   if (!app.local && !hasBit(app.ok, index))
-    return refuse('turn', 'this rollout has not updated the node, so its health does not count against the image')
+    return refuse('turn', 'the unhealthy node does not count as a rollout failure: this rollout has not updated it')
   if (hasBit(app.failed, index)) return RECORDED
   if (app.permits.some(permit => permit.node === action.node && isHostPermit(permit)))
-    return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
+    return refuse('turn', 'the unhealthy node does not count as a rollout failure: it is drained or rebooting')
   return fail(app, plan, action, action)
 }
 
@@ -207,12 +207,15 @@ export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf
   if (app.permits.some(permit => permit.node === action.node || seatOf(permit) === seatOf(action)))
     return refuse(
       'unchanged',
-      'this host, or one that took its place, still holds a permit; the result will be recorded when the permit is released',
+      'cannot mark this host as updated: it or its replacement still holds a permit; the result will be recorded when the permit is released',
     )
   const phase = activePhase(app)
   const isBack = phase === 'reversing' || phase === 'rolled-back'
   if (action.image !== (isBack ? plan.previous : plan.image))
-    return refuse('stale', `the reported image is not the target of generation ${app.generation}`)
+    return refuse(
+      'stale',
+      `cannot record this host's result: the image that it reported is not the target of generation ${app.generation}`,
+    )
   const isOpen = isForward(phase) || phase === 'reversing' || isBehind(app, plan, index)
   if (!isOpen || hasBit(app.ok, index) !== isBack) return RECORDED
   return advance({ ...app, ok: (isBack ? clearBit : setBit)(app.ok, index) }, plan)
@@ -222,7 +225,7 @@ export function skip(app: AppState, plan: Plan, nodes: readonly NodeId[]): AppSt
   const named = new Set(nodes)
   const indexes = skippable(app, plan).flatMap(node => (named.has(node) ? rosterIndex(plan, node) : []))
   if (indexes.length === 0)
-    return refuse('unchanged', 'the rollout is not waiting for these nodes, or cannot skip them yet')
+    return refuse('unchanged', 'no hosts were skipped: the rollout is not waiting for them, or cannot skip them yet')
   return advance({ ...app, writtenOff: indexes.reduce((bits, index) => setBit(bits, index), app.writtenOff) }, plan)
 }
 

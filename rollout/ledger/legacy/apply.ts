@@ -90,7 +90,7 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
     case 'stall':
       // Recheck that the rollout is still stalled, since a partition may have delayed this proposal.
       return plan === undefined || stalled(value, plan, action.now) === undefined
-        ? refuse('unchanged', 'the rollout is not stalled')
+        ? refuse('unchanged', 'the rollout is not stalled, so it was not paused automatically')
         : pause(value, action.reason, action.now)
     case 'pause':
       return pause(value, action.reason, action.now)
@@ -106,16 +106,22 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
       return writeOff(value, action, plan)
     case 'reclaim':
       return isOver(value.phase) && !value.permits.some(({ node }) => node === action.node)
-        ? refuse('unchanged', 'the node holds no permit')
+        ? refuse('unchanged', 'there is nothing to reclaim: the node holds no permit')
         : refuse(
             'phase',
             "this ledger's old format does not support reclaiming permits from lost hosts; a later rollout will convert it",
           )
     case 'assign':
-      return refuse('phase', "this ledger's format does not support placement")
+      return refuse(
+        'phase',
+        "cannot assign replicas: the group's ledger still has the old format, which does not support placement",
+      )
     case 'claim':
     case 'finish':
-      return refuse('phase', "this ledger's format does not support jobs")
+      return refuse(
+        'phase',
+        "cannot run the job: the group's ledger still has the old format, which does not support jobs",
+      )
     default:
       return action satisfies never
   }
@@ -138,8 +144,16 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
     )
   if (now > body.notAfter)
     return refuse('expired', `the plan expired on ${new Date(body.notAfter).toISOString()}; draft it again`)
-  if (body.placement != null) return refuse('conflict', 'placement needs every member of the group to be upgraded')
-  if (body.preDeploy === true) return refuse('conflict', 'preDeploy needs every member of the group to be upgraded')
+  if (body.placement != null)
+    return refuse(
+      'conflict',
+      'the "placement" setting cannot be used until fleetd is upgraded on every member of the group',
+    )
+  if (body.preDeploy === true)
+    return refuse(
+      'conflict',
+      'the "preDeploy" setting cannot be used until fleetd is upgraded on every member of the group',
+    )
   if (isDenied(value, body.image) && !body.force)
     return refuse(
       'denied',
@@ -185,8 +199,7 @@ function release(
   plan: Plan | undefined,
 ): LegacyValue | Refusal {
   const permit = value.permits.find(held => held.node === action.node && held.token === action.token)
-  if (permit === undefined)
-    return refuse('stale', `cannot release the permit: token ${action.token} is not held by this node`)
+  if (permit === undefined) return refuse('stale', `cannot release permit ${action.token}: it is not held by this node`)
   const freed: LegacyValue = {
     ...value,
     permits: value.permits.filter(held => held !== permit),
@@ -248,10 +261,10 @@ function recordUnhealthy(
   // With `coordination: local`, hosts can update without the voters, so a node may report a failure without having
   // reported `ok` first.
   if (generation !== value.generation || !(value.local || hasBit(value.ok, index)))
-    return refuse('turn', 'this rollout has not updated the node, so its health does not count against the image')
+    return refuse('turn', 'the unhealthy node does not count as a rollout failure: this rollout has not updated it')
   if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger has already recorded this result')
   if (value.permits.some(permit => permit.node === node && isHostPermit(permit)))
-    return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
+    return refuse('turn', 'the unhealthy node does not count as a rollout failure: it is drained or rebooting')
   return fail({ ...value, progressAt: now }, plan, index, reason)
 }
 
@@ -274,14 +287,17 @@ function recordAlreadyUpdated(
   if (value.permits.some(permit => permit.node === node || seatOf(permit) === seat))
     return refuse(
       'unchanged',
-      'this host, or one that took its place, still holds a permit; the result will be recorded when the permit is released',
+      'cannot mark this host as updated: it or its replacement still holds a permit; the result will be recorded when the permit is released',
     )
   const phase = activePhase(value)
   const ok = hasBit(value.ok, index)
   const behind = isBehind(value, plan, index)
   const back = phase === 'reversing' || phase === 'rolled-back'
   if (generation !== value.generation || image !== (back ? plan.previous : plan.image))
-    return refuse('stale', `the reported image is not the target of generation ${value.generation}`)
+    return refuse(
+      'stale',
+      `cannot record this host's result: the image that it reported is not the target of generation ${value.generation}`,
+    )
   if (!ok && (isForward(phase) || behind))
     return advance({ ...value, ok: setBit(value.ok, index), progressAt: now }, plan)
   if (ok && (phase === 'reversing' || behind))
@@ -335,7 +351,7 @@ function abort(value: LegacyValue, reason: string, now: Millis): LegacyValue | R
 }
 
 function undo(value: LegacyValue, reason: string, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
-  if (plan === undefined || value.phase === 'idle') return refuse('phase', 'there is no generation to undo')
+  if (plan === undefined || value.phase === 'idle') return refuse('phase', 'there is no rollout to undo')
   if (value.phase === 'rolled-back') return refuse('unchanged', `generation ${value.generation} is already rolled back`)
   if (value.phase === 'reversing') return refuse('unchanged', `generation ${value.generation} is already rolling back`)
   if (rollbackImage(plan) === null) return refuse('denied', `generation ${value.generation}: ${cannotRollBack(plan)}`)
@@ -373,11 +389,14 @@ function skip(
   plan: Plan | undefined,
 ): LegacyValue | Refusal {
   if (plan === undefined || generation !== value.generation)
-    return refuse('stale', `the latest generation is ${value.generation}, not ${generation}`)
+    return refuse(
+      'stale',
+      `the request is for a different rollout: the latest generation is ${value.generation}, not ${generation}`,
+    )
   const named = new Set(nodes)
   const skipped = skippable(value, plan).filter(node => named.has(node))
   if (skipped.length === 0)
-    return refuse('unchanged', 'the rollout is not waiting for these nodes, or cannot skip them yet')
+    return refuse('unchanged', 'no hosts were skipped: the rollout is not waiting for them, or cannot skip them yet')
   const writtenOff = skipped.reduce((bits, node) => setBit(bits, rosterIndex(plan, node)), value.writtenOff)
   return advance({ ...value, writtenOff, progressAt: now }, plan)
 }

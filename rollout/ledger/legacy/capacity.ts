@@ -30,7 +30,7 @@ export function refuseIfFull(before: LegacyValue, action: LedgerAction, after: L
     if (layers.size > MAX_TARGETS)
       return refuse(
         'conflict',
-        `group ${after.group} has targets for ${MAX_TARGETS} layers, which is the limit; reuse a layer's name, or use a new group`,
+        `group ${after.group} already has images deployed to ${MAX_TARGETS} layers, which is the limit; reuse a layer's name, or use a new group`,
       )
   }
   const limit = sizeLimitOf(before, action, after)

@@ -53,11 +53,14 @@ export function grantPermit(
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
   const other = value.permits.find(permit => seatOf(permit) === seat)
   if (other !== undefined)
-    return refuse('turn', `another host holds permit ${other.token} for the same position in the plan's host list`)
+    return refuse('turn', `waiting for this host's predecessor or replacement to release permit ${other.token}`)
   const kind = action.renew === true ? renewal(value) : permitKindFor(value, plan, index, action.failing === true)
   if (typeof kind !== 'string') return kind
   if (kind !== 'renew' && value.local)
-    return refuse('turn', `plan ${plan.generation} uses local coordination: each node grants its own permit`)
+    return refuse(
+      'turn',
+      `the group's ledger grants no permits for plan ${plan.generation}, which uses local coordination: each node grants its own permit`,
+    )
   if (kind === 'replace' && hasFailed(value, plan)) return refuse('denied', limitReached(plan))
   if (kind === 'replace' && now > plan.notAfter)
     return refuse('expired', `plan ${plan.generation} expired on ${new Date(plan.notAfter).toISOString()}`)
@@ -134,5 +137,5 @@ const overLimit = (
   budget: number,
 ): Refusal | undefined =>
   value.permits.length >= MAX_PERMITS
-    ? refuse('budget', `${MAX_PERMITS} permits are held, which is the ledger's limit`)
+    ? refuse('budget', `cannot grant another permit: ${MAX_PERMITS} permits are held, which is the ledger's limit`)
     : overBudget(value, plan, request, budget)

@@ -150,7 +150,7 @@ test.each([
   [{ resources: { memory: '$MEMORY' } }, {}],
   [{}, { placement: { replicas: '${COUNT:-2}' } }],
   [{}, { environments: { staging: { group: '${GROUP}' } } }],
-])('says that a setting takes no variables (%j, %j)', async (run, more) => {
+])('rejects a variable in a setting that does not support interpolation (%j, %j)', async (run, more) => {
   expect(await problemsIn(run, more)).toEqual([expect.stringContaining('this setting takes no variables')])
 })
 

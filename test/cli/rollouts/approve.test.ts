@@ -74,7 +74,7 @@ test('approve rejects a non-operator key, a tampered plan and a file that is not
   writeFileSync(file, bytes.toString('base64url'))
   expect(await ctl.run(['rollout', 'approve', file, '--key', third])).toMatchObject({
     code: 5,
-    stderr: expect.stringContaining('does not verify'),
+    stderr: expect.stringContaining('has an invalid signature'),
   })
   writeFileSync(file, 'hello')
   expect(await ctl.run(['rollout', 'approve', file, '--key', third])).toMatchObject({ code: 2 })

@@ -96,7 +96,7 @@ describe('policy fields from a newer release', () => {
 
   test('lists the unknown fields of a removed deployer entry in the diff', async () => {
     const { stdout } = await apply({ deployers: [grant('cart')] }, '--dry-run')
-    expect(stdout).toContain('- setting of a newer release, deployers.abababababab.expires: 2031')
+    expect(stdout).toContain('- setting from a newer fleetd version, deployers.abababababab.expires: 2031')
   })
 })
 

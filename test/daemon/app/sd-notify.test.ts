@@ -52,7 +52,9 @@ it('does nothing when NOTIFY_SOCKET is unset', async () => {
 it('logs a warning and continues when systemd-notify is missing or fails', async () => {
   vi.stubEnv('PATH', dir)
   await notify('READY=1', log)
-  expect(warnings).toEqual([expect.stringMatching(/there is no systemd-notify program to send READY=1 with/)])
+  expect(warnings).toEqual([
+    expect.stringMatching(/cannot send READY=1 to systemd: .*systemd-notify program was not found/),
+  ])
   vi.stubEnv('PATH', `${dir}:/bin:/usr/bin`)
   program('exit 3')
   await notify('READY=1', log)

@@ -184,7 +184,7 @@ describe('dial-back service', () => {
 
   test('rejects a request with too many addresses', async () => {
     const many = encodeAddresses(Array.from({ length: LIMITS.addresses + 1 }, () => '/ip4/192.0.2.1/tcp/1' as Address))
-    expect(() => decodeAddresses(many)).toThrow('not a list')
-    await expect(serveReach(async () => true)(peer(), many, forever)).rejects.toThrow('not a list')
+    expect(() => decodeAddresses(many)).toThrow('list of addresses is invalid')
+    await expect(serveReach(async () => true)(peer(), many, forever)).rejects.toThrow('list of addresses is invalid')
   })
 })

@@ -67,7 +67,7 @@ test.each([
   60_000,
 )
 
-test('stops sharing stale member records after a day in which it reached only intermittently connected peers', () => {
+test('a node stops sharing stale member records if its only contacts for a day were intermittent hosts', () => {
   const at = bench(ship)
   const [self, c] = [nodeNumber(0), nodeNumber(3)]
   const ships = [b, c].map(node => record(node, { class: 'intermittent', contactDeadline: 7 * DAY }))

@@ -21,7 +21,7 @@ test('rejects undo if every earlier rollout used the same image', LONG, async ()
   await group.roll('v1')
   const undo = await group.ctl('rollout', 'undo')
   expectExit(undo, 5)
-  expect(undo.stderr).toContain('it rolled out shop:v1 again, and there is no previous image')
+  expect(undo.stderr).toContain('it redeployed the same image (shop:v1), and there is no previous image')
 })
 
 test('fleetctl rollout undo returns to v1 after two rollouts of v2', LONG, async () => {

@@ -11,5 +11,5 @@ test('reuses a cached verification only for the same bytes and fleet', () => {
   expect(openOrReuse(AUDIT_HEAD, fleet!, Uint8Array.from(bytes))).toBe(openOrReuse(AUDIT_HEAD, fleet!, bytes))
   expect(() => openOrReuse(AUDIT_HEAD, other!, bytes)).toThrow('belongs to another fleet')
   bytes[bytes.length - 1]! ^= 1
-  expect(() => openOrReuse(AUDIT_HEAD, fleet!, bytes)).toThrow('a signature does not verify')
+  expect(() => openOrReuse(AUDIT_HEAD, fleet!, bytes)).toThrow('the statement has an invalid signature')
 })

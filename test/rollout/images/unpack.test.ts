@@ -147,7 +147,11 @@ test.each<[string, Buffer, RegExp]>([
     Buffer.concat([tarHeader('5', '00000001000\0'), tarHeader('0', '0')]),
     /has content but is not a regular file/,
   ],
-  ['an old-style directory entry with content', tarHeader('0', '00000001000\0', 'a/'), /directory has content/],
+  [
+    'an old-style directory entry with content',
+    tarHeader('0', '00000001000\0', 'a/'),
+    /directory entry .* non-zero size/,
+  ],
   ['a global header', tarHeader('g', '00000000014\0'), /of unsupported type "g"/],
   ['a sparse file', tarHeader('S', '0'), /of unsupported type "S"/],
   [

@@ -68,10 +68,10 @@ function named<T>(images: readonly T[], namesOf: (image: T) => readonly string[]
 }
 
 function noChoice(count: number, names: readonly string[], name: string | undefined): FleetError {
-  const problem = name === undefined ? `it holds ${count} images` : `the archive has no image named ${name}`
+  const problem = name === undefined ? `the archive holds ${count} images` : `the archive has no image named ${name}`
   const choices =
     names.length === 0 ? '' : `FILE:NAME, where NAME is one of ${JSON.stringify([...new Set(names)].slice(0, 20))}, or `
-  return new FleetError('bad-input', `${problem}; write ${choices}FILE:@0 for the first`)
+  return new FleetError('bad-input', `${problem}; to choose an image, write ${choices}FILE:@0 for the first`)
 }
 
 const namesOfEntry = ({ annotations }: BlobDescriptor): string[] =>
@@ -105,7 +105,7 @@ class ImageArchive {
   blobOf({ digest, size }: BlobDescriptor): ContentBlob {
     const blob = this.store.get(digest)
     if (blob?.size === size) return blob
-    throw new FleetError('corrupt', `${digest} is missing from the archive or damaged; ${SAVE_AGAIN}`)
+    throw new FleetError('corrupt', `blob ${digest} is missing from the archive or damaged; ${SAVE_AGAIN}`)
   }
 
   async rootOf(name: string | undefined): Promise<Pick<ContainerOrigin, 'root' | 'firstNamed'>> {

@@ -55,7 +55,8 @@ export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
     get: digest => blobs.get(digest),
     pathOf: ({ digest }) => join(directory, digest),
     async json({ digest, size }, what) {
-      if (size > MAX_DOCUMENT_BYTES) throw new FleetError('too-large', `${what} is over ${MAX_DOCUMENT_BYTES} bytes`)
+      if (size > MAX_DOCUMENT_BYTES)
+        throw new FleetError('too-large', `${what} exceeds the size limit of ${MAX_DOCUMENT_BYTES} bytes`)
       const text = await readFile(join(directory, digest), 'utf8')
       try {
         return JSON.parse(text)

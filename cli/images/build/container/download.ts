@@ -60,6 +60,8 @@ export class Download {
     if (response.status === 206 && start <= this.offset) return start
     response.discard()
     this.takesRanges = false
-    throw new TransientError(`${response.url.host} cannot resume a download`, { remedy: 'try again later' })
+    throw new TransientError(`${response.url.host} did not resume the download at the requested offset`, {
+      remedy: 'try again later',
+    })
   }
 }

@@ -37,8 +37,11 @@ export const isLoopback = ({ hostname }: URL): boolean => /^(localhost|127(\.\d+
  */
 export function assertAllowed(url: URL, registry: URL): void {
   if (isLoopback(url) ? isLoopback(registry) && /^https?:$/.test(url.protocol) : url.protocol === 'https:') return
-  const why = isLoopback(url) ? 'is on this machine' : 'is not HTTPS'
-  throw new FleetError('refused', `refused the registry's link to ${url.protocol}//${url.host}, which ${why}`)
+  const why = isLoopback(url) ? 'is a loopback address on this machine' : 'is not HTTPS'
+  throw new FleetError(
+    'refused',
+    `the registry directed fleetctl to ${url.protocol}//${url.host}, which is not allowed because it ${why}`,
+  )
 }
 
 /** Holds the connections to a registry and to its token and storage servers. Aborting `signal` closes them. */

@@ -257,7 +257,7 @@ async function choose(
   const warnings = hostWarnings(chosen, hosts)
   if (deployed !== undefined)
     warnings.push(
-      `kept ${kept} to match the platforms of the current release; to deploy ${namesOf(best).join(' and ')} instead, ` +
+      `fleetctl selected ${kept} from the image to match the platforms of the current release; to deploy ${namesOf(best).join(' and ')} instead, ` +
         'name each platform with its variant, as in ?platform=linux/amd64/v1,linux/arm/v7',
     )
   else if (wanted === undefined && namesOf(offered.filter(isLinux)).length > namesOf(chosen).length)
@@ -283,7 +283,7 @@ async function readImage(origin: ContainerOrigin, store: BlobStore, entry: BlobD
       `the source is not a container image, but an artifact of type ${config.mediaType}`,
     )
   if (config.size > MAX_DOCUMENT_BYTES)
-    throw new FleetError('too-large', `the image configuration is over ${MAX_DOCUMENT_BYTES} bytes`)
+    throw new FleetError('too-large', `the image configuration exceeds the size limit of ${MAX_DOCUMENT_BYTES} bytes`)
   const configBlob = await origin.fetch(config, 'blobs')
   const what = 'the image configuration'
   const platform = entry.platform ?? parseAs(platformSchema, await store.json(configBlob, what), what)

@@ -96,7 +96,7 @@ class Pull {
       (await this.limit(() => this.cache.load(descriptor))) ??
       (await this.download(descriptor, kind))
     if (blob.size !== size)
-      throw new FleetError('corrupt', `${digest} is ${blob.size} bytes, but the image lists its size as ${size}`)
+      throw new FleetError('corrupt', `blob ${digest} is ${blob.size} bytes, but the image lists its size as ${size}`)
     return blob
   }
 

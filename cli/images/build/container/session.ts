@@ -93,7 +93,11 @@ export class Session {
     if (response.status !== 200) throw await this.refusal(response, 'a token')
     const answer = tokenSchema.safeParse(await readJson(response)).data
     const bearer = answer?.token || answer?.access_token
-    if (!bearer) throw new FleetError('unavailable', `${url.host} answered without a token`)
+    if (!bearer)
+      throw new FleetError(
+        'unavailable',
+        `cannot log in to the registry: its token server ${url.host} answered without a token`,
+      )
     return `Bearer ${bearer}`
   }
 

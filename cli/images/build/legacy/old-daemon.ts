@@ -32,7 +32,10 @@ export async function buildOnOldDaemon(context: Context, path: string, manifest:
   if (kind === 'oci' || (kind === 'tree' && !(await stat(path)).isDirectory()))
     throw refused(`to unpack the file ${quote(path)}`, 'unpack or copy it into a directory and build that')
   if (kind === 'tree' && (await readDirectory(path, context.signal, PACKING_0_1)).size > manifest.size)
-    throw refused(`to leave a fleet's private key out of ${quote(path)}`, 'move the key out of that directory')
+    throw refused(
+      `to exclude a fleet's private key when it builds an image from ${quote(path)}`,
+      'move the key out of that directory',
+    )
   const meter = createMeter(context, 'building')
   const body = { path, name, version, kind, labels, provenance, requires, barrier, reversible }
   const built = await client

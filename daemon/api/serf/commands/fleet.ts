@@ -66,7 +66,7 @@ const NO_KEYS = { Messages: {}, Keys: {}, NumNodes: 0, NumErr: 0, NumResp: 0 }
 const refuseKeys = (): never => {
   throw new FleetError(
     'refused',
-    'this fleet has no symmetric keys: each connection negotiates its own keys (Noise), and certificates control access; see "fleetctl invite" and "fleetctl revoke"',
+    'keyring commands are not supported, because this fleet has no symmetric keys: each connection negotiates its own keys (Noise), and certificates control access; see "fleetctl invite" and "fleetctl revoke"',
   )
 }
 

@@ -158,7 +158,7 @@ async function assertEnclosed(path: string): Promise<void> {
     if (((await stat(above)).mode & 0o011) === 0) return
   throw new FleetError(
     'refused',
-    `fleetd must make ${path} writable for all users, because Docker uses userns-remap and fleetd is not root; ` +
+    `cannot mount ${path} safely: it must be writable for all users, because Docker uses userns-remap and fleetd is not root; ` +
       `block other users' access to its parent directory with "chmod 700 ${dirname(path)}"`,
   )
 }

@@ -71,7 +71,7 @@ export class ContainerRuntime implements Runtime {
     if (kind !== 'oci')
       throw new FleetError(
         'refused',
-        `layer ${this.init.layer} runs containers, but image ${image.slice(0, 12)} is a ${kind}; use a container image`,
+        `layer ${this.init.layer} runs containers, but image ${image.slice(0, 12)} is of kind "${kind}"; use a container image`,
       )
     await this.images.stage(await this.engine(), image, slot, signal)
   }
@@ -177,14 +177,14 @@ export class ContainerRuntime implements Runtime {
   }
 
   private warnOfLeftovers(error: unknown): void {
-    this.init.log.warn({ err: error }, 'cannot clean up after a container')
+    this.init.log.warn({ err: error }, 'failed to clean up a container or its volumes')
   }
 }
 
 function publishFlag(port: string): string {
   const problem = settings.portProblem(port)
   if (problem !== undefined)
-    throw new FleetError('refused', `invalid port ${JSON.stringify(port)} on this host: ${problem}`)
+    throw new FleetError('refused', `cannot publish port ${JSON.stringify(port)} on this host: ${problem}`)
   // Put an IPv6 address in brackets. Compose allows omitting them, but podman and Docker do not.
   return `--publish=${port.toLowerCase().replace(/^([^[]*:.*)(:[\d-]*:[^:]+)$/, '[$1]$2')}`
 }

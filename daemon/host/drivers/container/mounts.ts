@@ -53,7 +53,7 @@ export function planMounts(
 function mountOf(volume: string, data: string): Mount {
   const problem = settings.volumeProblem(volume)
   if (problem !== undefined)
-    throw new FleetError('refused', `invalid volume ${JSON.stringify(volume)} on this host: ${problem}`)
+    throw new FleetError('refused', `cannot mount volume ${JSON.stringify(volume)} on this host: ${problem}`)
   const { source, ...rest } = settings.splitVolume(volume)
   const mount = { target: clean(rest.target), options: rest.options.filter(option => /^(ro|z|Z)$/.test(option)) }
   if (source === undefined) return { ...mount, kind: 'anonymous', source: '' }

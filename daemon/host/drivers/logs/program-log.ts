@@ -62,7 +62,10 @@ export function createProgramLog(directory: string, log: Logger): ProgramLog {
       // permission to do so.
       if (process.geteuid?.() === 0)
         await chown(pipe, uid ?? 0, -1).catch(error =>
-          log.warn({ err: error, pipe }, "cannot make the program's user the owner of the output pipe"),
+          log.warn(
+            { err: error, pipe },
+            "cannot change the owner of the program's output pipe; the program may be unable to open /dev/stdout",
+          ),
         )
       await writer.supervise({ isNewRun: true })
       // Open read-write, so that if the log writer dies the program waits for a new writer instead of getting SIGPIPE.

@@ -40,7 +40,10 @@ export async function openBootControl(
   const [a, b] = config.slots
   const partitions = { a: { name: a, device: await deviceOf(a) }, b: { name: b, device: await deviceOf(b) } }
   if (partitions.a.device === partitions.b.device)
-    throw new FleetError('bad-input', `slots ${a} and ${b} are the same partition`)
+    throw new FleetError(
+      'bad-input',
+      `the layer's "slots" setting needs two different partitions, but ${a} and ${b} are the same partition`,
+    )
   const file = join(directory, 'machine.json')
   const before = await readRecord(files, file, bootStateSchema)
   let state = before

@@ -26,7 +26,7 @@ export class BootSlots {
     if (root.size > room)
       throw new FleetError(
         'refused',
-        `${root.path} is ${mib(root.size)}, but partition ${name} has room for only ${mib(room)}`,
+        `the image's root file system ${root.path} is ${mib(root.size)}, but partition ${name} has room for only ${mib(room)}`,
       )
     if (await isMountedAsRoot(device))
       throw new FleetError(

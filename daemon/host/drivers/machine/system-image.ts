@@ -73,7 +73,7 @@ function assertBootable(kernel: TopFile, { architecture, needsEfi }: Parameters<
   const efi = efiHeaderOf(kernel)
   // Reject a kernel that UEFI cannot load: the firmware would wait at its prompt, where no timer resets the machine.
   if (needsEfi && efi === undefined) throw refuse(`${kernel.path} is not a kernel that UEFI can start`)
-  if (efi !== undefined && efi.bytes > kernel.size) throw refuse(`${kernel.path} is cut short`)
+  if (efi !== undefined && efi.bytes > kernel.size) throw refuse(`${kernel.path} is truncated`)
   const builtFor = efi?.architecture ?? bareArchitectureOf(kernel) ?? architecture
   if (builtFor !== architecture) throw refuse(`the image's kernel is for ${builtFor}, but this host is ${architecture}`)
 }

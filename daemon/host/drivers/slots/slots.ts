@@ -73,7 +73,7 @@ export function createSlots(directory: string, keep: () => number, files: Spared
       table.commit(now => {
         const slot = table.find(image)
         if (slot === undefined)
-          throw new FleetError('not-found', `no slot holds image ${image.slice(0, 12)}; stage it first`)
+          throw new FleetError('not-found', `image ${image.slice(0, 12)} is not unpacked in any of the layer's slots`)
         if (slot === now.current) return now
         return { ...withSlot(now, slot, { since: Date.now() }), current: slot, previous: now.current }
       }),

@@ -295,7 +295,9 @@ export class Tasks {
 
   private async discard(id: string): Promise<void> {
     if (this.unremoved.has(id)) return
-    await erase(join(this.root, id)).catch(error => this.log.warn({ err: error }, 'cannot delete a task'))
+    await erase(join(this.root, id)).catch(error =>
+      this.log.warn({ err: error }, 'cannot delete the files of a job run or one-off command'),
+    )
   }
 }
 

@@ -117,7 +117,7 @@ describe('container archives', () => {
     const named = (entry: Descriptor, name: string) => ({ ...entry, annotations: { 'io.containerd.image.name': name } })
     const other = await layout.image([{ c: '3' }])
     const files = layout.files(named(image, 'docker.io/library/a:1'), named(other, 'docker.io/library/b:latest'))
-    await expect(openFiles(files)).rejects.toThrow(/holds 2 images; write FILE:NAME, .*a:1/)
+    await expect(openFiles(files)).rejects.toThrow(/holds 2 images; to choose an image, write FILE:NAME, .*a:1/)
     expect((await openFiles(files, ':b')).digests[0]).toBe(plain(other).digest)
   })
 

@@ -47,7 +47,7 @@ test('include patterns override exclude patterns, even inside an excluded direct
 test.each([
   ['a named pipe', 'mkfifo pipe', /\/pipe": it is a named pipe/],
   ['a name that is not UTF-8', `touch "$(printf 'caf\\351')"`, /caf.": its name is not valid UTF-8/],
-  ['a link to such a name', `ln -s "$(printf '\\351')" link`, /\/link": it links to a name/],
+  ['a link to such a name', `ln -s "$(printf '\\351')" link`, /\/link": it is a link whose target/],
 ])('rejects %s and reports its path', async (_, script, message) => {
   await expect(openAsTree(workspace(script))).rejects.toThrow(message)
 })

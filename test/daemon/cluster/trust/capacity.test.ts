@@ -23,7 +23,9 @@ test.each([
   ['large', withChain(240, () => new Uint8Array(64_000))],
   ['varied', withChain(4, () => randomBytes(60_000))],
 ])('accepts only policies that remove keys once past policies are too %s to fit in an invite', async (_, authority) => {
-  await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(/room only for policies that remove/)
+  await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(
+    /Only policies that remove a key are still accepted/,
+  )
   await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
 })
 

@@ -94,8 +94,8 @@ test('rejects an invalid block of a patch and stores none of its chunks', async 
     [{ frame: frameOf(before.length + 1) }, /cannot be decompressed/],
     [{ frame: good.frame.subarray(0, -3) }, /cannot be decompressed/],
     [{ frame: new Uint8Array() }, /cannot be decompressed/],
-    [{ targets: [2, 3] }, /not in the index/],
-    [{ sources: [4] }, /not in the index/],
+    [{ targets: [2, 3] }, /in neither the new image nor the base/],
+    [{ sources: [4] }, /in neither the new image nor the base/],
     [{ sources: Array(65).fill(2) }, /too large/],
     [{ sources: [0] }, /not on this host/],
   ]

@@ -67,7 +67,10 @@ async function rotate(segment: LogSegment, log: Logger): Promise<void> {
     await saveIndex({ ...segment, path: copy, start: 0, isSaved: false })
   } catch (error) {
     // Truncate even though the copy failed: the disk is probably full, and truncating frees space.
-    log.warn({ err: error, path }, "cannot copy the program's log; it was truncated, and its content is lost")
+    log.warn(
+      { err: error, path },
+      "cannot copy the program's log to rotate it; truncating it anyway, so its content is lost",
+    )
     await rm(copy, { force: true }).catch(() => undefined)
     await file.truncate(0)
   } finally {

@@ -35,7 +35,7 @@ test.each([
   ['is a zip archive', { 'root.img': withAt(0, 'PK\x03\x04'), vmlinuz: kernel }],
   ['is a whole disk', { 'root.img': withAt(512, 'EFI PART'), vmlinuz: kernel }],
   ['is not a kernel that UEFI can start', { 'root.img': root, vmlinuz: Buffer.from('MZ') }],
-  ['is cut short', { 'root.img': root, vmlinuz: kernel.subarray(0, 5000) }],
+  ['is truncated', { 'root.img': root, vmlinuz: kernel.subarray(0, 5000) }],
   ['is for arm64, but this host is x64', { 'root.img': root, vmlinuz: kernelOf('v1', 'arm64') }],
 ])('refuses an image: %s', (reason, files) => {
   expect(() => partsOf(files)).toThrow(reason)
