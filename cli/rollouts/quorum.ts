@@ -48,7 +48,7 @@ export function rebootText(lost: GroupVoters): string {
   return `${noun} ${names.join(', ')} of group ${lost.group} ${verb} rebooting for the rollout, which continues when the ${noun} ${verb} back`
 }
 
-/** The command that re-signs the ledger recoveries that former operators signed. It applies the policy unchanged. */
+/** Reapplies the current policy, which also re-signs any ledger recovery signed by a former operator. */
 export const RENEW_RECOVERIES = 'fleetctl policy show --yaml > policy.yaml && fleetctl policy apply policy.yaml'
 
 /** Formats a quorum loss and its remedy, with the suggested command on its own line. */

@@ -27,7 +27,10 @@ export async function askRemoteVoter(
 /** Throws `unavailable` if the reply depends on a ledger recovery that this node has not received yet. */
 export function requireKnownEra(view: GroupView, reply: VoterReply): VoterReply {
   if (reply.type === 'moved' && !view.isKnownEra(reply.first))
-    throw new FleetError('unavailable', 'the voter has applied a ledger recovery that this node has not received yet')
+    throw new FleetError(
+      'unavailable',
+      'cannot use the ledger yet: it was recovered, and this node has not received the signed recovery; try again shortly',
+    )
   return reply
 }
 

@@ -102,7 +102,7 @@ export function connect(services: readonly Service[]): void {
       if (to.listens.length === 1) publish(services, from, to, { kind: 'host', port: undefined })
       field.review(
         `no setting of this service mentions ${name}; if the app connects to ${name}, use ${dnsName(to)} in its code or configuration` +
-          (to.listens.length === 1 ? '' : `, and give ${name} a published port and run.services`),
+          (to.listens.length === 1 ? '' : `; also publish a port of ${name}, and list it under run.services`),
       )
     }
   }
