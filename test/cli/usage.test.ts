@@ -117,7 +117,7 @@ test('exits with 8 and a clear error when the server is not a fleetd', async () 
   await new Promise(done => void server.close(done))
 })
 
-test('a daemon that does not answer in time gives exit code 9', async () => {
+test('exits with 9 when the daemon does not answer within --timeout', async () => {
   let release = (): void => undefined
   fake.hang = new Promise<void>(done => {
     release = done

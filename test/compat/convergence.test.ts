@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-test('an upgraded host takes part in rollouts with 0.1 voters', async () => {
+test('an upgraded host takes part in rollouts while the other voters still run fleetd 0.1', async () => {
   const hosts = await box.fleet(3, at => ({
     ...{ program: OLD_FLEETD, group: 'web', flags: ['--tag', `place=${at}`] },
     layers: appLayer(box, `n${at}`),

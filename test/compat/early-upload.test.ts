@@ -10,7 +10,7 @@ import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 
 beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
 
-test('a 0.2 daemon accepts an upload that starts during the build', async () => {
+test('a 0.2 daemon accepts an image upload that starts before the build has finished', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const host = await box.start({ name: 'n0', init: true, group: 'web', program: V0_2.fleetd })

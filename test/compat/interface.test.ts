@@ -115,7 +115,7 @@ test.each([
   },
 )
 
-test('building an old release in a shallow clone fails and suggests git fetch --unshallow', async () => {
+test('building an old fleetd version in a shallow clone fails and suggests git fetch --unshallow', async () => {
   const clone = join(box.dir, 'shallow')
   await run('git', ['clone', '--quiet', '--depth=1', '--no-checkout', `file://${ROOT}`, clone])
   await expect(extractCommit(clone, V0_1.commit, join(box.dir, 'tree'))).rejects.toThrow(

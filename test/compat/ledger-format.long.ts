@@ -76,7 +76,7 @@ async function expectOldFleetctlsToRead(): Promise<void> {
   }
 }
 
-test('a group with hosts on fleetd 0.2 rejects replica placement and concurrent rollouts', async () => {
+test('rejects replica counts and concurrent rollouts while some hosts in the group run fleetd 0.2', async () => {
   await upgrade(0)
   expectExit(await ctl.run(...deployOf(box, 'cart', 'v1')), 6)
   for (const args of [deployOf(box, 'cart', 'v1', { placement: { replicas: 1 } }), ['scale', 'shop', '2']]) {
@@ -87,14 +87,14 @@ test('a group with hosts on fleetd 0.2 rejects replica placement and concurrent 
   expect(await state()).toEqual(before)
 })
 
-test('the upgrade does not restart programs, and keeps the paused rollout, permit and ledger format', async () => {
+test('an upgrade from 0.2 restarts no program, and keeps a paused rollout, its permit and the ledger format', async () => {
   await upgrade(1)
   await upgrade(2)
   await expectOldFleetctlsToRead()
   expect(await state()).toEqual(before)
 })
 
-test('a deploy migrates the ledger while another rollout is paused', async () => {
+test("a deploy migrates the ledger to the per-app format without affecting another app's paused rollout", async () => {
   const [{ permits }, untouched] = [await ledger(), programs()]
   expectExit(await ctl.run(...deployOf(box, 'cart', 'v1', AT_ONCE)), 0)
   expect(running(hosts, 'cart')).toEqual(['v1', 'v1', 'v1'])
@@ -112,7 +112,7 @@ test('resumes and completes a rollout that was paused under fleetd 0.2', async (
   expect(await ledger()).toMatchObject({ permits: [] })
 })
 
-test('rolls back to a release from before the upgrade', async () => {
+test('rolls back to a release that was deployed before the ledger format was migrated', async () => {
   expectExit(await ctl.run('rollback', 'shop'), 0)
   expect(running(hosts, 'shop')).toEqual(['v1', 'v1', 'v1'])
   // v0 is no longer unpacked on any host, so this rollback must look up v0 in the migrated ledger's history.
@@ -120,7 +120,7 @@ test('rolls back to a release from before the upgrade', async () => {
   expect(running(hosts, 'shop')).toEqual(['v0', 'v0', 'v0'])
 })
 
-test('fleetctl 0.2 can still deploy and roll back, and fleetctl 0.1 can start and undo a rollout', async () => {
+test('after the ledger migration, fleetctl 0.2 can deploy and roll back, and 0.1 can roll out and undo', async () => {
   await ctl02.json(...deployOf(box, 'shop', 'v3', AT_ONCE))
   await ctl02.json('rollback', 'worker')
   expect(running(hosts, 'worker')).toEqual(['v1', 'v1', 'v1'])

@@ -140,7 +140,7 @@ test.each([
   90_000,
 )
 
-test('deploy fails without changing anything, and lists the hosts whose fleetd is too old', async () => {
+test('if fleetd is too old on some hosts, deploy lists them and fails without changing anything', async () => {
   const ctl = ctlOf('new', 'new')
   const snapshot = async () => ({
     images: (await ctl.json<ImageList>('image', 'list')).images.map(({ digest }) => digest),

@@ -33,7 +33,7 @@ const post = ({ socket }: Daemon, path: string, statement: string): Promise<numb
       .end(JSON.stringify({ statement }))
   })
 
-test("preserves a newer release's unknown fields and rejects its unknown critical fields", async () => {
+test('preserves unknown fields from a newer fleetd, but rejects a plan or policy that marks one critical', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const program = join(ROOT, 'dist/test/newer/fleetd.js')

@@ -105,7 +105,7 @@ function randomAction(random: Random, value: LegacyValue, now: Millis): LedgerAc
 /** Reduces a refusal to its code for comparison. The message is never stored, so it may differ between versions. */
 const outcomeOf = (result: ReturnType<typeof apply>): unknown => (isRefusal(result) ? result.refused : result)
 
-test('computes the same old-format ledger as the 0.2 reducer for random sequences of actions', () => {
+test('random actions on an old-format ledger give the same results as in fleetd 0.2', () => {
   const [phases, accepted] = [new Set<string>(['idle']), new Set<string>()]
   let hasTrimmedHistory = false
   for (let seed = 1; seed <= SEEDS; seed++) {

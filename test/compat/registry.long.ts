@@ -32,7 +32,7 @@ async function pushLatest(repository: string, algorithm: string): Promise<{ mani
   return { manifest, layer }
 }
 
-test('a 0.1 node honours --oci-keep, replicates a sha512 image and serves it after an upgrade', async () => {
+test("a 0.1 node follows a peer's --oci-keep expiry, and serves its replica of a sha512 image once upgraded", async () => {
   const addresses = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
   const [atCurrent, atOld] = addresses.map(address => `http://${address}/v2/shop`)
   const [current, old] = await box.fleet(2, at => ({

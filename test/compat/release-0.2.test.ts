@@ -127,14 +127,14 @@ test('an upgrade from 0.2 preserves releases, secrets, invites, deployers and me
   expect(await newCtl().json('audit', 'verify', 'n0')).toMatchObject({ logs: [{ error: null, problems: [] }] })
 })
 
-test('the upgraded daemon adopts the running release and keeps its files and log', async () => {
+test('an upgrade from 0.2 does not restart the running app, and keeps its files and log', async () => {
   expect(startsOn(upgraded)).toEqual([`1 ${SECRET}`, `2 ${SECRET}`])
   expect(await newCtl().run('drift', '--scan')).toMatchObject({ code: 0 })
   for (const ctl of [oldCtl(upgraded), newCtl(other)])
     expect((await ctl.run('logs', 'shop')).stdout.match(/serving 2/g)).toHaveLength(2)
 })
 
-test('repeating a deploy or build from fleetd 0.2 reuses the image and warns about credentials in it', async () => {
+test('repeating a 0.2 deploy or build after the upgrade reuses the image; deploy warns of credentials in it', async () => {
   const repeated = await newCtl().run(...deployOf('2'))
   expect(repeated).toMatchObject({ code: 0, stdout: expect.stringContaining('nothing to do') })
   expect(repeated.stderr).toMatch(/shop:2 .* still holds/)
@@ -145,7 +145,7 @@ test('repeating a deploy or build from fleetd 0.2 reuses the image and warns abo
   expect(await newCtl().run(...changed)).toMatchObject({ code: 6 })
 })
 
-test('a deployer key created by 0.2 works with the old fleetctl and new daemon, and vice versa', async () => {
+test('a deployer key from 0.2 works when either fleetctl or the daemon is upgraded and the other is not', async () => {
   await oldCtl(upgraded, deployerKey()).json(...deployOf('3'))
   await newCtl(other, deployerKey()).json(...deployOf('4'))
   await oldCtl().json('rollback', 'shop', '--to', '1', '--min-healthy', '100ms')
@@ -155,7 +155,7 @@ test('a deployer key created by 0.2 works with the old fleetctl and new daemon, 
   expect(await getJson(upgraded, '/v1/ledger/web')).not.toMatchObject({ perApp: true })
 })
 
-test('rejects variables that a 0.2 host would have to expand', async () => {
+test('deploy rejects a variable that must be expanded on the host if a host runs fleetd 0.2', async () => {
   const dryRun = (env: object) => {
     const file = { name: 'tool', group: 'web', source: '.', interpolate: true, run: { command: 'true', env } }
     return newCtl().run(
@@ -194,7 +194,7 @@ test("read-only commands of each fleetctl work against the other version's daemo
   expect(results.filter(({ code, stdout }) => code !== 0 || /undefined|NaN|\[object/.test(stdout))).toEqual([])
 })
 
-test('a new daemon joins with a 0.2 invite and runs the release, unless the invite is revoked', async () => {
+test('a current daemon joins with a 0.2 invite and runs the app, but cannot join with a revoked invite', async () => {
   const join = (name: string, token: string) => box.start({ name, group: 'web', join: [token] })
   const late = await join('late', invites.open)
   await membersThat(oldCtl(other), 3, runs('1'))
@@ -213,14 +213,14 @@ async function applyPolicy(ctl: Operator, changes: object) {
   return ctl.run('policy', 'apply', 'policy.yaml')
 }
 
-test('a policy from fleetctl 0.1, which would drop the deployers, is refused', async () => {
+test("rejects policy apply from fleetctl 0.1 if it would drop the policy's deployer keys", async () => {
   const current = await policy()
   const refused = await applyPolicy(operator(V0_1.fleetctl, box, upgraded), { pushes: 'publishers' })
   expect(refused).toMatchObject({ code: 5, stderr: expect.stringMatching(/deployer.*upgrade fleetctl/s) })
   expect(await policy()).toEqual(current)
 })
 
-test('allows removing the last deployer explicitly', async () => {
+test('accepts a policy change that explicitly removes the last deployer key', async () => {
   await oldCtl().json('policy', 'edit', '--remove-deployer', deployer)
   expect(await policy()).not.toHaveProperty('deployers')
   await addDeployer(newCtl())
@@ -228,7 +228,7 @@ test('allows removing the last deployer explicitly', async () => {
   expect(await policy()).toMatchObject({ deployers: [], pushes: 'publishers' })
 })
 
-test('a host warns if fleetctl 0.1 removed the deployers from the policy through a 0.2 daemon', async () => {
+test("an upgraded host warns when fleetctl 0.1 drops the policy's deployer keys through a 0.2 daemon", async () => {
   await addDeployer(newCtl())
   const { version } = await policy()
   await eventually(

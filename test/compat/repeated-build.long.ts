@@ -57,7 +57,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-test('refuses to build an image that contains a private key through a 0.1 daemon', async () => {
+test('image build rejects a directory that contains a private key, even if the daemon runs fleetd 0.1', async () => {
   const ctl = operator(FLEETCTL, box, host)
   const before = await ctl.json('image', 'list')
   const refused = await ctl.run('image', 'build', directoryOf('key'), '--name', 'shop', '--version', 'other')
@@ -65,7 +65,7 @@ test('refuses to build an image that contains a private key through a 0.1 daemon
   expect(await ctl.json('image', 'list')).toEqual(before)
 })
 
-test('repeating a build and rollout after the upgrade restarts nothing', async () => {
+test('repeating the same build and rollout after an upgrade from 0.1 does not restart the app', async () => {
   const starts = startsOn(box, 'n0')
   host = await host.restart({ program: FLEETD })
   for (const fleetctl of [FLEETCTL, V0_1.fleetctl])

@@ -81,7 +81,7 @@ describe.each([V0_1, V0_2])('a group upgraded from $version', release => {
     expect(await ctl.json('ledger', 'show', 'web')).toMatchObject({ epoch, voters })
   })
 
-  test('the returning host catches up and becomes a voter once it is upgraded', async () => {
+  test('a host that rejoined with an old fleetd gets the current image and becomes a voter once upgraded', async () => {
     await restart(2, FLEETD)
     await membersThat(ctl, 3, serves('v1'))
     await votersBecome(hosts[0]!, 3)

@@ -43,7 +43,7 @@ test('0.1 accepts members, invites and plans that use tag keys such as k8s.io/ro
   expect(await upgraded.json('tags')).toMatchObject({ tags: { 'team/name': 'shop', 'k8s.io/role': 'node' } })
 }, 180_000)
 
-test('gossips large tags to a 0.1 node and enforces the size limit', async () => {
+test('gossips large tags to a 0.1 node, and rejects tags whose total size is over the limit', async () => {
   const full = Object.fromEntries(Array.from({ length: 14 }, (_, at) => [`t${at + 10}`, 'x'.repeat(481)]))
   const extra = { a: 'x'.repeat(451), b: 'x'.repeat(452) }
   const over = { ...full, ...extra }

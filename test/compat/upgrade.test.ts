@@ -139,7 +139,7 @@ test('the upgraded daemon continues the existing audit log', async () => {
   expect(await newCtl.json('audit', 'verify', 'n0')).toMatchObject({ logs: [{ error: null, problems: [] }] })
 })
 
-test('the upgraded daemon adopts the running program and reports no drift or settings change', async () => {
+test('an upgrade from 0.1 keeps the program running, and no drift or settings change is reported', async () => {
   const [member] = await membersThat(newCtl, 1, serves('v2'))
   expect(startsOn(box, 'n0').map(({ version }) => version)).toEqual(['v1', 'v2', 'bad', 'v2'])
   expect(isRunning(startsOn(box, 'n0').at(-1)!.pid)).toBe(true)
@@ -190,7 +190,7 @@ test('a new daemon joins with an invite created by fleetctl 0.1', async () => {
   await late.exited()
 })
 
-test('the upgraded daemon rejects releases by default and suggests "releases: true"', async () => {
+test('a daemon upgraded from 0.1 rejects fleetctl deploy by default, and the error suggests "releases: true"', async () => {
   const refused = await newCtl.run('deploy', writeRelease(box, 'worker'))
   expect(refused).toMatchObject({ code: 5, stderr: expect.stringMatching(/n0.*"releases: true"/s) })
   expect(await get('/v1/ledger/web')).toMatchObject({ generation: 4 })

@@ -12,7 +12,7 @@ test.each([
   ['0.1', V0_1],
   ['0.2', V0_2],
 ])(
-  'fleetd %s advances the ledger epoch when a host that agreed to become a voter leaves',
+  'voters on fleetd %s start a new ledger epoch when a host leaves after agreeing to become a voter',
   async (_, { fleetd: program }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())

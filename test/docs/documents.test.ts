@@ -68,7 +68,7 @@ test('every command, flag and npm script mentioned in the docs exists', () => {
   expect(wrong).toEqual([])
 })
 
-test('an unknown command, flag or script is detected', () => {
+test('the docs check detects an unknown command, flag or npm script', () => {
   for (const wrong of [
     'fleetctl membrs',
     'fleetctl image',

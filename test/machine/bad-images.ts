@@ -45,7 +45,7 @@ export function testBadImages(images: readonly BadImage[]): void {
     },
   )
 
-  test('rolls out a good image after the failed ones', async () => {
+  test('a machine updates to a good OS image after rolling back faulty ones', async () => {
     const { start, publish, ends, runs } = machine
     await start(await publish('good'))
     await ends('done')

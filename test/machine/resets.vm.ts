@@ -29,7 +29,7 @@ async function reset(): Promise<void> {
   await vm.prints(/Command line:.*fleetd ready/s, { after: vm.console().length })
 }
 
-test('a machine that is reset while writing an image boots the old system and writes it again', async () => {
+test('a machine that is reset while writing a new OS image boots the old OS', async () => {
   const { vm, start, runs } = machine
   await start(image, '--min-healthy', '2m')
   // Watch the disk image from the host, because polling in the guest would use most of its emulated CPU.

@@ -32,7 +32,7 @@ test('installs the first system image with one reboot', async () => {
   expect(await vm.run('ls /efi/loader/entries /run/fleetd-committed')).not.toContain('+')
 })
 
-test('an upgrade of libssl sends at most 2 MB, and takes one reboot', async () => {
+test('an OS update that upgrades libssl transfers at most 2 MB and takes one reboot', async () => {
   const { lab, vm, start, ends, identity } = machine
   const [sentBefore, after] = [bytesSent(), vm.console().length]
   await start(await lab.publish('2', await updatedSystem()))

@@ -54,7 +54,7 @@ test('each batch holds the latest item per key, in arrival order', () => {
   )
 })
 
-test('flushes after the coalesce period or the quiescent period, whichever ends first', () => {
+test('flushes a batch when it reaches its maximum age or after a quiet period, whichever comes first', () => {
   fc.assert(
     fc.property(arrivals, schedule => {
       const { handed, given } = play(
@@ -90,7 +90,7 @@ test('coalesces a join and an update into a join with the newer data', () => {
   expect(coalescer.flush()).toEqual([{ event: 'join', id: 'x', view: 2 }])
 })
 
-test('flushes early when the key limit is exceeded', () => {
+test('flushes a batch early when it would exceed 4,096 distinct keys', () => {
   const coalescer = createCoalescer<string>(key => key, COALESCE)
   for (let index = 0; index < 4_096; index++) expect(coalescer.add(millis(0), `k${index}`)).toEqual([])
   expect(coalescer.add(millis(0), 'one more')).toHaveLength(4_096)

@@ -62,7 +62,7 @@ test('refutes a force-leave of the local node with a newer record', () => {
   expect(at.machine.member(at.self)!.epoch).toBe(before.epoch + 1)
 })
 
-test('a member that left can be pruned and rejoins with a new epoch', () => {
+test('a member that left can be pruned from the member list, and can rejoin after a restart', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a, { seq: 2, presence: 'left' }) })
   expect(at.status(a)).toBe('left')

@@ -3,7 +3,7 @@ import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 
 // Tests false claims that a compromised member makes about other members.
 
-test.each(['suspicion', 'dismissal'] as const)('a node ignores a %s with a made-up incarnation', kind => {
+test.each(['suspicion', 'dismissal'] as const)('a node ignores a %s of itself with a forged incarnation', kind => {
   const one = bench()
   const liar = nodeNumber(1)
   one.hear({ kind: 'record', statement: record(liar) })

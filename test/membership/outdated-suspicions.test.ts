@@ -26,7 +26,7 @@ const recordsIn = (effect: MembershipEffect): Uint8Array[] => {
 }
 
 test.each(['suspicion', 'dismissal'] as const)(
-  'sends its current member record to a peer whose %s refers to an old incarnation',
+  "a node sends its current record to a peer whose %s refers to the node's old incarnation",
   kind => {
     expect(answers(kind, { epoch: 1, seq: 9 })).toHaveLength(1)
   },
@@ -36,7 +36,7 @@ test("does not reply directly to a peer that suspects this node's current incarn
   expect(answers('suspicion', { epoch: 2, seq: 1 })).toEqual([])
 })
 
-test('gossips a newer record to refute a suspicion that it receives during state sync', () => {
+test('a node that learns during a sync that it is suspected gossips a newer record to refute that', () => {
   const statement = suspicion(self, { epoch: 2, seq: 1 })
   const at = bench({ epoch: 2, open: () => ({ kind: 'suspicion', statement, observer: peer }) })
   at.hear({ kind: 'record', statement: record(peer) })

@@ -22,7 +22,7 @@ const frames = (effects: readonly MembershipEffect[], peer: typeof PEER): Frame[
 const hear = (one: Bench, peer: typeof PEER, frame: Frame): MembershipEffect[] =>
   one.give({ type: 'frame', peer, frame })
 
-test('acks a probe immediately with the local coordinate', () => {
+test("answers a probe at once with an ack that carries this node's network coordinate", () => {
   const one = known(PEER)
   const [answer] = frames(hear(one, PEER, { type: 'probe', serial: 9 }), PEER)
   expect(answer).toMatchObject({ type: 'ack', serial: 9, coordinate: { error: 1.5 } })

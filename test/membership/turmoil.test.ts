@@ -35,7 +35,7 @@ test('constant gossip does not prevent a sync with a new peer', () => {
   expect(sentTo(PEER, effects)).toContain('digest')
 })
 
-test("a node with a sync backlog ignores a peer's first digest but answers the second", () => {
+test("a node with a sync backlog ignores a peer's first sync request but answers the second", () => {
   const it = bench()
   for (const peer of [PEER, NOISY]) it.give({ type: 'linkUp', peer })
   const invented = (index: number): Key => ({

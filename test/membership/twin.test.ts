@@ -6,7 +6,7 @@ import { bench, record, T0, vitals } from './support.ts'
 const twins = (effects: readonly MembershipEffect[]) => effects.filter(({ type }) => type === 'duplicateIdentity')
 const ELSEWHERE = ['/ip4/10.0.0.77/tcp/7946' as Address]
 
-test('reports a duplicate identity after repeated conflicting records, and keeps refuting them', () => {
+test('a node reports a duplicate of itself after repeated conflicting records, and keeps refuting them', () => {
   const at = bench()
   const hear = (epoch: number, seq = 1) => {
     at.pass(2_000)
@@ -21,7 +21,7 @@ test('reports a duplicate identity after repeated conflicting records, and keeps
   expect(at.machine.member(at.self)!.epoch).toBe(9)
 })
 
-test('detects a duplicate identity from health reports, counting each epoch once', () => {
+test('a node detects a duplicate of itself after three conflicting health reports, ignoring repeats', () => {
   const at = bench()
   const hear = (epoch: number) => {
     at.pass(2_000)
@@ -48,7 +48,7 @@ test('a node restored from backup does not mistake its old records for another d
   expect(at.machine.member(at.self)!.epoch).toBe(9)
 })
 
-test('clears the duplicate flag after the duplicate is silent for three minutes', () => {
+test('a node is no longer flagged as duplicated once the other daemon is silent for three minutes', () => {
   const at = bench()
   for (const epoch of [3, 5, 7]) {
     expect(at.machine.member(at.self)!.duplicated).toBe(false)

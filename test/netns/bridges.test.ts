@@ -77,7 +77,7 @@ describe.skipIf(lacks(...NAMESPACES))('hosts with container bridges', () => {
     expect(await addressesAt(first, 'n1')).toContain(multiaddr(addressOf(1)))
   }, 120_000)
 
-  test('--interface lists the valid names if given an unknown one, and waits for an interface to get an address', async () => {
+  test('--interface rejects an unknown name, listing the valid ones, but waits for a missing address', async () => {
     const host = hostAt(world, lan, 0, host => host.plug(world.lan(), 'wg0', []))
     const [program, ...args] = [...host.within, FLEETD, '--data-dir', join(box.dir, 'typo'), '--interface', 'eth7']
     const refused = spawnSync(program!, args, { encoding: 'utf8', timeout: 60_000 })

@@ -210,7 +210,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
     expect(await one(n0, 'quorum')).toMatchObject({ severity: 'warning', on: 'n2', run: 'systemctl start fleetd' })
   }, 240_000)
 
-  test('reports a cloned data directory on both hosts', async () => {
+  test('reports a cloned data directory on both the original host and the clone', async () => {
     cpSync(disk(), join(box.dir, 'copy'), { recursive: true, filter: path => !path.endsWith('.sock') })
     n2 = await n2.restart()
     await allSee([n0], { n0: 'alive', n1: 'alive', n2: 'alive' })

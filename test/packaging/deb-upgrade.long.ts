@@ -99,7 +99,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { tim
     expect(debian.run(SET_MODE)).toBe('unprivileged\n')
   })
 
-  test('set-mode root runs the daemon as root and keeps its identity, program and drop-in', async () => {
+  test('set-mode root switches the daemon to root, keeping its identity, app and systemd drop-in', async () => {
     debian.run(SET_MODE, 'root')
     expect(userOf(debian, daemonPid(debian))).toBe('root')
     expect(unitProperty(debian, 'ExecStart')).toContain('fleetd-launcher')
@@ -110,7 +110,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { tim
     expect(debian.run('find', '/var/lib/fleetd', '-user', 'fleetd')).toBe('')
   })
 
-  test('the daemon stays unprivileged if it is installed after fleetd 0.1 was removed but not purged', () => {
+  test('installing the package after 0.1 was removed but not purged keeps the daemon unprivileged', () => {
     debian.run('dpkg', '-P', 'fleetd')
     installOld()
     debian.run('dpkg', '-r', 'fleetd')

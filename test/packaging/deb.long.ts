@@ -97,7 +97,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output)?.[1]), output).toBeLessThan(3.5)
   })
 
-  test('set-mode changes which user the daemon runs as if it has not yet joined a fleet', () => {
+  test("set-mode changes the daemon's user on a host that has not joined a fleet", () => {
     expect(debian.attempt(SET_MODE, 'rooot')).toMatchObject({ code: 2, output: expect.stringMatching(/^usage/) })
     for (const [mode, user] of Object.entries({ unprivileged: 'fleetd', root: 'root' })) {
       debian.run(SET_MODE, mode)
@@ -105,7 +105,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     }
   })
 
-  test('set-mode rejects the unprivileged mode while the launcher runs an upgraded daemon', () => {
+  test('set-mode refuses to switch to unprivileged mode after fleetd has upgraded itself', () => {
     const current = '/var/lib/fleetd/layers/agent/launch/current'
     debian.run('ln', '-s', '/usr/bin/fleetd', current)
     const attempt = debian.attempt(SET_MODE, 'unprivileged')
@@ -165,7 +165,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     )
   })
 
-  test('systemctl reload works through the launcher without /bin/kill', async () => {
+  test('systemctl reload applies a config change without a restart, even if /bin/kill is missing', async () => {
     const daemon = daemonPid(debian)
     put(debian, 'etc/fleetd/fleetd.yaml', 'logFormat: pretty\ntag: { reloaded: again }\n')
     debian.run('mv', '/bin/kill', '/root/kill')
@@ -179,7 +179,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(served(debian, 80)).toBe('served')
   })
 
-  test('an upgrade preserves the mode, identity, configuration and running program', async () => {
+  test("a package upgrade preserves the daemon's user, node ID, configuration and running app", async () => {
     debian.run('systemctl', 'revert', 'fleetd')
     deb = await makeDeb({ version: '1.1.0', architecture: ownArchitecture(), out })
     installDeb(debian, deb)
@@ -190,7 +190,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(served(debian, 80)).toBe('served')
   })
 
-  test('systemd restarts a killed daemon, which adopts the running program', async () => {
+  test("systemd restarts a killed daemon, and the app's process keeps running", async () => {
     const pid = daemonPid(debian)
     debian.run('kill', '-9', pid)
     await eventually(
@@ -225,7 +225,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(debian.run('cat', '/var/lib/fleetd/data/box/volumes/site/index.html')).toBe('boxed')
   })
 
-  test('lets service and exec layers change the host only in the unconfined mode', () => {
+  test('layers with the service or exec driver can modify the host only after set-mode unconfined', () => {
     const layers = {
       shop: { driver: 'service', unit: 'shop.service', link: '/srv/shop' },
       base: { driver: 'exec', switch: 'unshare --mount cp version /etc/base-version' },

@@ -78,7 +78,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new fleet on bare Debian hosts', () =
   }, 900_000)
   afterAll(() => Promise.all(machines.map(machine => machine.close())), 600_000)
 
-  test("the manual's five commands put nginx on port 80 of three hosts", async () => {
+  test("the manual's setup takes at most five commands to run nginx on port 80 of three hosts", async () => {
     expect(COMMANDS.length).toBeLessThanOrEqual(5)
     for (const host of hosts) expect(host.attempt('sh', '-c', 'command -v node nginx fleetd').output).toBe('')
     for (const command of COMMANDS) {

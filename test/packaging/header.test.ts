@@ -27,7 +27,7 @@ test.each([
   ['directly', []],
   ["by pnpm's shim", ['/bin/sh']],
   ...(hasBusyBox ? [['by BusyBox', ['busybox', 'sh']] as [string, string[]]] : []),
-])('when started %s, the daemon keeps its pid and arguments and gets its memory flags', (_how, shell) => {
+])('when started %s, the daemon script execs Node with the same arguments plus memory-saving flags', (_how, shell) => {
   const args = ['--name', 'a b', '', '$HOME', '*']
   const { pid, stdout, stderr } = run([...shell, join(dir, 'plain/fleetd.js'), ...args])
   expect(stderr).toBe('')

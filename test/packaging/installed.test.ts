@@ -27,11 +27,11 @@ test("detects that this checkout's dependencies are already installed", () => {
   expect(isInstalled(join(import.meta.dirname, '../..'))).toBe(true)
 })
 
-test('declares no runtime dependencies, because they would break a global install from git', () => {
+test('package.json has no runtime dependencies, which would break a global install from git', () => {
   expect(MANIFEST).not.toHaveProperty('dependencies')
 })
 
-test('counts bundled libraries and their dependencies as shipped, but not build tools', () => {
+test('the list of shipped packages has bundled libraries and their dependencies, but no build tools', () => {
   const shipped = parts().flatMap(({ path, dev }) => (dev ? [] : [path.replace('node_modules/', '')]))
   expect(shipped).toEqual(expect.arrayContaining(['libp2p', 'classic-level', 'node-gyp-build']))
   for (const tool of ['vitest', 'vite', 'esbuild', 'typescript']) expect(shipped).not.toContain(tool)

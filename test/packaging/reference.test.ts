@@ -19,7 +19,7 @@ test.each([
   expect(keys.filter(({ description }) => !page.includes(prose(description)))).toEqual([])
 })
 
-test('a nested key without a description is an error', () => {
+test('generating the config reference throws if a nested key has no description', () => {
   const schemas = { jobs: z.array(z.strictObject({ retries: z.number() })) }
   expect(() => describeKeys(schemas, { jobs: 'Jobs.' })).toThrow('jobs.retries has no description')
 })

@@ -31,9 +31,12 @@ test('a package depends on the newest library version that any of its binaries n
   expect(() => libraryDepends([{ machine: 62, libraries: [], versions: ['GLIBCXX_3.4.99'] }])).toThrow('3.4.99')
 })
 
-test.each(['20.19.0', '22.12.0', '26.1.0'])('Node %s is packaged for the architecture of its binary', version => {
-  expect(readRuntime(fakeArmNode(dir, version))).toMatchObject({ version, architecture: 'armhf' })
-})
+test.each(['20.19.0', '22.12.0', '26.1.0'])(
+  'accepts Node %s for packaging, and detects the architecture of its binary',
+  version => {
+    expect(readRuntime(fakeArmNode(dir, version))).toMatchObject({ version, architecture: 'armhf' })
+  },
+)
 
 test.each(['18.20.0', '20.9.0', '21.7.0', '22.11.0'])('rejects the unsupported Node version %s', version => {
   expect(() => readRuntime(fakeArmNode(dir, version))).toThrow(`it is Node ${version}, and fleetd needs`)

@@ -15,7 +15,7 @@ afterAll(() => rmSync(dir, { recursive: true, force: true }))
 const version = '1.2.3-rc.1'
 const run = (program: string, ...args: string[]): string => execFileSync(program, args, { encoding: 'utf8' })
 
-test("the tarball's programs report their version and deploy the example on the bundled Node", async () => {
+test('fleetd and fleetctl from the tarball print their version and deploy an app using the bundled Node', async () => {
   run('tar', '-xf', await makeTar({ version, out: dir }), '-C', dir)
   const bin = join(dir, 'fleetd/bin')
   for (const program of ['fleetd', 'fleetctl']) expect(run(join(bin, program), '--version')).toBe(`${version}\n`)

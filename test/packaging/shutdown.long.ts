@@ -67,7 +67,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a Debian host', () => {
     expect(journal()).toEqual(['start'])
   }, 120_000)
 
-  test('a reboot drains and stops the program before the network goes down, then restarts it', async () => {
+  test('a reboot drains and stops the app before the network goes down, and starts the app after boot', async () => {
     await debian.reboot()
     await eventually('the service to return', () => weight() === 5)
     expect(journal()).toEqual(['start', 'drain', 'stop', 'network-down', 'start', 'undrain'])

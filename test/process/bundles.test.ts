@@ -37,7 +37,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box?.close())
 
-test('imports a bundle without contacting its origin, and serves the image to peers', async () => {
+test('a host imports a bundle without contacting the exporting host, and serves the image to peers', async () => {
   const refused = await site.ctl('image', 'import', bundle('delta'))
   expect(refused).toMatchObject({ code: 5, stderr: expect.stringContaining('was exported with --since image') })
   const { digest } = await site.json<Imported>('image', 'import', bundle('v1'))

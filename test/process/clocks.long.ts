@@ -101,7 +101,7 @@ async function expectRecovery(version: string): Promise<void> {
   for (const daemon of [first, ahead]) expect(await clockFindings(daemon)).toMatch(/^[^\n]*within [^\n]*$/)
 }
 
-test('a daemon that booted two hours ahead loses no event, and recovers when its clock is corrected', async () => {
+test('a daemon started with its clock two hours fast loses no event, and recovers once it is corrected', async () => {
   expect((await fire('meanwhile')).at).toBeGreaterThan(Date.now() + HOUR)
   shift(0)
   await expectRecovery('v1')

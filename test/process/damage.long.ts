@@ -280,7 +280,7 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('resource exhaustion', () => 
     ['full', fill, () => rmSync(join(disk, 'filler'))],
     ['read-only', remount('ro'), remount('rw')],
   ])(
-    'starts the app on a %s disk, and adopts the running app once the disk is writable',
+    'starts the app on a %s disk, and manages it without a restart once the disk is writable',
     SLOW,
     async (state, harm, repair) => {
       await run(victim, 'shutdown')

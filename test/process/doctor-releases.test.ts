@@ -64,7 +64,7 @@ test('warns that apps of a non-root daemon can access its key and API socket', a
   )
 }, 60_000)
 
-test('doctor reports rejected releases and settings that need a restart', async () => {
+test('doctor reports a host that runs with --no-releases, and layer settings that are not yet applied', async () => {
   const layers = (seconds: string) => ({ own: { driver: 'process', command: ['sleep', seconds], stopTimeout: '1s' } })
   const closed = await box.start({
     name: 'closed',

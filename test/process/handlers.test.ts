@@ -32,7 +32,7 @@ async function bothAlive(): Promise<void> {
 /** Returns the lines that the handlers have written, except a last line that is still incomplete. */
 const lines = (): string[] => (existsSync(seen) ? readFileSync(seen, 'utf8').split('\n').slice(0, -1) : [])
 
-test('a user event runs a remote handler once with its payload, even if the host was offline', async () => {
+test("another host's handler gets each user event and its payload once, even if that host was offline", async () => {
   expect((await asker.ctl('event', 'deploy', 'v1')).code).toBe(0)
   await eventually('the first to be handled', () => lines().join() === 'deploy 1 v1')
   worker.kill('SIGKILL')

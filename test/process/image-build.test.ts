@@ -32,7 +32,7 @@ afterAll(() => box?.close())
 const build = (path: string, version: string): string[] => ['image', 'build', path, '--name', 'a', '--version', version]
 const manifestFor = (fields: Partial<Manifest>): Manifest => manifestOf([], fields)
 
-test('an upload sends only missing chunks and matches a local build', async () => {
+test('an image upload sends only missing chunks, and gives the same digest as a build by the daemon', async () => {
   const dir = workspace('head -c 9000000 /dev/urandom > big; echo key > key; chmod 600 key')
   const built = await first.json<Built>(...build(dir, 'v1'))
   expect(built.newChunks).toBe(built.chunks)
@@ -48,7 +48,7 @@ test('an upload sends only missing chunks and matches a local build', async () =
   expect(await missingBytes(context, measured)).toBe(0)
 })
 
-test('build warns about lost file modes and an ambiguous name, even without a terminal', async () => {
+test('image build warns about a dropped setuid bit and a reused name:version, even without a terminal', async () => {
   const dir = workspace()
   const empty = await first.ctl(...build(dir, 'twice'))
   expect(empty).toMatchObject({ code: 0, stderr: '' })
@@ -61,7 +61,7 @@ test('build warns about lost file modes and an ambiguous name, even without a te
 })
 
 test.skipIf(lacks('xz', 'zstd', 'zip'))(
-  'the bundled program unpacks every archive format (needs xz, zstd and zip)',
+  'image build gives a directory and its xz, zstd and zip archives the same digest',
   async () => {
     const dir = workspace(
       'mkdir app; seq 9999 > app/n; cd app; tar cJf ../x .; tar --zstd -cf ../z .; zip -q ../p.zip n',

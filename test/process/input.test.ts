@@ -85,7 +85,7 @@ describe('ignored or adjusted input', () => {
     ['event name caf\ufffd', 'is not valid UTF-8'],
     ['tags --set a=1 --delete a', 'tag a is both set and deleted'],
     [`${START.join(' ')} --dry-run --sign plan`, '--sign is ignored with --dry-run'],
-  ])('%s prints a warning', async (line, warning) => {
+  ])('"fleetctl %s" succeeds with one warning', async (line, warning) => {
     const result = await daemon.ctl(...line.split(' '))
     expectExit(result, 0)
     expect(result.stderr).toMatch(/^warning: [^\n]*\n$/)
@@ -105,7 +105,7 @@ describe('ignored or adjusted input', () => {
     })
   })
 
-  test('warns about settings that the plan ignores', async () => {
+  test('rollout start warns about plan file settings that it ignores or adjusts', async () => {
     writeFileSync(file('plan.yaml'), 'canary: 5\nreason: !urgent fix\norderBy: rack\n')
     const result = await daemon.ctl(...START, '--file', file('plan.yaml'), '--sign', file('plan.signed'))
     expectExit(result, 0)
@@ -133,7 +133,9 @@ describe('ignored or adjusted input', () => {
     expect(result.stderr).toContain('deploy.yaml:4: ! is a YAML tag')
   })
 
-  test('rollback --sign saves a signed request and leaves the rollout running', { timeout: 120_000 }, async () => {
+  test('rollback --sign only saves a signed request, and warns that --deadline is ignored', {
+    timeout: 120_000,
+  }, async () => {
     const app = (seconds: string) => ({ name: 'shop', run: { command: ['sleep', seconds] } })
     expectExit(await deploy(daemon, file('shop'), app('600')), 0)
     const slow = { ...app('601'), rollout: { minHealthy: '10m' } }

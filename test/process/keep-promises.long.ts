@@ -57,7 +57,7 @@ const reaches = (on: Daemon, name: string, state: HostPromiseView['state']): Pro
 const entries = async (kind: string): Promise<AuditList['entries']> =>
   (await host.json<AuditList>('audit', 'list', '--kind', kind)).entries
 
-test('reinstalls the image if a failing host check cannot be repaired, and reports its state to peers', async () => {
+test("a host reinstalls its image if a promise's repair fails, and peers see the promise's state", async () => {
   await reaches(other, 'orders', 'suspended')
   const image = join(box.dir, 'v1')
   mkdirSync(image)

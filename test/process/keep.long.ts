@@ -159,7 +159,7 @@ describe('the audit log', () => {
     expect((await verify('n1')).code).toBe(0)
   }, 60_000)
 
-  test('recovers from a torn entry after kill -9 and records the damage', async () => {
+  test('recovers from a half-written entry after kill -9 and records the damage', async () => {
     const n2 = daemons[2]!
     n2.kill('SIGKILL')
     await n2.exited()
@@ -232,7 +232,7 @@ describe('drift, taints and hotfixes', () => {
     expect(shop.disruptions().map(({ name }) => name)).toEqual(['n1'])
   }, 90_000)
 
-  test("fleetctl taint reinstalls a node's image, but only when an operator runs it", async () => {
+  test("fleetctl taint makes a node reinstall its image, and requires an operator's key", async () => {
     const n2 = daemons[2]!
     const slot = slotOf(n2)
     const other = join(shop.box.dir, 'other.key')

@@ -22,7 +22,7 @@ test.each<[string, string[], NodeJS.ProcessEnv]>([
   ['--operator-key', ['--init'], { FLEETD_OPERATOR_KEY: content }],
   ['--api-token-file', ['--api', '127.0.0.1:0'], { FLEETD_API_TOKEN_FILE: token }],
   ['--serf-rpc-auth-file', ['--serf-rpc', '127.0.0.1:0', '--serf-rpc-auth-file', token], {}],
-])('fleetd neither prints nor stores a secret that is passed to %s instead of a file name', (flag, args, env) => {
+])('if %s is given a secret instead of a file name, fleetd neither prints nor stores the secret', (flag, args, env) => {
   const common = ['--data-dir', join(box.dir, 'data'), '--listen', '127.0.0.1:0', '--no-mdns', '--web', 'off']
   const { status, stdout, stderr } = spawnSync(FLEETD, [...common, '--log-level', 'trace', ...args], {
     cwd: box.dir,

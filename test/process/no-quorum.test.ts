@@ -7,7 +7,7 @@ import { eventually } from '../support/wait.ts'
 let box: Sandbox
 afterEach(() => box?.close())
 
-test('fleetctl reports a lost quorum with a distinct exit code before its timeout', async () => {
+test('fleetctl reports a lost quorum with exit code 7 instead of timing out', async () => {
   box = await sandbox()
   const layers = { app: { driver: 'process', command: ['sleep', '3600'] } }
   const [first, ...others] = await box.fleet(3, () => ({ group: 'web', layers }))

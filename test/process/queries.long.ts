@@ -69,7 +69,7 @@ test('a query returns acks and responses from the members that match its filters
   expect(quiet).toEqual([{ type: 'totals', acks: 0, responses: 0 }])
 }, 60_000)
 
-test('round-trips a 64 KiB query payload', async () => {
+test('a query and its response can carry a 64 KiB payload, and a larger query is rejected', async () => {
   const payload = 'x'.repeat(64 * 1024)
   const lines = await ask(daemons[0]!, 'echo', payload, '--node', 'n3', '--timeout', '3s')
   expect(lines.find(line => line.type === 'response')).toMatchObject({ name: 'n3', payload })

@@ -24,7 +24,7 @@ async function rollOut(host: Daemon, version: string): Promise<void> {
   expect(code, stderr).toBe(0)
 }
 
-test('a new host accepts a ledger recovery after a change of operator', async () => {
+test('a new host accepts a recovered ledger after the operator who signed the recovery is replaced', async () => {
   let [host] = (await box.fleet(1, () => ({ group: 'web', layers }))) as [Daemon]
   await rollOut(host, 'v1')
   const { targets } = await ledgerAt(host)

@@ -163,7 +163,7 @@ test("enforces an invite's group and tags, and lets a rejected host join with an
   await bound.exited()
 })
 
-test('a member can restart with an expired invite, but rejects an invite to another fleet', async () => {
+test("a member restarts if --join has an expired invite, but not if it has another fleet's invite", async () => {
   const { token: expired } = await daemon.json<{ token: string }>('invite', '--ttl', '1ms')
   const member = await box.start({ name: 'settled', join: [await invited()] })
   const again = await member.restart({ join: [expired] })

@@ -27,7 +27,7 @@ async function reload(daemon: Daemon, text: string): Promise<string> {
   })
 }
 
-it('SIGHUP reloads handlers and tags, lists restart-only settings, and rejects an invalid file', async () => {
+it('SIGHUP reloads handlers and tags, logs which changes need a restart, and rejects invalid config', async () => {
   const daemon = await place.start({ name: 'n0', init: true })
   const joined = join(place.dir, 'joined')
   const settings = { eventHandler: [`member-join=cat >> ${joined}`], tag: { role: 'db' }, mdns: false, lanOnly: true }
@@ -56,7 +56,7 @@ it('SIGHUP reloads handlers and tags, lists restart-only settings, and rejects a
   expect(await (await daemon.restart()).json('info')).toMatchObject({ tags: { by: 'hand' } })
 })
 
-it('runs garbage collection on SIGUSR2', async () => {
+it('the daemon garbage-collects its JavaScript heap on SIGUSR2', async () => {
   const daemon = await place.start({ name: 'n2', init: true, within: GAUGED })
   // `gaugesOf` sends SIGUSR2 and waits until the garbage collection count rises.
   const { heap } = await gaugesOf(daemon)

@@ -192,7 +192,7 @@ test('a stalled TLS handshake does not delay shutdown', async () => {
   expect(performance.now() - since).toBeLessThan(9_000)
 }, 60_000)
 
-test('resets plain HTTP connections, and fleetctl suggests the HTTPS address', async () => {
+test('the TLS API resets plain HTTP connections, and fleetctl suggests the HTTPS address', async () => {
   const { hostname, port } = new URL(address)
   const asked = new Promise((done, fail) => {
     plainRequest({ hostname, port, path: '/v1/info', headers: bearer(TOKEN), agent: false }, done)

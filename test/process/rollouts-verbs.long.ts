@@ -110,7 +110,7 @@ test('refuses to roll back past an irreversible image without --force', async ()
   await shop.reaches('done')
 }, 90_000)
 
-test("hosts wait for an image's --requires dependency, and the rollout is rejected if no host has it", async () => {
+test("a host without an image's --requires dependency waits, and the rollout is rejected if all lack it", async () => {
   const layer = { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' }
   for (const index of [0, 1]) await back(index, { app: layer, base: layer })
   await build('os')

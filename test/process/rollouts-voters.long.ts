@@ -214,7 +214,7 @@ describe('permanent loss of three of five voters', () => {
   }, 120_000)
 })
 
-test('a group created after the founder is lost needs a ledger recovery before it can deploy', async () => {
+test("a group created after the fleet's first host is lost needs a ledger recovery before any rollout", async () => {
   const all = await electorate(3, 3)
   try {
     const { id } = await all.daemons.get('n0')!.json<{ id: string }>('info')

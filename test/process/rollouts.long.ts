@@ -14,7 +14,7 @@ beforeAll(async () => {
 afterAll(() => shop?.box.close())
 beforeEach(() => shop.forget())
 
-test("continues automatically after the canary's soak time", async () => {
+test('a canary rollout updates the remaining hosts automatically once the --soak time has passed', async () => {
   await shop.started('v2', '--strategy', 'canary', '--soak', '500ms', '--max-unavailable', '3')
   await shop.reaches('done')
   const [canary, ...others] = shop.disruptions()

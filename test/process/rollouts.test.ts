@@ -21,7 +21,7 @@ test('updating all hosts together requires an explicit --strategy at-once', asyn
   expect(shop.disruptions()).toHaveLength(4)
 }, 60_000)
 
-test('orders waves by a tag, soaks between them, and reports their state', async () => {
+test('--strategy waves orders hosts by the --order-by tag, waits between waves, and reports each wave', async () => {
   await shop.started('v2', '--strategy', 'waves', '--waves', '1,50%', '--soak', '1h', '--order-by', 'place')
   const soaking = await shop.reaches('soaking')
   expect(soaking.waves).toMatchObject([

@@ -167,7 +167,7 @@ describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', { timeo
     await same(side => ran(side, 'b', 'named', run => run.env.SERF_EVENT === 'query'))
   })
 
-  test("info returns Serf's keys and values, apart from the listed exceptions", async () => {
+  test('info returns the same keys and values as Serf, except for implementation-specific values', async () => {
     const OWN = ['version', 'goroutines', 'max_procs', 'member_time', 'encrypted', 'health_score']
     await same(async side =>
       JSON.parse((await side.on('a', 'info', '-format=json')).stdout, (key, value) =>

@@ -54,7 +54,7 @@ describe.skipIf(lacks('serf'))('the serf CLI against real daemons', () => {
     expect((await prints('members', '-detailed')).match(/Protocol Version: 5/g)).toHaveLength(3)
   })
 
-  test('serf info prints agent details, and serf rtt prints an estimate', async () => {
+  test('serf info prints agent details, and serf rtt prints an estimated round-trip time', async () => {
     const info = JSON.parse(await prints('info', '-format', 'json'))
     expect(info).toMatchObject({
       agent: { name: 'n0' },
@@ -70,7 +70,7 @@ describe.skipIf(lacks('serf'))('the serf CLI against real daemons', () => {
     expect(await prints('info')).toMatch(/agent:\n\s+name = n0/)
   })
 
-  test("serf event reaches another node's event stream and appears in monitor", async () => {
+  test('an event sent with "serf event" reaches another node and appears in "serf monitor"', async () => {
     const monitor = serfMonitor(address, '-log-level', 'debug')
     try {
       await eventually('the monitor to show the event', async () => {

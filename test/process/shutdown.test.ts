@@ -81,7 +81,7 @@ beforeAll(async () => {
 }, 90_000)
 afterAll(() => box?.close())
 
-test('a restart of the daemon leaves the program running and runs no hook', async () => {
+test('restarting only the daemon leaves the app running and runs none of its hooks', async () => {
   forget()
   await boot()
   await untilWeight(5)
@@ -139,7 +139,7 @@ test('a host that an operator drained stays drained after a boot', async () => {
   await untilWeight(5)
 }, 60_000)
 
-test('a reboot during the soak period does not fail the rollout, but a later failure is still detected', async () => {
+test("a reboot during a rollout's soak period is not counted as a failure, but a later failed check is", async () => {
   const status = () => hosts[0].json<{ phase: string; failed: number }>('rollout', 'status')
   await rollOut('v2', '--strategy', 'at-once', '--analysis', '1h', '--detach')
   await eventually('the soak', async () => (await status()).phase === 'soaking')

@@ -76,7 +76,7 @@ test('a daemon without a certificate learns no fleet data and is not listed', as
   for (const daemon of fleet) expect(await members(daemon)).toEqual(['secretname0', 'secretname1', 'secretname2'])
 }, 60_000)
 
-test('the check for leaked fleet data finds all of it on a real member (positive control)', async () => {
+test('positive control: a real member knows all the fleet data that outsiders must not learn', async () => {
   const member = fleet[1]!
   const told = knows(member) + (await member.ctl('--format', 'json', 'members')).stdout
   for (const secret of SECRETS) expect(told).toContain(secret)

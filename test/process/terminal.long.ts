@@ -106,7 +106,7 @@ const OTHERS =
       return at === 0 ? [first!, ...rest] : rest.map(name => `${first} ${name}`)
     })
 
-test('the command tables of this test cover every fleetctl command', () => {
+test('every fleetctl command is listed in this test file', () => {
   const first = (usage: string): string => usage.split(' ')[0]!
   const all = [
     ...TREE.commands.map(({ usage }) => first(usage)),

@@ -70,7 +70,7 @@ async function expectNoAgentLayer(): Promise<void> {
   expect((await first.ctl('status')).stdout).not.toMatch(/^agent /m)
 }
 
-test('hides the layer that manages fleetd itself until the first upgrade', expectNoAgentLayer)
+test('does not list fleetd itself as a layer before its first upgrade', expectNoAgentLayer)
 
 test('upgrading to the already installed version is a no-op', async () => {
   const { code, stdout } = await upgrade(packageOf((await versions())[0]!, 'exit 9'))
@@ -85,7 +85,7 @@ test('rejects a package for the wrong architecture and lists the affected hosts'
   expect(code).toBe(5)
 })
 
-test('a failed first upgrade reverts to the packaged daemon and does not touch the other group', async () => {
+test('if the first upgrade fails, the host reverts to the original fleetd and the next group is skipped', async () => {
   const before = await versions()
   const { code, stdout, stderr } = await upgrade(packageOf('8.0.1', 'exit 9'))
   expect(stderr).toContain('it exited 3 times')
@@ -109,7 +109,7 @@ test('upgrading from a tarball updates every group one host at a time, without r
   for (const pid of programs) process.kill(Number(pid), 0)
 }, 150_000)
 
-test('upgrading from a directory of identical files is a no-op, and a downgrade is rejected', async () => {
+test('upgrading from a copy of the running version is a no-op, and a downgrade is rejected', async () => {
   cpSync(packageOf(NEXT), join(box.dir, 'copy'), { recursive: true })
   expect(await upgrade(join(box.dir, 'copy'))).toMatchObject({
     code: 0,
@@ -121,7 +121,7 @@ test('upgrading from a directory of identical files is a no-op, and a downgrade 
   })
 })
 
-test('if a later upgrade fails, the daemon reverts to the previous image', async () => {
+test('if an upgrade fails after an earlier one succeeded, the daemon reverts to the last good version', async () => {
   expect(await upgrade(packageOf('9.0.1', 'exit 9'), '--group', 'web')).toMatchObject({ code: 3 })
   expect(await versions()).toEqual([NEXT, NEXT, NEXT])
   expect(starts()).toEqual(programs)

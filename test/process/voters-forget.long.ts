@@ -32,7 +32,7 @@ function blockWrites(host: Daemon): () => void {
 }
 
 test.each(['deleted', 'restored from a snapshot'])(
-  "still enforces the drain budget after a voter's state was %s",
+  "refuses a drain that exceeds the budget, even after a voter's ledger state was %s",
   async loss => {
     const hosts = await box.fleet(3, () => ({ group: 'web', flags: ['--voter-timeout', '1h'] }))
     let [a, b, c] = hosts as [Daemon, Daemon, Daemon]

@@ -14,7 +14,7 @@ afterAll(() => box?.close())
 const permits = async (): Promise<unknown[]> =>
   (await hosts[0]!.json<{ permits: unknown[] }>('ledger', 'show', 'web')).permits
 
-test('writes off a drained host that never returns, even in a group without rollouts', async () => {
+test('writing off a dead, drained host frees its permit, even if the group has never had a rollout', async () => {
   expect(await hosts[0]!.ctl('node', 'drain', 'n2', '--reason', 'new memory')).toMatchObject({ code: 0 })
   hosts[2]!.kill('SIGKILL')
   expect(await permits()).toMatchObject([{ name: 'n2', kind: 'drain' }])
@@ -29,7 +29,7 @@ test('writes off a drained host that never returns, even in a group without roll
   expect(await permits()).toEqual([])
 })
 
-test('a drained host refuses to start in another group, where it could not release its permit', async () => {
+test('the daemon refuses to start with a different --group until its host is undrained', async () => {
   const drained = hosts[3]!
   expect(await hosts[0]!.ctl('node', 'drain', 'n3', '--reason', 'moves')).toMatchObject({ code: 0 })
   drained.kill('SIGTERM')

@@ -104,7 +104,7 @@ describe('an audit log', () => {
     )
   })
 
-  it('reports missing leading entries unless a log-trimmed entry accounts for them', () => {
+  it('reports entries missing from the start of the log unless a "log-trimmed" entry explains the gap', () => {
     const whats = Array.from(
       { length: 4 },
       (): AuditEntryInput => ({ kind: 'taint', subject: '', by: '', text: '', detail: {} }),

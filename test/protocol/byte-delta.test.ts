@@ -6,7 +6,7 @@ import { refusal, thrown } from './fleet.ts'
 
 const MAX = 1 << 20
 
-test('a delta rebuilds its target from pieces of the base and new bytes', () => {
+test('applying a delta rebuilds data that mixes pieces of the base with new bytes', () => {
   const piece = fc.oneof(fc.uint8Array({ maxLength: 40 }), fc.tuple(fc.nat(600), fc.nat(400)))
   const base = fc.oneof(
     fc.uint8Array({ maxLength: 600, size: 'max' }),
@@ -39,11 +39,11 @@ test.each([
   ['a copy past the end of the base', encode([90, 11])],
   ['a negative offset', encode([-1, 5])],
   ['an offset without a length', encode([5])],
-])('rejects %s', (_what, delta) => {
+])('applyDelta rejects %s', (_what, delta) => {
   expect(thrown(() => applyDelta(new Uint8Array(100), delta, MAX))).toMatchObject(refusal('corrupt'))
 })
 
-test('rejects a delta whose result exceeds the limit', () => {
+test('rejects a delta whose output would exceed the size limit', () => {
   const delta = encode([0, 100, 0, 100, 0, 100])
   expect(thrown(() => applyDelta(new Uint8Array(100), delta, 299))).toMatchObject(refusal('too-large'))
 })

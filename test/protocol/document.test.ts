@@ -37,7 +37,7 @@ test("extra signatures and non-canonical length encodings do not change a docume
   expect(documentId(encodeDocument('revocation', other.bytes))).not.toBe(revocation.id)
 })
 
-test('rejects an unknown document kind with an upgrade hint but still computes its ID', () => {
+test('rejects a document of an unknown kind and suggests an upgrade, but still computes its ID', () => {
   const later = encode(['freeze', revocation.bytes])
   expect(thrown(() => decodeDocument(later))).toEqual(refusal('refused', /the kind "freeze".*upgrade fleetd/))
   expect(documentId(later)).toBe(revocation.id)
@@ -48,7 +48,7 @@ test.each([
   ['an invalid kind', encode(['\u001b[2J', revocation.bytes])],
   ['an extra element', encode(['revocation', revocation.bytes, 1])],
   ['a string as its statement', encode(['revocation', 'text'])],
-])('rejects a document with %s, and falls back to the digest of its bytes as its ID', (_, bytes) => {
+])('rejects a document with %s, and computes its ID by hashing the raw bytes', (_, bytes) => {
   expect(thrown(() => decodeDocument(bytes))).toEqual(refusal('corrupt'))
   expect(documentId(bytes)).toBe(sha256(bytes))
 })

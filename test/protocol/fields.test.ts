@@ -32,7 +32,7 @@ test.each([
   expect(refinement).not.toHaveBeenCalled()
 })
 
-test('a counter must be a safe integer', () => {
+test('a counter field accepts only non-negative safe integers', () => {
   const values = [0, Number.MAX_SAFE_INTEGER, 2 ** 53, -1, 0.5]
   expect(values.map(value => check(fields.counter, value).success)).toEqual([true, true, false, false, false])
 })

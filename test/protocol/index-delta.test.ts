@@ -16,7 +16,7 @@ test('any chunk index round-trips through a delta, and the delta stays within it
   )
 })
 
-test('encodes one changed chunk of 2,000 in a 60-byte delta', () => {
+test('the delta is 60 bytes when one chunk changes in an index of 2,000 chunks', () => {
   const base = refsOf(Array.from({ length: 2000 }, (_, at) => at))
   expect(encodeIndexDelta(base.with(700, refsOf([9999])[0]!), base)).toHaveLength(3 * 8 + 36)
 })

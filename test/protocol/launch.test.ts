@@ -36,7 +36,7 @@ const says = (who: typeof fresh, claim: ReturnType<typeof replaces>) => () =>
   openRecord(home.authority, signedRecord(home, who, claim), NOW)
 
 describe("a new host's claim to replace another", () => {
-  it("accepts a host as a replacement if it has the old host's launch request and launch key", () => {
+  it("accepts a replacement host that proves it was launched at the old host's request", () => {
     expect(says(fresh, replaces())().body.replaces).toMatchObject({ node: old.id, host: 'web-1-0a1b2c' })
   })
 

@@ -30,7 +30,7 @@ test.each([
   ['an invalid field', [{ ...valid, since: -1 }]],
   ['a missing element', [null]],
   ['too many elements', [valid, valid]],
-])('a compiled list schema gives the same result as the plain one for %s', (_, tail) => {
+])('the fast validator for long lists agrees with the regular one on a list with %s', (_, tail) => {
   const list = [...Array(199).fill(valid), ...tail]
   const [fast, expected] = [check(fields.fastIfLong(plain), list), check(plain, list)]
   expect(fast).toStrictEqual(expected)

@@ -20,7 +20,7 @@ test.each([
   ['old', 'old'],
   ['db', 'dead'],
   ['ship', 'afloat'],
-])('resolves the member reference %s to the node %s', (reference, id) => {
+])('when members share a name, looking up "%s" finds the node with ID "%s"', (reference, id) => {
   expect(membersCalled(MEMBERS, reference).map(member => member.id)).toEqual([id])
 })
 

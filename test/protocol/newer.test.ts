@@ -53,7 +53,7 @@ describe.each(BODIES)('critical fields of a %s', (_, kind, body) => {
   })
 })
 
-test('checks that fields marked critical are known, even inside maps, lists and optional objects', () => {
+test('rejects an unknown field marked critical, even if it is nested in a map, list or other field', () => {
   const known = ['groups.*.protected', 'deployers.*.secrets']
   expect(reopened(POLICY, markCritical(POLICY_BODY, ...known)).version).toBe(1)
   expect(reopened(PLAN, markCritical(plan().body, 'zones.cap', 'windows.*.cron')).generation).toBeGreaterThan(0)
@@ -63,7 +63,7 @@ test('checks that fields marked critical are known, even inside maps, lists and 
     )
 })
 
-test('reports an invalid value as needing an upgrade only if its field is critical', () => {
+test('suggests upgrading fleetd for an unparsable value only if its field is marked critical', () => {
   const body = { ...POLICY_BODY, groups: { web: { genesisVoters: [host.id], maxUnavailable: { perZone: 1 } } } }
   expect(thrown(() => reopened(POLICY, body))).toEqual(refusal('corrupt'))
   expect(thrown(() => reopened(POLICY, markCritical(body, 'groups.*.maxUnavailable')))).toEqual(
@@ -76,7 +76,7 @@ test.each([['freeze'], [[7]], [['\u001b[2J']], [Array.from({ length: 33 }, () =>
   critical => expect(thrown(() => reopened(POLICY, { ...POLICY_BODY, critical }))).toEqual(refusal('corrupt')),
 )
 
-test('reports a bad signature instead of suggesting an upgrade when a statement is also too new', () => {
+test('reports a bad signature, not a need to upgrade, if a statement from a newer fleetd is badly signed', () => {
   const bytes = signed(POLICY, markCritical(POLICY_BODY, 'freeze'))
   bytes[bytes.length - 1]! ^= 1
   expect(thrown(() => open(POLICY, home.id, bytes))).toEqual(refusal('unauthorized'))

@@ -7,7 +7,7 @@ import { bytesNamed } from '../support/bytes.ts'
 const salt = Buffer.alloc(SALT_BYTES, 7)
 const like = (old: Uint8Array) => ({ pieces: piecesOf(old), names: namesOf(salt, piecesOf(old)) })
 
-test('splits a chunk into patch pieces at the same boundaries as the golden values', () => {
+test('splits a known chunk into pieces of the expected sizes for patching', () => {
   const bytes = bytesNamed('piece', 8_192)
   expect(piecesOf(bytes).map(({ byteLength }) => byteLength)).toEqual([2082, 1030, 2017, 866, 964, 1233])
 })
@@ -32,7 +32,7 @@ test('returns no patch for unrelated data', () => {
   expect(makePatch(randomBytes(80_000), salt, like(randomBytes(80_000)).names)).toBeUndefined()
 })
 
-test('round-trips randomly spliced chunks and keeps pieces within the maximum size', () => {
+test('a randomly edited chunk round-trips through a patch, and splits into pieces within the size limit', () => {
   const part = fc.tuple(fc.nat(40_000), fc.nat(9_000), fc.boolean())
   fc.assert(
     fc.property(fc.array(part, { maxLength: 8 }), parts => {

@@ -9,7 +9,7 @@ test('fires once for a time that daylight saving skips or repeats', () => {
   expect(times('30 2 * * *', 'Europe/Berlin', '2027-10-30T12:00Z', '2027-10-31T12:00Z')).toHaveLength(1)
 })
 
-test('runs each scheduled time once if DST repeats the hour, and runs once afterwards if DST skips it', () => {
+test('a schedule for 02:00 and 02:30 fires twice if DST repeats that hour, and once if DST skips it', () => {
   const night = (from: string, to: string) => times('0,30 2 * * *', 'Europe/Berlin', from, to)
   expect(night('2027-10-30T12:00Z', '2027-10-31T12:00Z')).toEqual([
     '2027-10-31T00:00:00.000Z',
@@ -19,7 +19,7 @@ test('runs each scheduled time once if DST repeats the hour, and runs once after
   expect(night('2027-03-27T12:00Z', '2027-03-28T12:00Z')).toEqual(['2027-03-28T01:00:00.000Z'])
 })
 
-test('does not fire a second time when evaluated during the repeated DST hour', () => {
+test('a daily schedule does not fire twice if its next run is computed in the hour that DST repeats', () => {
   const [once] = times('30 2 * * *', 'Europe/Berlin', '2027-10-30T12:00Z', '2027-10-31T12:00Z')
   for (const from of ['00:10', '00:40', '01:10', '01:40']) {
     const found = times('30 2 * * *', 'Europe/Berlin', `2027-10-31T${from}Z`, '2027-10-31T12:00Z')
@@ -27,7 +27,7 @@ test('does not fire a second time when evaluated during the repeated DST hour', 
   }
 })
 
-test('a frequent schedule continues when evaluated during the repeated DST hour', () => {
+test('a ten-minute schedule keeps firing if its next run is computed in the hour that DST repeats', () => {
   expect(times('*/10 * * * *', 'Europe/Berlin', '2027-10-31T01:15Z', '2027-10-31T02:15Z').slice(-2)).toEqual([
     '2027-10-31T02:00:00.000Z',
     '2027-10-31T02:10:00.000Z',

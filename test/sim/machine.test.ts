@@ -31,7 +31,7 @@ test.each(BEHAVIOURS.filter(name => name !== 'good'))(
 test.each([
   ['undo', 'installed'],
   ['fallback', 'good'],
-] as const)('after a successful rollout and %s, every machine runs the %s system', (sequel, system) => {
+] as const)('after a successful OS rollout followed by %s, every machine runs the "%s" image', (sequel, system) => {
   expect(simulate({ seed: 1, behaviour: 'good', sequel, hosts: 3, faults: [] })).toMatchObject({
     violations: [],
     phase: 'done',
@@ -39,7 +39,7 @@ test.each([
   })
 })
 
-test('a machine stays manageable after a reset or daemon crash at any step', () => {
+test('fleetd can still manage a machine after a reset or daemon crash at any step of an OS update', () => {
   const schedules = [...atEveryStep()]
   expect(schedules.length).toBeGreaterThan(400)
   for (const schedule of schedules) {

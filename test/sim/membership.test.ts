@@ -21,7 +21,7 @@ test.each([
   120_000,
 )
 
-test("a restarted node eventually drops a pruned member's stale record", () => {
+test('a restarted node eventually forgets a member that was pruned while the node was down', () => {
   const world = fleet(10)
   const [witness, late, victim] = world.hosts.slice(2) as [Host, Host, Host]
   world.run(5_000)
@@ -159,7 +159,7 @@ test('detects every failure within six seconds when a quarter of the fleet loses
   expect(world.running().every(({ process }) => dark.every(host => process!.failed.has(host)))).toBe(true)
 })
 
-test('does not mark a process as failed during a ten-second pause if its host responds', () => {
+test('does not mark a member as failed if its daemon freezes for ten seconds but its host still responds', () => {
   const world = fleet(20)
   const [sleeper] = world.hosts.slice(7) as [Host]
   world.run(5_000)
@@ -179,7 +179,7 @@ test('does not mark any member as failed during ten minutes of 20% packet loss',
   }
 }, 60_000)
 
-test('gossips few suspicions at 30% packet loss, and still detects a dead host', () => {
+test('at 30% packet loss, members rarely suspect a live host and still detect a dead one', () => {
   const world = createWorld({ seed: 1, nodes: 150, profile: lan(), vitals: 'never', loss: 0.3 })
   world.startTogether()
   world.run(15_000)
@@ -193,7 +193,7 @@ test('gossips few suspicions at 30% packet loss, and still detects a dead host',
   expect(world.violations).toEqual([])
 }, 60_000)
 
-test('views converge after a four-second process pause, with every member alive', () => {
+test('all members see each other as alive again after one daemon freezes for four seconds', () => {
   const world = fleet(20)
   const [sleeper] = world.hosts.slice(7) as [Host]
   world.pause(sleeper, 4_000)
@@ -245,7 +245,7 @@ test('all members learn the new address of a restarted host', () => {
   expect(world.violations).toEqual([])
 })
 
-test('a node that was down during a graceful leave learns that the member has left', () => {
+test('a node that was down while another member left gracefully sees that member as left after restarting', () => {
   const world = fleet(10)
   const [leaver, absent] = world.hosts.slice(4) as [Host, Host]
   world.crash(absent)

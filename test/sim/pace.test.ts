@@ -160,7 +160,7 @@ test('an unresponsive sender delays a slow download by at most five seconds', ()
   expect(run(createCongestionControl(), SLOW, total, { mute: 1 }).took).toBeLessThanOrEqual(total / SLOW.rate + 5_000)
 })
 
-test('saturates a slow link with compressed chunks', () => {
+test('saturates a slow link even when chunks compress to a tenth of their size', () => {
   const total = 600_000
   const { took, longest } = run(createCongestionControl(), SLOW, total, { packed: 0.1 })
   expect(took).toBeLessThanOrEqual((1.15 * total) / SLOW.rate)

@@ -8,7 +8,7 @@ afterEach(() => {
   vi.restoreAllMocks()
 })
 
-test('outside CI, skips a test with missing prerequisites and lists them', () => {
+test('outside CI, skips a test if prerequisites are missing, and prints which ones', () => {
   vi.stubEnv('CI', undefined)
   const warn = vi.spyOn(console, 'warn').mockReturnValue()
   expect(lacks(...NEEDS)).toBe(true)

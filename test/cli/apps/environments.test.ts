@@ -112,7 +112,7 @@ test.each([
   expect(await problemsIn(content, 'stagin')).toEqual([expect.stringContaining(problem)])
 })
 
-test("reports the environment's line numbers for overridden keys", async () => {
+test('reports an overridden key at the line where the environment overrides it', async () => {
   const file = await read(withStaging('run:', '  secrets: [KEY]', '  stopTimeout: 10.4ms'), 'staging')
   expect(file.warnings).toEqual([expect.stringContaining(':14: 10.4ms is rounded')])
   expect([file.placeOf('run', 'secrets'), file.placeOf('run', 'env')]).toEqual([`${file.path}:13`, `${file.path}:6`])

@@ -51,7 +51,7 @@ function exportTo(hosts: object[], { target = 'old', sharesBudget = true, migrat
 test.each([
   ['all devices are offline', [OFFLINE, { ...ONLINE, leftOut: 'out-of-range' }], {}],
   ['the devices share no budget', [ONLINE], { sharesBudget: false }],
-])('refuses to export a release with preDeploy before publishing it if %s', async (_, hosts, options) => {
+])('refuses to export a release with a preDeploy command, and publishes nothing, if %s', async (_, hosts, options) => {
   await expect(exportTo(hosts, options)).rejects.toMatchObject({
     code: 'refused',
     message: expect.stringContaining('preDeploy'),
@@ -62,6 +62,6 @@ test.each([
   ['an online host can finish the rollout', [ONLINE, OFFLINE], {}],
   ['the release has already completed a rollout', [OFFLINE], { target: 'new' }],
   ['the release has no preDeploy', [OFFLINE], { migrates: false }],
-])('goes ahead with an export if %s', async (_, hosts, options) => {
+])('the preDeploy check allows a release to be exported if %s', async (_, hosts, options) => {
   await expect(exportTo(hosts, options)).rejects.toBe(PUBLISHED)
 })

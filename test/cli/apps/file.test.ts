@@ -38,7 +38,7 @@ test.each([
   expect((await read(content)).written).toEqual({ command: 'echo café\n./serve\n', env: { PORT: '8080' } })
 })
 
-test('preserves the spelling of numbers and booleans in string fields', async () => {
+test('keeps numbers and booleans in string fields exactly as written, such as 1.10 or 007', async () => {
   const file = await read(
     'name: 2048\nsource: .\nrun:\n  user: 1000\n  command: [sleep, 1.50]\n  env: { V: 1.10, ID: 007, ON: true, NONE: }\n',
   )

@@ -114,7 +114,7 @@ test.each([
   [{ env: { A: '${B:?required}' } }, 'run.env.A: expected ${NAME} or ${NAME:-default}'],
   [{ env: { A: '$FLEET_ADRESS' } }, 'did you mean ${FLEET_ADDRESS}?'],
   [{ envTemplates: { A: 'x' } }, 'unknown key run.envTemplates'],
-])('rejects the run settings %j', async (run, problem) => {
+])('rejects the invalid use of a variable in the run settings %j', async (run, problem) => {
   expect(await problemsIn(run)).toEqual([expect.stringContaining(problem)])
 })
 
@@ -126,7 +126,7 @@ test.each([
   expect((await problemsIn({ env }))[0]).toContain(problem)
 })
 
-test('rejects an undefined variable for a program but allows it for a container', async () => {
+test('rejects an undefined variable in run.env unless the app is a container', async () => {
   const run = { env: { OPTIONS: '${JAVA_OPTS} -Xmx1g', LIBRARIES: 'lib:${LIBRARIES:-}' } }
   expect(await problemsIn(run, undefined, false)).toEqual([
     expect.stringContaining(':8: run.env.OPTIONS: JAVA_OPTS is not in run.env or run.secrets'),
@@ -140,10 +140,13 @@ test.each([
   ['$TAGGED', true, "a service's port cannot use a FLEET_ variable"],
   ['${PORT}', false, 'only with "interpolate: true"'],
   ['$OTHER', undefined, 'only with "interpolate: true"'],
-])("explains why %s is not a service's port (interpolate: %s)", async (port, interpolate, hint) => {
-  const run = { env: { PORT: 80, TAGGED: '${FLEET_TAG_PORT}' }, services: { web: { port } } }
-  expect(await problemsIn(run, { interpolate })).toEqual([expect.stringContaining(hint)])
-})
+])(
+  "explains why the variable %s cannot be used as a service's port (interpolate: %s)",
+  async (port, interpolate, hint) => {
+    const run = { env: { PORT: 80, TAGGED: '${FLEET_TAG_PORT}' }, services: { web: { port } } }
+    expect(await problemsIn(run, { interpolate })).toEqual([expect.stringContaining(hint)])
+  },
+)
 
 test.each([
   [{ stopTimeout: '${WAIT}' }, { interpolate: true }],
@@ -154,6 +157,6 @@ test.each([
   expect(await problemsIn(run, more)).toEqual([expect.stringContaining('this setting takes no variables')])
 })
 
-test('does not claim that a shell command takes no variables', async () => {
+test('the error for a misspelt variable in a shell command suggests the right name and nothing else', async () => {
   expect(await problemsIn({ command: './serve ${FLEET_ADRESS}' })).toEqual([expect.stringMatching(/ADDRESS\}\?$/)])
 })

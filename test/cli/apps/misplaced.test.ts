@@ -28,7 +28,7 @@ test.each([null, 60_000])(
   },
 )
 
-test('lists the hosts with too little memory for a replica', () => {
+test('the message about a missing replica lists the hosts that have too little memory for it', () => {
   const hosts = [{ name: 'n2', left: 100 * 2 ** 20 }]
   const memory = { needed: 512 * 2 ** 20, full: hosts, overcommitted: [] }
   expect(missingReplicas({ ...worker(60_000, true, false), assigned: 2, memory })).toBe(
@@ -39,7 +39,7 @@ test('lists the hosts with too little memory for a replica', () => {
   expect(overcommittedHosts({ ...worker(null), memory: { ...memory, overcommitted: hosts } })).toContain('n2 has 100')
 })
 
-test('does not mention failover for a replica whose host is up', () => {
+test("the message about a missing replica does not mention failover if the replica's host is up", () => {
   const view = worker(60_000, true, true)
   expect(missingReplicas({ ...view, hosts: [view.hosts[0], { ...view.hosts[1], digest: null }] })).toBe(
     'worker in web has 1 of 2 replicas',

@@ -10,7 +10,7 @@ test.each([
   ['all hosts have left', [{ group: 'web', status: 'left' }], NO_HOSTS],
   ['a failed host remains', [{ group: 'web', status: 'failed' }], 'nothing is deployed'],
   ['members cannot be listed', undefined, 'nothing is deployed'],
-])('explains an empty list of apps if %s', async (_, members, message) => {
+])('says whether a group without apps has no hosts or has nothing deployed when %s', async (_, members, message) => {
   const call = async (route: string) => {
     if (route !== 'GET /v1/members') return { apps: [], unknown: [], groups: [] }
     if (members === undefined) throw new Error('refused')
@@ -26,7 +26,7 @@ test.each([
   })
 })
 
-test('names the hosts of a placement in its label', () => {
+test('the description of a placement in messages includes the host names that it lists', () => {
   expect(selectorLabel({ hosts: ['staging1', 'staging2'] })).toBe('placement (hosts: staging1, staging2)')
   expect(selectorLabel({ hosts: [] })).toBe('placement')
   expect(selectorLabel(null)).toBe('rollout.select')

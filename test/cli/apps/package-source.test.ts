@@ -77,7 +77,7 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
   })
 
   test.each(['java com.example.Main', 'java -cp "BOOT-INF/lib/*" Other', 'gunicorn pkg.wsgi:app', 'python3 .'])(
-    'unpacks a jar as fleetctl 0.2 did, with a warning, if run.command is "%s" and needs the files inside',
+    'unpacks a jar with a warning if the command "%s" needs the files inside it',
     async command => {
       const dir = workspace(`${ZIP}; cp app.zip app.jar`)
       const { fields, warnings } = await deployed(dir, 'app.jar', { command })

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { ps } from '../../../cli/apps/ps.ts'
 import { createPaint } from '../../../cli/output/paint.ts'
 
-test('shows a row for a replica whose host is gone, without adding an instance to the JSON', async () => {
+test('lists a replica that has no host in the table, but not among the instances in the JSON output', async () => {
   const app = { app: 'db', group: 'web', target: { version: 'db:v1' }, hosts: [], assigned: 1 }
   const client = { call: async () => ({ apps: [app], unknown: [] }) }
   const show = vi.fn()

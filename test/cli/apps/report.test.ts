@@ -21,10 +21,10 @@ async function reportOf(failingReads: number, deadline: number): Promise<string>
   return text
 }
 
-test('waits for a device that is still rolling back under a local plan', async () => {
+test('the report of a failed deploy waits for a device that is still rolling back', async () => {
   expect(await reportOf(1, 6_000)).toContain('nav:v1 is back and healthy on 2 hosts')
 })
 
-test('reports a device that has not recovered by the deadline', async () => {
+test('the report of a failed deploy says so if the previous release is still unhealthy at the deadline', async () => {
   expect(await reportOf(Infinity, 1)).toContain('the earlier release has not recovered')
 })

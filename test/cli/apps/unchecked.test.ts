@@ -30,17 +30,17 @@ async function warningFor(measured: object, run: object = {}): Promise<string | 
   return vi.mocked(warn).mock.calls[0]?.[1]
 }
 
-it('does not warn if every platform of the image has a HEALTHCHECK', async () => {
+it('does not warn about a missing health check if the image has a HEALTHCHECK on every platform', async () => {
   expect(await warningFor(await imageOf(CHECKED, CHECKED))).toBeUndefined()
 })
 
-it('warns if any platform lacks a HEALTHCHECK or the check is disabled', async () => {
+it("warns about a missing health check if the image's HEALTHCHECK is disabled or absent on any platform", async () => {
   expect(await warningFor(await imageOf(CHECKED, {}))).toBe(WARNING)
   expect(await warningFor(await imageOf({ Healthcheck: { Test: ['NONE'] } }))).toBe(WARNING)
   expect(await warningFor(await imageOf(CHECKED), { healthcheck: false })).toBe(WARNING)
 })
 
-it('the warning about a missing health check notes that an image in the fleet may have a HEALTHCHECK', async () => {
+it('adds "unless its image has a HEALTHCHECK" to the warning if the image is already in the fleet', async () => {
   expect(await warningFor({ fields: { kind: 'oci' }, stored: '' })).toBe(
     `${WARNING}, unless its image has a HEALTHCHECK`,
   )

@@ -50,7 +50,9 @@ describe('completion candidates', () => {
     [['image', 'export', 'shop:v1', '-o', ''], { files: true }],
     [['revoke', '--', '-g'], { live: 'node' }],
     [['event', 'deploy', ''], { words: [], files: false }],
-  ])('resolves %j to the completion source %j', (line, what) => expect(wanted(...line)).toMatchObject(what))
+  ])('decides which kind of value to complete for the arguments %j: %j', (line, what) =>
+    expect(wanted(...line)).toMatchObject(what),
+  )
 })
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const

@@ -115,7 +115,7 @@ test('on a healthy fleet, doctor finds no problems and summarizes each check', (
   ])
 })
 
-test('reports that an old daemon cannot check whether apps share a user', () => {
+test('reports that an old daemon cannot check whether apps share a Unix user', () => {
   const { good } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
   expect(good).toContain('too old to check whether apps share a user')
 })
@@ -138,12 +138,15 @@ test('the DNS check reports that the resolver is disabled and that two groups of
 test.each([
   { dns: '127.0.0.1:8600', summary: /serves DNS on 127.0.0.1:8600; .*forward/ },
   { dns: undefined, summary: /set-resolver on", or .*--dns/ },
-])('the DNS check takes --dns into account when the resolver is off (--dns $dns)', ({ dns, summary }) => {
-  const checked = diagnose(facts({ checkup: { names: { resolver: false, error: null, dns } } }))
-  expect(checked.find(({ check }) => check === 'names')!.good).toMatch(summary)
-})
+])(
+  'with the resolver off, the DNS advice depends on whether fleetd runs with --dns (--dns $dns)',
+  ({ dns, summary }) => {
+    const checked = diagnose(facts({ checkup: { names: { resolver: false, error: null, dns } } }))
+    expect(checked.find(({ check }) => check === 'names')!.good).toMatch(summary)
+  },
+)
 
-test('suggests upgrading members that are too old to accept a policy', () => {
+test('suggests upgrading members whose fleetd is too old to accept the policy', () => {
   const needsUpgrade = { kind: 'policy', reason: 'refused policy 4, which uses the field "freeze"' }
   const members = [ALPHA, { ...BETA, needsUpgrade }, { ...GAMMA, needsUpgrade }, DELTA]
   expect(found(facts({ members }))).toEqual([
@@ -626,7 +629,7 @@ test('distinguishes members with the same name by node ID', () => {
   ])
 })
 
-test("warns that a host's old identity in another group counts against max-unavailable limits", () => {
+test('warns that a failed member counts against the budget if its name is reused in another group', () => {
   const report = (group: string) =>
     found(facts({ members: [ALPHA, BETA, GAMMA, DELTA, { ...member('beta'), status: 'failed', group }] })).join()
   expect(report(BETA.group)).not.toContain('counts against')

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { gather } from '../../../cli/doctor/facts.ts'
 
-test('asks the voters without waiting for the list of rollouts', async () => {
+test("doctor requests the voters' status without waiting for the list of rollouts", async () => {
   const call = vi.fn(async (route: string) =>
     route === 'GET /v1/rollouts' || route === 'GET /v1/checkup' ? new Promise(() => undefined) : { members: [] },
   )

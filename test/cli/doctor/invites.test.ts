@@ -23,7 +23,7 @@ test('reports a one-time invite used by two hosts', () => {
   expect(findings({ once: true, hosts }, ['invites'], LIMITS.inviteHistory + 101)).toBe('')
 })
 
-test('warns only about hosts that joined after their invite was revoked', () => {
+test('warns about a host that joined after its invite was revoked, but not one that joined before', () => {
   expect(findings({ revocation: { at: 5 }, hosts: [host('x', 4), host('y', 6)] })).toMatch(/^warning: y joined with/)
 })
 

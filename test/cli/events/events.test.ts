@@ -14,7 +14,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('event sends the event with its payload and prints its cursor', async () => {
+test("fleetctl event sends an event with its payload and prints the event's cursor", async () => {
   expect(await ctl.run(['event', 'deploy', 'v2 é', '--coalesce'])).toMatchObject({
     code: 0,
     stdout: "sent event deploy: this node's 1st event, cursor 1\n",
@@ -35,7 +35,7 @@ test('rejects an event name with control characters and a payload over 64 KiB', 
   expect(fake.events).toHaveLength(1)
 })
 
-test('events prints text or JSON lines and starts after the --since cursor', async () => {
+test('fleetctl events prints text or JSON lines, and with --since lists only later events', async () => {
   fake.deliver('deploy', Buffer.from('v2'))
   fake.deliver('binary', Uint8Array.of(0xff, 0xfe))
   fake.deliver('evil', Buffer.from('a\x1b[31mb'))
@@ -66,7 +66,7 @@ test('events --follow streams new events until it is interrupted', async () => {
   await eventually('the stream to be let go', () => fake.aborted === 1)
 })
 
-test("events prints the daemon's error and exits with 1 for an expired cursor", async () => {
+test("fleetctl events prints the daemon's error and exits with 1 if the --since cursor has expired", async () => {
   fake.failNext = new FleetError('not-found', 'the events right behind cursor 3 are kept no more')
   expect(await ctl.run(['events', '--since', '3'])).toMatchObject({
     code: 1,

@@ -67,7 +67,7 @@ test('a malformed query exits with a usage error', async () => {
   expect(fake.asked).toEqual([])
 })
 
-test('reachability succeeds if all live members ack, and otherwise lists the missing members', async () => {
+test('fleetctl reachability succeeds if all live members answer, and otherwise lists those that did not', async () => {
   fake.members.push(member('dead', { status: 'failed' }), member('doubted', { status: 'suspect' }))
   const answers = fake.members
     .filter(({ name }) => name !== 'dead')
@@ -131,7 +131,7 @@ test('monitor streams log lines and events until it is interrupted', async () =>
   expect(await ctl.run(['monitor', '--log-level', 'loud'])).toMatchObject({ code: 2 })
 })
 
-test('query sends "-" as it is, and warns that it does not read standard input', async () => {
+test('query sends the payload "-" literally and warns that standard input is not read', async () => {
   const { code, stderr } = await ctl.run(['query', 'q', '-'])
   expect(code).toBe(0)
   expect(stderr).toMatch(/^warning: .*does not read standard input.*\n$/)

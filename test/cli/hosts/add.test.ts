@@ -43,7 +43,7 @@ async function useContext(api: string): Promise<void> {
   await world.ctl(['context', 'use', 'prod'])
 }
 
-test('creates a fleet on the first host and joins the other hosts', async () => {
+test('creates a fleet on the first host and adds the other hosts to it', async () => {
   writeFileSync(join(beta.root, 'uid'), '1000')
   const result = await add(['root@alpha', 'admin@beta', '--group', 'web', '--zone', 'z1', '--tag', 'role=web'])
   expect(result, result.stderr).toMatchObject({ code: 0, stdout: expect.stringContaining('2 hosts ready') })
@@ -85,7 +85,7 @@ test('enables the DNS resolver on a new host, but not on an existing member or w
   expect(hosts.map(host => host.log().includes('set-resolver on'))).toEqual([false, true, false])
 })
 
-test('a host whose resolver cannot be set up joins with a warning', async () => {
+test('adds a host with a warning if its DNS resolver cannot be set up', async () => {
   giveResolver(alpha, 'echo "port 53 is in use"; exit 1')
   expect(await add(['alpha'])).toMatchObject({
     code: 0,
@@ -177,7 +177,7 @@ test("connects through another member when the context's host is down", async ()
   expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
 })
 
-test('if the host that the context points to is reinstalled, it rejoins through another member', async () => {
+test('adds a reinstalled host through another member if the fleetctl context points to that host', async () => {
   await world.host('gamma')
   await add(['alpha', 'beta', 'gamma'])
   alpha.fake.authority = undefined
@@ -247,7 +247,7 @@ test('prints the build command when the package is for the wrong architecture', 
   expect((await add(['alpha'])).stderr).toMatch(/npm run package:deb -- --node FILE.*for amd64/)
 })
 
-test('a package in the current directory is found', async () => {
+test('finds the fleetd Debian package in the current directory', async () => {
   const before = process.cwd()
   onTestFinished(() => process.chdir(before))
   process.chdir(world.dir)

@@ -65,7 +65,7 @@ describe.skipIf(lacks('dpkg', 'python3'))('dpkg lock held by another process', (
   })
 })
 
-test('repeats the waiting message every 30 s and ignores unrelated output', () => {
+test('reports every 30 s that dpkg is still locked, and ignores unrelated output from the host', () => {
   const said: string[] = []
   let now = 0
   const onLine = lockReporter(

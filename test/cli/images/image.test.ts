@@ -245,7 +245,7 @@ test('image peers lists the peers that served an image and marks the banned ones
   expect((await ctl.run(['image', 'peers', 'shop:v1'])).stdout).toMatch(/liar .*sent bad bytes/)
 })
 
-test('replicate overrides the previous replica count', async () => {
+test('image replicate overrides the previous number of copies, even one signed with a future timestamp', async () => {
   const { digest } = await ctl.json<{ digest: Digest }>(...build())
   expect(await ctl.run(['image', 'replicate', 'shop:v1'])).toMatchObject({
     code: 0,

@@ -57,7 +57,7 @@ test('audit verify reports a modified entry and exits with 1, online or from an 
   expect(await ctl.run(away)).toMatchObject({ code: 2, stderr: expect.stringContaining('not an exported audit log') })
 })
 
-test('fleetctl why traces the running image back to its permit and plan', async () => {
+test('"fleetctl why" shows the permit and the plan that led a host to run its current image', async () => {
   const { stdout } = await ctl.run(['why', 'alpha'])
   expect(stdout).toMatch(
     /^alpha, layer app\n {2}shop:v2 runs .*entry 3.*\n {2}because permit 4.*\n {2}because plan 1 \(by abababababab\)/,

@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('node drain and undrain take a node out of service and back', async () => {
+test('node drain takes a node out of service, and node undrain puts it back', async () => {
   expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/beta is drained; put it back into service with: fleetctl node undrain beta/),
@@ -45,7 +45,7 @@ test('node replace submits the same signed request as fleetctl taint', async () 
   expect(fake.marks[0]).toEqual(fake.marks[1])
 })
 
-test('node consent submits a signed consent for one host that expires after --ttl', async () => {
+test('node consent submits a signed order that allows one host to be updated until --ttl expires', async () => {
   expect((await ctl.run(['node', 'consent', 'beta', '--ttl', '2h', '--reason', 'asked the ward'])).code).toBe(0)
   const [order] = fake.marks
   expect(order).toMatchObject({ act: 'consent', node: fake.members[1]!.id, reason: 'asked the ward' })

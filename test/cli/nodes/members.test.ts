@@ -61,7 +61,7 @@ test('two invites never share a key', async () => {
   expect(new Set(keys).size).toBe(2)
 })
 
-test('a key that is not an operator of the fleet is refused before anything is signed', async () => {
+test('invite, revoke and rollout pause fail with a key that does not belong to an operator', async () => {
   const other = `${ctl.dir}/other.key`
   await ctl.run(['key', 'new', '--key', other])
   for (const args of [['invite'], ['revoke', 'beta', '--reason', 'x'], ['rollout', 'pause']]) {
@@ -88,7 +88,7 @@ test('members --wide prints aligned columns without colour when piped', async ()
   expect(stdout).not.toContain('\u001b')
 })
 
-test('members shows which layer is failing when the daemon reports it', async () => {
+test('fleetctl members shows which layer is failing if the host reports the health of each layer', async () => {
   const app = { ...member('a').layers[0]!, digest: 'a'.repeat(64) as never }
   const db = { ...app, layer: 'db' }
   fake.members = [
@@ -112,7 +112,7 @@ test('members shows which layer is failing when the daemon reports it', async ()
   ])
 })
 
-test('members does not call a starting app, or its host, failing', async () => {
+test('fleetctl members does not show an app or its host as failing while the app is starting', async () => {
   const app = { ...member('a').layers[0]!, digest: 'a'.repeat(64) as never }
   const starting = { ...app, state: 'starting', health: 'failing' } as const
   fake.members = [
@@ -195,7 +195,7 @@ test('members --sort rtt orders by measured or estimated RTT, with unknown value
   expect(lines.map(line => line.split(/ {2,}/).at(-1))).toEqual(['0.6 ms', '~12.3 ms', '90.0 ms', '-'])
 })
 
-test('rtt prints a measured or estimated RTT and fails for a node without a coordinate', async () => {
+test('rtt prints a measured or estimated RTT, and fails if a node has no network coordinate yet', async () => {
   expect((await ctl.run(['rtt', 'beta'])).stdout).toBe('beta <-> alpha: 0.6 ms (measured)\n')
   expect((await ctl.run(['rtt', 'beta', 'gamma'])).stdout).toBe('beta <-> gamma: 0.7 ms (estimated)\n')
   expect(await ctl.json('rtt', 'beta', 'gamma')).toEqual({
@@ -272,7 +272,7 @@ test('fleetctl leave advises keeping the data directory until the replicas have 
   expect((await ctl.run(['leave'])).stdout).toMatch(/once other hosts have taken over shop.*Keep the data directory/s)
 })
 
-test('fleetctl leave does not suggest running a command on another member if none remains', async () => {
+test('fleetctl leave on the last member does not suggest running a command on another member', async () => {
   fake.handlers['POST /v1/leave'] = async () => ({ keptVotes: [{ group: 'web', reason: 'alone' }], lastMember: true })
   const { stdout } = await ctl.run(['leave'])
   expect(stdout).toContain('This node was the last member')

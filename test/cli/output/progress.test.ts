@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { createContext, type Terminal } from '../../../cli/context.ts'
 import { signal, workspace } from '../images/build/support.ts'
 
-test('a long-running call outlasts the request timeout and prints progress without a TTY', async () => {
+test('a long-running API call does not time out, and prints progress even without a TTY', async () => {
   const path = join(workspace(), 'api.sock')
   const server = createServer().listen(path)
   onTestFinished(() => void server.close())

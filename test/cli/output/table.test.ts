@@ -41,7 +41,7 @@ test('prints one line per row when the table fits or the width is unlimited', ()
   expect(lines(86)).toEqual(rows)
 })
 
-test('wraps the last column in place when there is enough room', () => {
+test('wraps long text within the last column if the terminal is wide enough for all columns', () => {
   expect(lines(70)).toEqual([
     'NAME   ZONE       STATE      SIZE  REASON',
     'alpha  rotterdam  up         12 B  all is as it should be, and has',

@@ -24,7 +24,7 @@ async function* refused(): AsyncGenerator<unknown> {
   throw new FleetError('unavailable', 'no daemon answers')
 }
 
-test('measures the reconnect timeout from the disconnect', async () => {
+test('the timeout for reconnecting to the daemon starts when the connection is lost', async () => {
   let clock = 0
   vi.spyOn(performance, 'now').mockImplementation(() => clock)
   const soaking = async function* () {
@@ -98,7 +98,7 @@ test('the terminal view counts skipped hosts and names the hosts that block the 
   expect(drawn('new prices').at(-1)).toBe(`reason: new prices; ${blocked.message}`)
 })
 
-test('does not repeat a failure that the host reported while it rolled back', async () => {
+test("does not print a host's failure reason again after showing it during the rollback", async () => {
   let clock = 0
   vi.spyOn(performance, 'now').mockImplementation(() => clock)
   const steps = [{ seq: 1, stage: 'reverting', reason: 'rolled back to the previous image: no boot' }]

@@ -33,12 +33,15 @@ async function linesDuring(stage: string, reason: string, fetched?: number, word
   return lines
 }
 
-test.each([false, true])('shows the percentage of a slow fetch if it is known (brief: %s)', async brief => {
-  const wording = { ...EVERY_STAGE, brief }
-  expect(await linesDuring('fetching', '', 0.426, wording)).toContain('m1: still fetching, 42%')
-  expect(await linesDuring('fetching', '', undefined, wording)).toContain('m1: still fetching')
-  expect(await linesDuring('unpacking', '', 1, wording)).toContain('m1: still unpacking')
-})
+test.each([false, true])(
+  'shows the progress of a slow image fetch as a percentage, if known (brief output: %s)',
+  async brief => {
+    const wording = { ...EVERY_STAGE, brief }
+    expect(await linesDuring('fetching', '', 0.426, wording)).toContain('m1: still fetching, 42%')
+    expect(await linesDuring('fetching', '', undefined, wording)).toContain('m1: still fetching')
+    expect(await linesDuring('unpacking', '', 1, wording)).toContain('m1: still unpacking')
+  },
+)
 
 test.each([
   ['fetching', 'fetching os:2 from peers', 'm1: fetching os:2 from peers'],
@@ -46,23 +49,29 @@ test.each([
   ['starting', 'starting the new image', 'm1: starting the new image'],
   ['reverting', 'rolled back to the previous image: exit 1', 'm1: rolled back to the previous image: exit 1'],
   ['checking', '500 from /healthz', 'm1: checking: 500 from /healthz'],
-])('does not repeat the stage name "%s" when explaining a delay', async (stage, reason, line) => {
-  expect(await linesDuring(stage, reason)).toContain(line)
-})
+])(
+  'the progress line for a host that is slow in the "%s" stage does not name the stage twice',
+  async (stage, reason, line) => {
+    expect(await linesDuring(stage, reason)).toContain(line)
+  },
+)
 
 test.each([
   ['is rebooting', 600_000, 2],
   ['becomes overdue', 45_000, 1],
   ['has no permit to reboot', undefined, 0],
-])('reports the wait for a reboot only while one is expected: a silent host %s', async (_, rebootBy, count) => {
-  vi.useFakeTimers({ now: 0 })
-  onTestFinished(() => void vi.useRealTimers())
-  const hosts = [{ node: 'a', name: 'm1', outcome: 'pending', steps: [], problem: null, failure: null }]
-  const client = { call: async () => ({ generation: 1, hosts }) }
-  const lines: string[] = []
-  const stages = watchHostStages({ client } as never, EVERY_STAGE, line => lines.push(line))
-  await stages.poll({ group: 'web', generation: 1, permits: [{ node: 'a', rebootBy }] } as never)
-  await vi.advanceTimersByTimeAsync(70_000)
-  stages.stop()
-  expect(lines).toEqual(Array(count).fill('m1: waiting for the host to reboot'))
-})
+])(
+  'prints "waiting for the host to reboot" only while a reboot is expected (the host %s)',
+  async (_, rebootBy, count) => {
+    vi.useFakeTimers({ now: 0 })
+    onTestFinished(() => void vi.useRealTimers())
+    const hosts = [{ node: 'a', name: 'm1', outcome: 'pending', steps: [], problem: null, failure: null }]
+    const client = { call: async () => ({ generation: 1, hosts }) }
+    const lines: string[] = []
+    const stages = watchHostStages({ client } as never, EVERY_STAGE, line => lines.push(line))
+    await stages.poll({ group: 'web', generation: 1, permits: [{ node: 'a', rebootBy }] } as never)
+    await vi.advanceTimersByTimeAsync(70_000)
+    stages.stop()
+    expect(lines).toEqual(Array(count).fill('m1: waiting for the host to reboot'))
+  },
+)

@@ -61,7 +61,7 @@ const past = (fill: string, more: Partial<RolloutDraft['lineage'][number]> = {})
   ...{ image: image(fill), version: `shop:${fill}`, barrier: false, reversible: true, ...more },
 })
 
-test('marks the earlier images that hosts must not skip', () => {
+test('a plan records which earlier images a host must not skip when it catches up', () => {
   const drafted = draft(3, { lineage: [past('c', { barrier: true }), past('d', { reversible: null }), past('b')] })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(plan.lineage.map(({ version, barrier }) => `${version} ${barrier}`)).toEqual([
@@ -110,7 +110,7 @@ test("requires --force to revert an aborted rollout's irreversible image", () =>
   expect(() => composePlan(drafted, {}, CONTEXT)).not.toThrow()
 })
 
-test('restarting one host uses the disruption budget of the whole app', () => {
+test("a plan that restarts one host computes maxUnavailable from all of the app's hosts", () => {
   const budget = (maxUnavailable: number, allowed?: number): number =>
     composePlan(draft(1), { maxUnavailable }, { ...CONTEXT, policy: policy(allowed), appSize: 6 }).maxUnavailable
   expect([budget(3), budget(3, 2), budget(9)]).toEqual([3, 2, 5])
@@ -123,7 +123,7 @@ test('marks the plan for an irreversible image as irreversible and warns the sig
   expect(warnings(plan, drafted)).toEqual([expect.stringMatching(/this image is irreversible/)])
 })
 
-test('warns about hosts that lack a required layer image, and rejects the plan if every host lacks it', () => {
+test('warns if some hosts lack an image required in another layer, and rejects the plan if all do', () => {
   const lacking = NODES.slice(0, 2).map((node, at) => ({
     node,
     name: `n${at}`,
@@ -142,7 +142,7 @@ test('warns about hosts that lack a required layer image, and rejects the plan i
   )
 })
 
-test('a surge plan requires hosts that can launch their replacements', () => {
+test("rejects the surge strategy unless every host's driver can launch a replacement instance", () => {
   const of = (surges: boolean[]) => ({
     ...draft(3),
     roster: draft(3).roster.map((one, at) => ({ ...one, surges: surges[at]! })),
@@ -168,7 +168,7 @@ test.each([
   [2, 9, 1, 1],
   [1, 9, undefined, 1], // capped at the group size
 ])(
-  'with %i nodes, --max-unavailable %s and a policy budget of %s, the plan allows %i down',
+  "with %i nodes, --max-unavailable %s and a policy budget of %s, the plan's maxUnavailable is %i",
   (size, wanted, budget, expected) => {
     expect(compose(size, { maxUnavailable: wanted }, budget).maxUnavailable).toBe(expected)
   },
@@ -265,7 +265,7 @@ test('orders hosts numerically by a tag and puts untagged hosts last', () => {
   expect(order).toEqual(expected)
 })
 
-test('records orderBy in the plan, unless it is too long to be a tag', () => {
+test('records orderBy in the plan unless the value is too long for a tag name', () => {
   expect(compose(4, { orderBy: 'rack' }).orderBy).toBe('rack')
   expect(compose(4, { orderBy: 'x'.repeat(1_000) })).not.toHaveProperty('orderBy')
 })
@@ -323,7 +323,7 @@ test('maxFailed defaults to half the group size, rounded up and capped at 3', ()
   expect([1, 2, 3, 4, 5, 9].map(size => compose(size, {}).maxFailed)).toEqual([1, 1, 2, 2, 3, 3])
 })
 
-test('warns when the rollback target differs from the image that a host runs before the rollout', () => {
+test('warns if a rollback would move a host to an image other than the one it runs now', () => {
   const drafted = draft(3)
   const digests = [drafted.previous, image('c'), null]
   const roster = drafted.roster.map((one, at) => ({ ...one, digest: digests[at]!, version: `shop:${at}` }))
@@ -340,7 +340,7 @@ test.each<[PlanRequest, string[]]>([
   [{ waves: [1, '50%'], maxUnavailable: '25%' }, []],
   [{ waves: [1, '100%'], orderBy: 'rack' }, []],
   [{ strategy: 'waves' }, []],
-])('reports any adjustments to the requested settings %j', (request, expected) => {
+])('reports where the plan differs from the requested settings %j, if anywhere', (request, expected) => {
   expect(adjustments(request, compose(10, request, 3), () => ({ rack: '1' }))).toEqual(expected)
 })
 

@@ -36,7 +36,7 @@ function followWithout(
   return lines
 }
 
-test("reports a lost quorum only when a voter's planned reboot is overdue", async () => {
+test("does not report a lost quorum during a voter's planned reboot until the reboot is overdue", async () => {
   const lines = followWithout(['m1'], 60_000)
   await vi.advanceTimersByTimeAsync(59_000)
   expect(lines.slice(1)).toEqual(['m1 is rebooting'])

@@ -49,19 +49,19 @@ describe.each<[string, Command, unknown]>([
   ['status APP', context => status(context, 'os', {}), 'no-quorum'],
   ['doctor', doctor, 1],
 ])('%s', (_, command, expected) => {
-  test("reports a voter's planned reboot without repair advice", async () => {
+  test('says that a voter is rebooting for the rollout, and does not suggest recovery steps', async () => {
     const { code, text } = await during(command, 60_000)
     expect(text).toContain(`voter m1 of group ${group} is rebooting for the rollout, which continues when`)
     expect(text).not.toMatch(/partition|force-leave|recover|write-off|rejoin|Start fleetd/)
     expect(code).toBe(expected)
   })
 
-  test('reports a lost quorum if the reboot is overdue or another voter is missing', async () => {
+  test("reports a lost quorum if a voter's planned reboot is overdue or a second voter is unreachable", async () => {
     expect((await during(command, -1)).text).toContain('partition')
     expect((await during(command, 60_000, { missing: [M1, member('m2')] })).text).toContain('partition')
   })
 
-  test('prints the same JSON during a planned reboot', async () => {
+  test("prints the same JSON whether a voter's planned reboot is on time or overdue", async () => {
     expect(await during(command, 60_000, { json: true })).toEqual(await during(command, -1, { json: true }))
   })
 })

@@ -232,7 +232,7 @@ test('status prints the rollout status without waiting for a slow check of the v
   expect(await ctl.run(['--timeout', '1h', 'rollout', 'status'])).toMatchObject({ code: 0 })
 })
 
-test('ledger show lists written-off hosts by name, unless another member has that name', async () => {
+test('ledger show lists a written-off host by name, or by node ID if another member has the same name', async () => {
   fake.members = [member('burnt'), member('rebuilt'), member('rebuilt')]
   const fenced = fake.members.slice(0, 2).map(({ id }) => id)
   const read = fake.handlers['GET /v1/ledger/:group']
@@ -359,7 +359,7 @@ test('ledger recover requires --lost to name exactly the unreachable voters', as
   expect(fake.recovery).toEqual({ ...RECOVERED, reason: 'burnt' })
 })
 
-test('ledger recover --dry-run warns about a --lost that the real command would refuse', async () => {
+test('ledger recover --dry-run warns if --lost names something other than an unreachable voter', async () => {
   const dryRun = (...more: string[]) => ctl.run(['ledger', 'recover', 'web', '--reason', 'burnt', '--dry-run', ...more])
   expect(await dryRun('--lost', 'nonsense')).toMatchObject({
     code: 0,

@@ -27,23 +27,26 @@ function piped(...answers: object[]) {
   return { context, call, stream, stderr: () => write.mock.calls.join('') }
 }
 
-test.each([undecided, new FleetError('timeout', 'slow')])('resubmits the same plan after $code', async error => {
-  const { context, call, stderr } = piped(error, unreadable, status)
-  expect(await submitPlan(context, signed)).toBe(status)
-  expect(call.mock.calls[2]).toEqual(call.mock.calls[0])
-  expect(stderr()).toContain('may have started')
-})
+test.each([undecided, new FleetError('timeout', 'slow')])(
+  'resubmits the same plan if a $code error leaves it unknown whether the rollout started',
+  async error => {
+    const { context, call, stderr } = piped(error, unreadable, status)
+    expect(await submitPlan(context, signed)).toBe(status)
+    expect(call.mock.calls[2]).toEqual(call.mock.calls[0])
+    expect(stderr()).toContain('may have started')
+  },
+)
 
-test('finds a rollout that ended before the plan was resubmitted', async () => {
+test("returns the rollout's status if a resubmitted plan turns out to have run already", async () => {
   expect(await submitPlan(piped(undecided, conflict('replayed'), status).context, signed)).toBe(status)
 })
 
-test('reports a stale plan if another plan started instead', async () => {
+test('resubmitting a plan fails with a "stale" conflict if another plan started in the meantime', async () => {
   const stale = conflict('stale')
   await expect(submitPlan(piped(undecided, stale).context, signed)).rejects.toBe(stale)
 })
 
-test('keeps the error code and names the status command if the outcome stays unknown', async () => {
+test('fails with the first error code and suggests "rollout status" if no retry confirms the submission', async () => {
   await expect(
     submitPlan(piped(undecided, new FleetError('unavailable', 'down')).context, signed),
   ).rejects.toMatchObject({
@@ -53,11 +56,14 @@ test('keeps the error code and names the status command if the outcome stays unk
   expect(performance.now()).toBeLessThan(45_000)
 })
 
-test.each([unreadable, conflict('replayed')])('fails at once if the first answer is $message', async error => {
-  await expect(submitPlan(piped(error, status).context, signed)).rejects.toBe(error)
-})
+test.each([unreadable, conflict('replayed')])(
+  'does not resubmit a plan if the first submission fails with $message',
+  async error => {
+    await expect(submitPlan(piped(error, status).context, signed)).rejects.toBe(error)
+  },
+)
 
-test('announces the image copy before the first percentage when piped', async () => {
+test('piped output says that the image is being copied to another host before showing the progress', async () => {
   const { context, stream, stderr } = piped()
   stream.mockImplementation(async (_route, _request, onProgress) => {
     vi.advanceTimersByTime(10_000)

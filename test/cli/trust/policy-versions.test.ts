@@ -67,7 +67,7 @@ describe('policy fields from a newer release', () => {
     expect(policy()).toMatchObject({ ...KEPT, pushes: 'publishers' })
   })
 
-  test('policy apply preserves unknown fields, and a new group inherits them from "*"', async () => {
+  test('policy apply preserves unknown fields, and a new group inherits those of the "*" group', async () => {
     await apply({ groups: { '*': {}, db: { maxUnavailable: 1 } } })
     expect(policy()).toMatchObject({ ...KEPT, groups: { ...KEPT.groups, db: { spread: 'racks' } } })
   })

@@ -60,7 +60,7 @@ test('applies a maxUnavailable change with one signature and preserves genesisVo
   expect(policy()).toMatchObject({ version: 2, groups: { web: { maxUnavailable: '25%', genesisVoters } } })
 })
 
-test("raising the threshold to two requires the new operator's signature", async () => {
+test("adding an operator and raising the signature threshold to two needs the new operator's signature", async () => {
   const [second, third] = keys as [(typeof keys)[0], (typeof keys)[0]]
   const file = await changed({ operators: [...policy().operators, second.key], threshold: 2 })
   expect((await apply(file, '--dry-run')).stdout).toMatch(
@@ -109,7 +109,7 @@ test('replacing the operator requires signatures from both the old and the new o
   expect(policy()).toMatchObject({ version: 2, operators: [second.key] })
 })
 
-test('re-signs the revocations issued by a removed operator', async () => {
+test("replacing an operator re-signs that operator's revocations with the new operator's key", async () => {
   const [second] = keys as [(typeof keys)[0]]
   expect(await ctl.run(['revoke', 'beta', '--reason', 'stolen'])).toMatchObject({ code: 0 })
   const by = () => [...fake.authority!.revoked.values()].map(({ body, signers }) => [body.reason, ...signers])
@@ -172,7 +172,7 @@ test('policy edit fails with a conflict if someone else changes the policy in th
   expect(policy().version).toBe(version + 1)
 })
 
-test('adds, shows and removes a deployer, and preserves it across other changes', async () => {
+test('adds, shows and removes a deployer key, and keeps the key when other policy settings change', async () => {
   const { key } = keys[0]!
   const add = ['policy', 'edit', '--add-deployer', key, '--apps', 'shop, cart', '--groups', 'web']
   const members = fake.handlers['GET /v1/members']
@@ -205,7 +205,7 @@ test.each([
   expect(stdout).toContain('group db: hosts are updated without consent')
 })
 
-test("show prints the policy's digest, and whether pushes are restricted", async () => {
+test("policy show prints the policy's digest and says if only publishers may push images", async () => {
   const show = async () => (await ctl.run(['policy', 'show'])).stdout
   expect(await show()).toMatch(new RegExp(`digest +${fake.authority!.chain[0]!.id}`))
   await apply(await changed({ pushes: 'publishers' }))

@@ -4,7 +4,7 @@ import { allowHeapGrowth } from '../../../daemon/base/heap-headroom.ts'
 
 vi.mock('node:v8')
 
-test('allows heap growth until ten seconds after the last allowHeapGrowth call', () => {
+test("raises V8's heap growth factor until ten seconds after the last allowHeapGrowth call", () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   allowHeapGrowth()

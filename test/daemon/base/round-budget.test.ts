@@ -33,12 +33,12 @@ test('in a large fleet, yields to the event loop after a long step but not after
   expect(await roundsOf([20, 20, 1, 1, 20, 1])).toEqual([[0], [1], [2, 3, 4], [5]])
 })
 
-test('never yields to the event loop in a small fleet', async () => {
+test('in a small fleet, does not yield to the event loop even after long steps', async () => {
   fleet.isLarge = false
   expect(await roundsOf([20, 20, 20])).toEqual([[0, 1, 2]])
 })
 
-test('a task that is always ready does not starve another', async () => {
+test('two busy tasks that call yieldIfBusy take turns, so that neither starves', async () => {
   const steps: string[] = []
   const task = async (name: string) => {
     for (let step = 0; step < 3; step++) {

@@ -29,7 +29,7 @@ test("a child does not inherit the database's file descriptors", async () => {
   expect(await outputOf(['ls', '/proc/self/fd'])).toBe('0\n1\n2\n3\n')
 })
 
-test('without bash, replaces inherited database descriptors with /dev/null', async () => {
+test("a child spawned without bash inherits /dev/null in place of the database's file descriptors", async () => {
   const listing = await text(spawnDirectly(launchOf(['/bin/ls', '-l', '/proc/self/fd']), STDIO).stdout!)
   expect(listing).toMatch(/ \d\d+ -> \/dev\/null/)
   expect(listing).not.toContain(directory)

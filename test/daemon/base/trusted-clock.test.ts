@@ -96,7 +96,7 @@ test('stays monotonic across restarts and clock errors of under a year', async (
   )
 })
 
-test.each([false, true])('trusted time pauses if the system clock is set back (restart: %s)', async restart => {
+test.each([false, true])('pauses until a system clock that was set back catches up (restart: %s)', async restart => {
   const device = host()
   device.set(TODAY + 2 * HOUR)
   let latest = await device.start()
@@ -130,7 +130,7 @@ test('keeps advancing when the system clock is repeatedly set back', async () =>
   expect(latest()).toBe(TODAY + DAY)
 })
 
-test('persists a clock correction, but never goes back before the newest signed timestamp', async () => {
+test('a backward correction survives a restart, but is limited to the newest signed timestamp', async () => {
   const device = host()
   device.set(TODAY + 30 * DAY)
   const latest = await device.start()

@@ -33,7 +33,7 @@ test('batches sync requests that arrive mid-round into the next round', async ()
   expect(rounds.isBusy).toBe(false)
 })
 
-test('queues sync requests until it is started, and waits briefly to batch them', async () => {
+test('queues sync requests until start() is called, then waits briefly to batch them', async () => {
   const { rounds, finish } = setUp({ gatherMs: 50 })
   rounds.request(a)
   expect(await finish()).toEqual([])
@@ -58,7 +58,7 @@ test('retries a failed sync a limited number of times', async () => {
   expect(await finish()).toHaveLength(10)
 })
 
-test('merges queued syncs with a peer into one, which counts as a reply only if all of them did', async () => {
+test('merges queued sync requests for one peer, and sets isReply only if every request had it', async () => {
   const { rounds, finish } = setUp()
   rounds.request(a)
   for (const peer of [a, b, c]) rounds.request(peer, { isReply: true })

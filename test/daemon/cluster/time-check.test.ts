@@ -38,10 +38,13 @@ test.each([
   ['the neighbours are far behind', [TODAY - HOUR, TODAY - HOUR], 2 * HOUR],
   ['only half agree', [TODAY, TODAY + 2 * HOUR], 2 * HOUR],
   ['one agrees and the others give no time', [TODAY, undefined, 'noon'], 2 * HOUR],
-])('corrects a trusted clock that is two hours ahead only if most peers agree: %s', async (_, answers, lead) => {
-  expect((await compare(2 * HOUR, answers)).lead).toBe(lead)
-})
+])(
+  "sets fleetd's clock back to follow the system clock only if most peers confirm the time: %s",
+  async (_, answers, lead) => {
+    expect((await compare(2 * HOUR, answers)).lead).toBe(lead)
+  },
+)
 
-test('does not ask peers for the time when the system clock matches the trusted time', async () => {
+test("does not ask peers for the time when the system clock matches fleetd's own clock", async () => {
   expect(await compare(0, [TODAY])).toEqual({ lead: 0, requests: 0 })
 })

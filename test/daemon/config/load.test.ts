@@ -344,7 +344,7 @@ describe('validation errors', () => {
     )
   })
 
-  it('rejects an invalid launch token in --replaces', async () => {
+  it('rejects a malformed token in --replaces', async () => {
     expect(await refusal(['--replaces', 'launch1.abc'])).toMatch(/^--replaces: invalid launch token: .*FLEET_REPLACES/)
   })
 

@@ -38,7 +38,7 @@ test('estimates a small change as a patch on a constrained link, but as whole ch
   expect(fastLink.minBytes).toBeGreaterThan(40 * KIB)
 })
 
-test('estimates a full download if the image names differ', async () => {
+test('estimates a full download if the old and new images have different names', async () => {
   const large = text(1200 * KIB, 2)
   const { bytes, fastLink } = (await estimateTransfer(await upgradeOf(large, edited(large), 'other')))!
   expect(bytes / large.length).toBeCloseTo(0.5, 1)
@@ -67,7 +67,7 @@ test.each<[string, Partial<ImageStore>]>([
   expect(await estimateTransfer({ ...upgrade, store: { ...store, ...fault } })).toBeNull()
 })
 
-test('rejects when the signal is already aborted', async () => {
+test('a transfer estimate fails if its abort signal has already fired', async () => {
   const upgrade = await upgradeOf(V1, edited(V1))
   await expect(estimateTransfer({ ...upgrade, signal: AbortSignal.abort() })).rejects.toThrow(/abort/)
 })

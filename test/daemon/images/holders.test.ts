@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { createHolders } from '../../../daemon/images/holders.ts'
 
-test('an image that a peer has only announced is neither reported as missing nor counted as a copy', () => {
+test("a peer's announcement stops an image being reported as missing, but does not count as a copy", () => {
   const holders = createHolders({
     ...{ self: 'a', isWhole: () => false, replicas: () => [], hinted: () => ['b'] },
     members: () => ['a', 'b'].map(id => ({ id, name: id, status: 'alive', whole: [] })),

@@ -39,7 +39,7 @@ test('fetches the first ledger value in full and rebuilds later values from delt
   expect(fetched).toHaveLength(1)
 })
 
-test('nodes fetch a large ledger change from a neighbour when it is announced', async () => {
+test('nodes fetch a ledger change from a neighbour if it is too large to fit in its announcement', async () => {
   const { near, far, write, fetched } = nodes()
   for (const moreBytes of [0, 1_380, 10_000]) {
     const { bytes, announcement } = write(moreBytes)

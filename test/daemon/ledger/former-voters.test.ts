@@ -9,7 +9,7 @@ beforeEach(() => {
 afterEach(() => peers.stop())
 
 test.each(['the founder', 'a new host'])(
-  "%s finds the current voter although the founder's ledger names a dead former voter",
+  "%s finds the current voter even if the founding node's ledger names a dead former voter",
   async who => {
     const first = genesis('web', [ids[0]!])
     const closed = { ...first, version: 1, successors: [ids[1]!] }

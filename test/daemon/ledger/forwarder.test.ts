@@ -103,7 +103,7 @@ const propose = (at: number, action: LedgerAction = report) =>
   peers[at]!.forward(value, action, soon()).then(({ outcome }) => outcome)
 const counts = (): number[] => peers.map(({ proposed }) => proposed.length)
 
-test('the first voter serializes concurrent forwarded proposals', async () => {
+test('concurrent proposals are all forwarded to the first listed voter, which runs them one at a time', async () => {
   let running = 0
   let most = 0
   peers[0]!.outcome = async () => {
@@ -118,7 +118,7 @@ test('the first voter serializes concurrent forwarded proposals', async () => {
   expect(most).toBe(1)
 })
 
-test('refuses a permit based on a recent ledger read, without contacting the other voters', async () => {
+test('a voter uses its recently cached ledger value to refuse a permit without asking other voters', async () => {
   let letGo = (): void => undefined
   const held = new Promise<void>(resolve => {
     letGo = resolve
@@ -143,7 +143,7 @@ test('refuses a permit based on a recent ledger read, without contacting the oth
   expect((await propose(3, grant))?.type).toBe('committed')
 })
 
-test('a cached refusal is not reused once a newer ledger value is known', async () => {
+test('a voter stops refusing permits from its cache once it knows of a newer ledger value', async () => {
   await propose(1)
   expect((await propose(3, grant))?.type).toBe('refused')
   cached = { ...value, version: value.version + 1 }
@@ -167,7 +167,7 @@ test('the first live voter does not forward its own proposals', async () => {
   expect(counts()).toEqual([0, 0, 0, 0])
 })
 
-test('skips a voter for a minute if it is unreachable or has no quorum', async () => {
+test('does not forward proposals to a voter for a minute after it was unreachable or had no quorum', async () => {
   peers[0]!.outcome = async () => ({ type: 'no-quorum', reason: 'alone' })
   await peers[1]!.network.stop()
   expect((await propose(3))?.type).toBe('committed')
@@ -211,7 +211,7 @@ test('forwards an action to a voter on fleetd 0.1 only if fleetd 0.1 supports th
   expect(counts()).toEqual([1, 2, 0, 0])
 })
 
-test('a voter forwards the release of its own permit only if the ledger format supports batching', async () => {
+test('a voter asks another voter to release its permit only if the ledger format supports batching', async () => {
   const release = { type: 'release', node: ids[1]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   expect(await propose(1, release)).toBeUndefined()
   cached = ledgerWith({}, 'per-app')
@@ -219,7 +219,7 @@ test('a voter forwards the release of its own permit only if the ledger format s
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('a voter releases its permit itself if the voter that it forwarded the request to hangs', async () => {
+test('a voter stops waiting for a hung voter in time to release its own permit directly', async () => {
   const release = { type: 'release', node: ids[2]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   cached = ledgerWith({}, 'per-app')
   peers[0]!.outcome = () => new Promise(() => undefined)
@@ -228,7 +228,7 @@ test('a voter releases its permit itself if the voter that it forwarded the requ
   expect(leave.aborted).toBe(false)
 })
 
-test('a non-voter retries voters that it previously skipped', async () => {
+test('a non-voter still forwards its next proposal after every voter has reported no quorum', async () => {
   for (const peer of peers) peer.outcome = async () => ({ type: 'no-quorum', reason: 'alone' })
   expect(await peers[3]!.forward(value, report, soon())).toEqual({ error: 'alone' })
   peers[1]!.outcome = async () => ({ type: 'committed', value })

@@ -5,7 +5,7 @@ import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
-test('gossips a committed value even if it first saw that value in the reply to a refused proposal', async () => {
+test('a proposer gossips its committed value even if a refused proposal returned that value first', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
   const publish = vi.spyOn(NoticePublisher.prototype, 'publish').mockReturnValue()
   const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
@@ -91,7 +91,7 @@ test('a host that is catching up reads from the voters as soon as a neighbour ha
   expect(asked).toEqual(['neighbour', 'voters'])
 })
 
-test('backs off polling while neighbours time out and recovers when they reply', async () => {
+test('polls neighbours for ledger updates less often while they time out, and normally once they reply', async () => {
   let isSlow = true
   const timeOut = () => new Promise<never>((_, reject) => setTimeout(reject, 5_000, new Error('timeout')))
   const { asked } = follower(rolling, async () => (isSlow ? timeOut() : undefined))

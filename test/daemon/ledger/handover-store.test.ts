@@ -24,7 +24,7 @@ async function handOver(from: Peer, to: Peer): Promise<void> {
 const begin = ({ groups, id }: Peer, group: string) =>
   groups.of(group).voter.answer({ type: 'install', group, first: genesis(group, [id]) })
 
-test("after the fleet's founder hands over its role, new ledgers start with the successor as their voter", async () => {
+test("after the fleet's first node appoints a successor, new ledgers have the successor as their voter", async () => {
   const { founder, heir, third } = await threePeers()
   await handOver(founder, heir)
   const closed = apply(genesis('db', [founder.id]), { type: 'reconfigure', voters: [heir.id] }, () => undefined)
@@ -42,7 +42,7 @@ test('existing ledgers keep their voters when another node becomes the initial v
   expect(values.map(value => value?.voters)).toEqual([[founder.id], [heir.id], [third.id]])
 })
 
-test('the founder stops creating ledgers once it starts to transfer that role to another node', async () => {
+test("the fleet's first node stops creating ledgers once it starts to hand that role to another node", async () => {
   const { peers, founder, heir, third } = await threePeers()
   const [, reply] = await Promise.all([founder.handovers.handTo(heir.id, async () => []), begin(founder, 'db')])
   expect(reply).toMatchObject({ type: 'moved', first: { voters: [heir.id] } })
@@ -65,7 +65,7 @@ test("the fleet's first node creates no ledger if it cannot write or parse its v
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
 })
 
-test('a ledger keeps its voters even if the founder fails to list it when appointing a successor', async () => {
+test("an existing ledger keeps its voters even if the handover from the fleet's first node omits it", async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.propose('web', { type: 'reconfigure', voters: [third.id] }, soon())
   await founder.handovers.handTo(heir.id, async () => [])
@@ -75,7 +75,7 @@ test('a ledger keeps its voters even if the founder fails to list it when appoin
   expect(await third.groups.read('web', soon())).toMatchObject({ voters: [third.id] })
 })
 
-test('rejects a replayed transfer of the initial voter role, or one signed by a wrong or revoked node', async () => {
+test('rejects a handover of the right to create ledgers if replayed or signed by a wrong or revoked node', async () => {
   const { peers, founder, heir } = await threePeers()
   const { id, authority } = peers.fleet
   const by = ({ key }: Peer) => sign(HANDOVER, id, now(), { previous: null, heir: heir.id, except: [] }, [key])

@@ -71,7 +71,7 @@ test('a read without quorum returns null within a minute, even with no caller ti
   }
 })
 
-test("does not trust a neighbour's ledger value without a quorum", async () => {
+test("does not trust a neighbour's ledger value unless a quorum of voters confirms it", async () => {
   const [, stranger] = [await start(1, diskWith(second)), await start(5)]
   expect(await stranger.groups.read('web', AbortSignal.timeout(500))).toBeNull()
   expect(stranger.groups.known('web')).toBeUndefined()
@@ -96,14 +96,14 @@ test('bases a recovery on the stored state of the only surviving voter', async (
   expect(draft(found)).toMatchObject({ version: 13, generation: 105, lost: [ids[2], ids[3]] })
 })
 
-test("queries the next epoch's voters for ledger state when the previous voters are gone", async () => {
+test('asks the incoming voters for the ledger state if the outgoing voters are gone after a voter change', async () => {
   const [one] = [await start(1), await start(2, diskWith(second)), await start(3, diskWith(second))]
   const found = await one.quorum.survey(closed, soon())
   expect(found.newest.epoch).toBe(2)
   expect(() => draft(found)).toThrow(/is not lost/)
 })
 
-test('counts unreachable voters of the next epoch as lost', async () => {
+test('a ledger recovery during a voter change counts unreachable incoming voters as lost', async () => {
   const one = await start(1)
   const found = await one.quorum.survey(closed, soon())
   expect([...found.silent.keys()].sort()).toEqual([FOUNDER, ids[2], ids[3]].sort())

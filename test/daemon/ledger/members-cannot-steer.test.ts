@@ -161,7 +161,7 @@ test('a host neither caches nor forwards a ledger announcement from a non-voter'
   expect(holder.groups.known('web')).toEqual(running)
 })
 
-test("a voter ignores an implausible timestamp in a member's accept request", async () => {
+test("a member's write with a backdated timestamp does not move the rollout's last progress time back", async () => {
   const { send, ledger } = await startFleet()
   peers.old.announced.add(ROGUE)
   const already = { type: 'already', node: ROGUE, generation: 1, image: update.body.image, now: 0 as Millis } as const
@@ -171,7 +171,7 @@ test("a voter ignores an implausible timestamp in a member's accept request", as
   expect(value?.progressAt).toBeGreaterThanOrEqual(running.progressAt)
 })
 
-test("a host without quorum ignores a member's claim to be the new voter", async () => {
+test("a host that cannot reach a quorum ignores a member's claim to be the new voter", async () => {
   const { voters, rogue, holder } = await startFleet()
   const value = encodeValue({ ...running, version: 99, epoch: 9, voters: [ROGUE] })
   const { bytes } = sign(NOTICE, peers.fleet.id, now(), { group: 'web', epoch: 9, version: 99, value }, [rogue.key])

@@ -37,7 +37,7 @@ test('a voter gossips the latest ledger value if the proposer has gossiped only 
   expect(gossiped).toEqual([5])
 })
 
-test('another voter gossips a write if the proposer fails to do so in time', () => {
+test('a voter gossips a ledger write itself if the proposer has not gossiped it in time', () => {
   const { gossiped, publisher } = voter()
   for (const version of [5, 6]) {
     publisher.backUp(at(version))

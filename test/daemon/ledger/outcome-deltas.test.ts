@@ -30,7 +30,7 @@ test('encodes each proposal outcome as a small delta against the ledger value th
   }
 })
 
-test('replies with the full result, as fleetd 0.2 does, if the request has no base value for a delta', () => {
+test("sends a proposal's outcome in full, as fleetd 0.2 does, if the request has no base for a delta", () => {
   encodeAnswer({ type: 'committed', value }, base)
   expect(decodeOutcome(encodeAnswer({ type: 'committed', value }, undefined))).toEqual({ type: 'committed', value })
 })

@@ -10,7 +10,7 @@ test.each([
   ['a neighbour of the voters is alive', ['site z alive', 'hq z alive', 'hq z failed', 'hq z failed'], false],
   ['the voters have left', ['site z alive', 'hq z left', 'hq z left', 'hq z failed'], false],
   ['the group has outlived its voters', ['hq z alive'], false],
-])('judges whether a partition is likely when %s', (_, listed, expected) => {
+])('decides whether a network partition could explain missing voters when %s', (_, listed, expected) => {
   const members = listed
     .map(text => text.split(' '))
     .map(([group, zone, status], at) => ({ id: NODES[at], group, zone, status }))

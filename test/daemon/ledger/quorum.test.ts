@@ -6,7 +6,7 @@ import { NODES } from '../../rollout/ledger/fixtures.ts'
 test.each([
   ['a host without a permit', 2_000, NODES[4]],
   ['one of 20 permit holders', 10_000, NODES[3]],
-])('%s falls back to reading from all voters if one voter has not replied in %i ms', async (_, waitMs, holder) => {
+])('%s reads from all voters if the one it asked first is silent for %i ms', async (_, waitMs, holder) => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const value = { ...genesis('web', NODES.slice(0, 3)), format: 3, permits: Array(20).fill({ node: holder }) }

@@ -96,7 +96,7 @@ async function host(
 }
 const nodesOf = ({ members }: Recovery) => members.map(({ node }) => node)
 
-test('two competing ledger recoveries get separate epoch ranges and permit token ranges', async () => {
+test('two competing ledger recoveries get non-overlapping ranges of epochs and permit sequence numbers', async () => {
   const a = await host(1, diskWith(last, first), { failed: [ids[2]!] })
   const drafts = [(await a.draft()).recovery, (await a.draft()).recovery]
   const [lower, higher] = drafts.sort((x, y) => x.epoch - y.epoch) as [Recovery, Recovery]
@@ -106,7 +106,7 @@ test('two competing ledger recoveries get separate epoch ranges and permit token
   expect(higher.nextToken - lower.nextToken).toBeGreaterThanOrEqual(1_000_000)
 })
 
-test('refuses a recovery whose permit tokens would overlap the range reserved for local ledgers', async () => {
+test('refuses to draft a recovery if the ledger has used up its permit sequence numbers', async () => {
   const a = await host(1, diskWith({ ...last, nextToken: 2 ** 39 }, first), { failed: [ids[2]!] })
   await expect(a.draft()).rejects.toThrow(/used up its permit sequence numbers/)
 })
@@ -128,7 +128,7 @@ test('a host that has never reached another member does not suggest or prepare a
   expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
 })
 
-test('a restarted host that lists only remembered devices does not suggest a ledger recovery', async () => {
+test('a restarted host does not suggest a ledger recovery if it knows its peers only from saved state', async () => {
   const alone = await host(1, diskWith(last, first), { knew: ids.slice(2, 4), restored: [ids[5]!] })
   expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
 })
@@ -154,7 +154,7 @@ test.each([
 test.each([
   { count: 1, advice: /^Start those voters again/ },
   { count: 2, advice: /^Revoked voters cannot rejoin.*Once they are off, run:$/ },
-])('advises restarting voters only if a majority is unrevoked ($count of 3 revoked)', async ({ count, advice }) => {
+])('advises restarting voters unless most are revoked ($count of 3 revoked)', async ({ count, advice }) => {
   const survivor = await host(1, diskWith(last, first), { failed: ids.slice(2, 4) })
   authority = { ...authority, revoked: new Map(ids.slice(2, 2 + count).map(id => [id, {} as never])) }
   expect(quorumRemedy((await survivor.report())!).advice).toMatch(advice)
@@ -167,7 +167,7 @@ test('a ledger recovery treats all known peers as lost if the host has not reach
   expect(recovery.fenced).toContain(ids[4])
 })
 
-test('flags a recovery signed by a removed operator until a current operator signs it again', async () => {
+test('lists a recovery as orphaned once its signer is removed, until a current operator signs it again', async () => {
   const a = await host(1, diskWith(last, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed(recovery))
@@ -187,7 +187,7 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   ['drops image', () => ({ denied: [] })],
   ['would undo "fleetctl node write-off"', ({ lost }) => ({ fenced: lost })],
   ['would reuse permit tokens', () => ({ nextToken: 1 })],
-])('a voter abstains after a ledger recovery that %s, but can draft a valid one', async (fault, change) => {
+])('a voter given a ledger recovery that %s abstains until it gets a valid one', async (fault, change) => {
   const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed({ ...recovery, ...change(recovery) }))

@@ -56,7 +56,7 @@ async function fleetOfTwo() {
   return { founder, second, join, joinAsThief, revoke, retire, passMinute }
 }
 
-test('new hosts trust the successor of a revoked founding node if the remaining member vouches for it', async () => {
+test("new hosts trust the successor of the fleet's revoked first node if the other member confirms it", async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const fresh = [await join(2), await join(3)]
@@ -64,7 +64,7 @@ test('new hosts trust the successor of a revoked founding node if the remaining 
   for (const { handovers } of fresh) expect(await handovers.firstVoter()).toBe(second.id)
 })
 
-test('the initial voter role can be handed over repeatedly', async () => {
+test('the role of voter for new groups can be handed from node to node several times', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const third = await join(2)
@@ -74,7 +74,7 @@ test('the initial voter role can be handed over repeatedly', async () => {
   expect(await last.groups.read('db', soon())).toMatchObject({ voters: [last.id], epoch: 4 })
 })
 
-test('a member with a stolen, revoked key cannot mislead a new host about who the initial voter is', async () => {
+test('a member with a stolen, revoked key cannot mislead a new host about the voter for new groups', async () => {
   const { founder, second, join, joinAsThief, retire } = await fleetOfTwo()
   await retire(founder)
   const other = await join(2)
@@ -95,7 +95,7 @@ test("the revoked key of the fleet's first node cannot be used to appoint the vo
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
-test("a new host eventually learns the founder's successor, even if one peer sends invalid replies", async () => {
+test("a new host learns who succeeded the fleet's first node once a peer with invalid replies is gone", async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]

@@ -92,7 +92,7 @@ test.each([
   ['at once', 0, false],
   ['much later', 10 * MINUTE_MS, false],
   ['after a restart', 0, true],
-])('a delayed proposal to add voters has no effect if those members leave %s', async (_, waitMs, restarts) => {
+])('a delayed proposal to add voters has no effect if the candidates leave %s', async (_, waitMs, restarts) => {
   const { world, resume, restart, leave } = await delayedChange()
   await vi.advanceTimersByTimeAsync(waitMs)
   if (restarts) for (const id of [B, C]) restart(id)
@@ -109,7 +109,7 @@ test('a member that becomes a voter while it is leaving passes that role to anot
   expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
 })
 
-test('a leaving member warns that it may still become a voter if it is cut off after agreeing to be one', async () => {
+test('a member that agreed to be a voter and leaves while offline warns that it may still become one', async () => {
   const { world, leave } = await delayedChange()
   world.isCutOff = true
   expect((await leave(B)).kept).toEqual([{ group: 'web', reason: expect.stringContaining('may still become a voter') }])
@@ -122,14 +122,14 @@ test('a member rejects an offer to become a voter if it cannot persist the offer
     await expect(request(B, 'voter-offer', encode(['web', 2]))).rejects.toThrow('disk full')
 })
 
-test('a leaving member ignores an offer to become a voter in a nonexistent epoch', async () => {
+test('an offer to become a voter in a nonexistent ledger epoch does not stop a member from leaving', async () => {
   const { world, leave, request } = await delayedChange()
   await request(B, 'voter-offer', encode(['web', 999]))
   expect((await leave(B)).kept).toEqual([])
   expect(world.value.epoch).toBe(2)
 })
 
-test('repeated withdrawals by voter candidates change the epoch at most once every five seconds', async () => {
+test('a flood of withdrawals by would-be voters starts a new ledger epoch at most every five seconds', async () => {
   const { world, request } = await delayedChange()
   for (let ms = 0; ms < 12_000; ms += 100) {
     await request(A, 'voter-withdraw', encode(['web', world.value.epoch]))

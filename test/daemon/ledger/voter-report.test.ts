@@ -6,7 +6,7 @@ const known = { epoch: 1, voters: ['shore'], successors: null }
 test.each([
   ['surveys the known voters while it asks the members', known, 4_000],
   ['surveys again if a member reports a newer value', { ...known, epoch: 2 }, 6_000],
-])('an offline device %s', async (_, reported, tookMs) => {
+])('when reporting lost voters, an offline device %s', async (_, reported, tookMs) => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const slowly = (value: unknown) => new Promise(resolve => setTimeout(resolve, 2_000, value))

@@ -25,7 +25,7 @@ test('treats a voter as permanently gone if it left, was written off or was revo
   expect([A, B, C, D].map(isGone)).toEqual([false, true, true, true])
 })
 
-test('counts a voter as absent since it failed or since this daemon started, whichever is later', () => {
+test("measures a voter's absence from its failure or from this daemon's start, whichever is later", () => {
   expect(electorate(['failed'], { since: 40_000 }).absentMs(A)).toBe(60_000)
   expect(electorate(['failed'], { since: 40_000, startedAt: 90_000 }).absentMs(A)).toBe(10_000)
   expect(electorate([], { startedAt: 90_000 }).absentMs(A)).toBe(10_000)

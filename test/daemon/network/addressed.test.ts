@@ -4,7 +4,7 @@ import { generateKeyPair } from '../../../protocol/index.ts'
 import { createMemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, bytes, recorder, soon, text } from './support.ts'
 
-test("looks up an unconnected member's addresses for a request or a channel", async () => {
+test("looks up an unconnected member's addresses in order to send it a request or open a channel", async () => {
   const hub = createMemoryHub()
   const started = async () => {
     const key = generateKeyPair()

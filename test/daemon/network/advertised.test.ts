@@ -37,7 +37,7 @@ const hostsOf = (...given: Parameters<typeof advertised>): string[] =>
 
 describe('advertised addresses', () => {
   test.each(['docker0', 'br-0123456789ab', 'podman0', 'cni0', 'cni-podman0', 'virbr0', 'lxdbr0', 'flannel.1'])(
-    'does not advertise bridge %s, even without a default route',
+    'omits the address of bridge interface %s, even if the host has no default route',
     iface => expect(hostsOf(hostWith([`${iface} 172.17.0.1/16`, 'eth0 10.0.0.1/24']))).toEqual(['10.0.0.1']),
   )
 
@@ -47,7 +47,7 @@ describe('advertised addresses', () => {
     expect(advertised(hostWith(lines.slice(1)))).toEqual({ addresses: ['/ip4/10.0.0.1/tcp/7946'], reach: 1 })
   })
 
-  test('does not fall back to the address of the DNS resolver', () => {
+  test("never advertises the address of fleetd's DNS resolver, even as a last resort", () => {
     const resolver = 'fleetd-dns 169.254.53.53/32'
     expect(advertised(hostWith([resolver]))).toEqual(advertised(hostWith([])))
     expect(hostsOf(hostWith([resolver, 'veth0 10.0.0.1/24']))).toEqual(['10.0.0.1'])

@@ -208,7 +208,7 @@ describe('TLS-PSK bulk connections', () => {
   })
 })
 
-test('a connection offer survives encoding and decoding, and invalid input throws only FleetError', () => {
+test('a bulk connection offer round-trips through encoding, and decoding junk throws only FleetError', () => {
   fc.assert(
     fc.property(
       fc.uint8Array({ minLength: 16, maxLength: 16 }),

@@ -209,7 +209,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(a.network.links()).toEqual([])
     })
 
-    test('rechecking admission keeps the links of valid peers', async () => {
+    test("rechecking peers' credentials does not disconnect a peer that is still valid", async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       a.network.reconsider()
@@ -220,7 +220,7 @@ export function conforms({ name, create }: Implementation): void {
   })
 
   describe(`${name}: dialling`, () => {
-    test('classifies a failed dial as refused, unreachable, stranger or aborted', async () => {
+    test('reports why a dial failed: refused, unreachable, wrong peer ("stranger") or aborted', async () => {
       const [a, b, c] = [await member(), await member(), await member()]
       expect((await failureOf(a.network.connect(undefined, [NOBODY], soon()))).failure).toBe('refused')
       expect((await failureOf(a.network.connect(b.id, [NOBODY], soon()))).failure).toBe('refused')
@@ -276,7 +276,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(a.events.gossiped).toEqual([])
     })
 
-    test('does not forward an ignored or rejected message', async () => {
+    test('a node does not forward a message that its validator ignored or rejected', async () => {
       const [a, b, c] = [await member(), await member(), await member()]
       await linked(a, b)
       await linked(b, c)
@@ -345,7 +345,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(text(await a.network.request(b.id, 'echo', bytes('hello'), { signal: soon() }))).toBe(`${a.id} said hello`)
     })
 
-    test('a request dials on demand without making the peer an overlay neighbour', async () => {
+    test('a request dials an unconnected peer without making that peer a neighbour', async () => {
       const [a, b] = [await member(), await member('fleet-one', withServices)]
       const answer = await a.network.request(b.id, 'echo', bytes('hi'), { signal: soon(), addresses: b.addresses })
       expect(text(answer)).toBe(`${a.id} said hi`)

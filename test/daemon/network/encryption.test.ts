@@ -150,7 +150,7 @@ test('does not send heartbeats during a large write or after the stream ends', a
   expect(shortcut.send()).toBe(false)
 })
 
-test('stock libp2p reads a fast-path heartbeat as a yamux ping', async () => {
+test('unmodified libp2p decrypts a heartbeat written directly to the socket as a yamux ping', async () => {
   const { here, there, near } = await secured(directNoise(), plain)
   shortcutOf(here)!.send()
   near.end()

@@ -53,20 +53,20 @@ const heartbeat = () => pubsub.dispatchEvent(new CustomEvent('gossipsub:heartbea
 const taken = (kind: string) => sent.splice(0).filter(line => line.includes(kind))
 
 describe('choking: asking neighbours that send duplicates to send only message ids', () => {
-  test('asks neighbours that send duplicates for message IDs only, but keeps two sending full messages', async () => {
+  test('chokes neighbours that deliver a duplicate, but leaves two neighbours unchoked', async () => {
     await receive(7, [0, 1, 2, 3])
     heartbeat()
     expect(taken('choke')).toEqual(['choke 1', 'choke 2'])
   })
 
-  test('does not choke a peer that is outside the mesh or sends duplicates on another topic', async () => {
+  test('does not choke a peer outside the gossip mesh, or for duplicates on a topic without choking', async () => {
     pubsub.mesh.get('deltas').delete(names[1])
     await receive(7, [0, 1])
     await receive(8, [0, 2], 'other')
     expect(taken('choke')).toEqual([])
   })
 
-  test('asks a neighbour to resume sending full messages if it is the first to deliver one', async () => {
+  test('unchokes a neighbour that delivers a message before any other neighbour does', async () => {
     await receive(7, [0, 1, 2])
     await receive(8, [2])
     expect(taken('unchoke')).toEqual(['unchoke 2'])
@@ -88,10 +88,10 @@ describe('choking: asking neighbours that send duplicates to send only message i
   })
 })
 
-describe('sending to a neighbour that has choked this node', () => {
+describe('sending to a neighbour that has choked this node (asked it for message IDs only)', () => {
   beforeEach(() => pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, true))
 
-  test('waits two heartbeats, then sends message IDs to the neighbour instead of full messages', async () => {
+  test('sends the neighbour only message IDs, batched after a delay of two heartbeats', async () => {
     await receive(7, [0])
     await receive(255, [0])
     heartbeat()
@@ -112,7 +112,7 @@ describe('sending to a neighbour that has choked this node', () => {
     expect(taken('to 3')).toEqual(['ids 9 to 3'])
   })
 
-  test('still sends full messages on topics where neighbours cannot opt out of them', async () => {
+  test('sends the neighbour full messages on a topic that does not support choking', async () => {
     await receive(7, [0], 'other')
     expect(taken('to 3')).toEqual(['message 7 to 3'])
   })
@@ -123,7 +123,7 @@ describe('sending to a neighbour that has choked this node', () => {
     expect(taken('to 3')).toEqual(['message 7 to 3'])
   })
 
-  test('does not cache a message on the topic that peers use to choke and unchoke each other', async () => {
+  test('does not cache choke and unchoke control messages', async () => {
     await receive(7, [0], CHOKE_TOPIC)
     expect(pubsub.mcache.size).toBe(0)
   })

@@ -168,7 +168,7 @@ describe('listening', () => {
     await network.stop()
   })
 
-  test('fails with an error that names a listen address the host does not have', async () => {
+  test('fails to start if the host does not have the listen address, and names that address', async () => {
     const key = generateKeyPair()
     const network = libp2pNetwork(key, admissionOf(key, 'fleet-one'), { listen: ['192.0.2.1:0'] })
     await expect(network.start(recorder())).rejects.toMatchObject({
@@ -223,7 +223,7 @@ describe('LAN-only mode', () => {
 })
 
 describe('dialling', () => {
-  test('fails with "stranger" when the port speaks another protocol', async () => {
+  test('reports a wrong peer ("stranger") when the dialled port speaks another protocol', async () => {
     const server = createServer(socket => {
       socket.on('error', () => {}).resume()
       socket.end('HTTP/1.1 400 Bad Request\r\n\r\n')

@@ -25,7 +25,7 @@ describe("a peer's endpoints", () => {
   })
 })
 
-test("sorts common container and VM bridge addresses, and this host's own addresses, last", () => {
+test("sorts ordinary addresses before container bridge, VM bridge and this host's own addresses", () => {
   const listed = at('172.17.0.1:1', '10.200.0.1:1', '192.168.122.1:1', '10.0.0.2:1', '[fd00::2]:1')
   expect(bridgesLast(listed, new Set(['10.200.0.1'])).slice(0, 2)).toEqual(at('10.0.0.2:1', '[fd00::2]:1'))
 })

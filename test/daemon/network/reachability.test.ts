@@ -62,7 +62,7 @@ describe('reachability checks', () => {
     expect([asked.length, told]).toEqual([2, [false]])
   })
 
-  test('reports unreachable if one peer cannot dial back, even when the others can', async () => {
+  test('reports this node as unreachable if one peer cannot dial it back, even when the others can', async () => {
     const yes = () => true
     const { told, reachability } = world(
       new Map([...[peer(), peer()].map(id => [id, yes] as const), [peer(), () => false]]),
@@ -100,7 +100,7 @@ describe('reachability checks', () => {
   }
 
   test.each([0, 1])(
-    'reports unreachable within seconds even if the dial-back request at index %i gets no reply',
+    'detects within seconds that this node is unreachable even if dial-back request %i gets no reply',
     async lost => {
       let count = 0
       const { told, reachability } = world(new Map([[peer(), () => count++ === lost && silent()]]))
@@ -128,7 +128,7 @@ describe('reachability checks', () => {
   test.each([
     ['silent', [false]],
     ['gone', [false, true]],
-  ])('ignores a dial-back from inside the NAT when the outside peer is %s', async (how, later) => {
+  ])('a dial-back from inside the NAT does not prove reachability if the outside peer is %s', async (how, later) => {
     const [inside, outside] = [peer(), peer()]
     const answers = new Map([inside, outside].map(id => [id, () => id === inside]))
     const { told, reachability } = world(answers)
@@ -143,7 +143,7 @@ describe('reachability checks', () => {
     expect(told).toEqual(later)
   })
 
-  test('reports reachable again once all checked peers can dial back', async () => {
+  test('reports this node as reachable again once all checked peers can dial it back', async () => {
     let open = false
     const { told, reachability } = world(new Map([[peer(), () => open]]))
     reachability.scheduleCheck()
@@ -154,7 +154,7 @@ describe('reachability checks', () => {
     expect(told).toEqual([false, true])
   })
 
-  test('does not check reachability after it has been stopped', async () => {
+  test('stop() cancels a scheduled reachability check', async () => {
     const { asked, reachability } = world(new Map([[peer(), () => true]]))
     reachability.scheduleCheck()
     reachability.stop()

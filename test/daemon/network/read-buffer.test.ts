@@ -14,7 +14,7 @@ async function connected(): Promise<[dialled: Socket, accepted: Socket]> {
   return [dialled, accepted]
 }
 
-test('delivers all data and EOF from an accepted socket across pauses', async () => {
+test('a socket that reads into the shared buffer delivers all data and EOF despite repeated pauses', async () => {
   const [dialled, accepted] = await connected()
   const sent = randomBytes(1_000_000)
   const received: Buffer[] = []

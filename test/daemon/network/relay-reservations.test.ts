@@ -66,7 +66,7 @@ describe('the reservations of a node behind NAT', () => {
     expect(changed).not.toHaveBeenCalled()
   })
 
-  test('keeps using a reservation during renewal, then adopts the new addresses', async () => {
+  test('keeps the old relayed address during a renewal, then switches to the newly returned address', async () => {
     const { sessions, reserve, reservations, tendIn } = world(1)
     const { peer } = sessions[0]!
     reserve.mockImplementation(() => new Promise(resolve => setTimeout(resolve, 1_000, [through(peer, 2)])))
@@ -76,7 +76,7 @@ describe('the reservations of a node behind NAT', () => {
     expect(reservations.addresses()).toEqual([through(peer, 2)])
   })
 
-  test('withdraws a reservation when renewal fails and reserves again within seconds', async () => {
+  test('drops the relayed address if a renewal fails, then makes a new reservation within seconds', async () => {
     const { reserve, reservations, tendIn } = world(1)
     reserve.mockRejectedValueOnce(new Error('timed out'))
     await tendIn(0.6 * RESERVATION_TTL_MS)

@@ -84,7 +84,7 @@ describe('relaying for an undialable member', () => {
     await expect(apart.network.connect(hidden.id, through, soon())).rejects.toMatchObject({ failure: 'unreachable' })
   })
 
-  test("failed circuit requests do not use up the relay's circuit limit", async () => {
+  test('failed dials through a relay do not use up its limit on relayed connections', async () => {
     const stranger = (await member({ relay: true })).id
     const asking = await member(NOWHERE)
     for (let count = 0; count < 40; count++)
@@ -107,7 +107,7 @@ describe('relaying for an undialable member', () => {
     expect(await ask(await member({ relay: false }), ['/ip4/127.0.0.1/tcp/9' as Address])).toBe(false)
   })
 
-  test('stays reachable through its relay after both ends drop each other as overlay neighbours', async () => {
+  test('the member stays reachable through its relay after the two stop being neighbours', async () => {
     hidden.network.release(relay.id)
     relay.network.release(hidden.id)
     const { network } = await member(NOWHERE)
@@ -131,7 +131,7 @@ describe('relaying for an undialable member', () => {
     expect(caller.network.routeTo(mate.id)).toBe('direct')
   })
 
-  test('discovers a relay from the relayed addresses that its only neighbour advertises', async () => {
+  test('the member discovers a relay from the relayed addresses that its only neighbour advertises', async () => {
     const neighbour = await member({ relay: false })
     const lonely = await member({
       ...NOWHERE,

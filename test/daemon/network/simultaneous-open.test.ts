@@ -133,7 +133,7 @@ describe('simultaneous-open tie-breaking', () => {
       (open, current, opening) =>
         (current !== undefined || opening !== undefined) && open.self < open.peer ? 'refuse' : 'accept',
     ],
-  ])('the model check catches a faulty rule that %s', (_name, rule) => {
+  ])('the convergence check fails for a deliberately faulty rule that %s', (_name, rule) => {
     const result = fc.check(
       fc.property(schedules, choices => {
         const [a, b] = run(rule, choices)

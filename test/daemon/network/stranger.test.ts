@@ -158,7 +158,7 @@ async function admit(from: Stranger, to: Libp2pMember, fleet: string): Promise<C
 }
 
 describe('non-member peers', () => {
-  test('disconnects a non-member that tries every protocol and leaks no fleet data', async () => {
+  test('a non-member that tries every protocol is disconnected and receives no fleet data', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     const connection = await raw.libp2p.dial(multiaddr(a.addresses[0]!))

@@ -86,7 +86,7 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
   return { reports, hinted, change }
 }
 
-test('reports only the final result of an update in a large fleet', async () => {
+test('a host in a large fleet reports only the final result of its update', async () => {
   const { reports, change } = await host(100)
   await change(...STEPS, { ...STEPS[4], wanted: null })
   expect(reports).toEqual(['running v2 passing'])
@@ -101,7 +101,7 @@ test('a host in a three-member fleet reports every step of its update', async ()
   expect(reports).toHaveLength(STEPS.length)
 })
 
-test('reports an update step that lasts a long time', async () => {
+test('a host in a large fleet reports an intermediate update step if that step takes a long time', async () => {
   const { reports, change } = await host(100)
   await change(...STEPS.slice(0, 2))
   await vi.advanceTimersByTimeAsync(100_000)
@@ -128,7 +128,7 @@ test('a host reports immediately when one of its services stops taking traffic',
   expect(reports).toEqual(['draining v1 passing'])
 })
 
-test('announces a small image only after downloading all of it, and only to neighbours', async () => {
+test('a host advertises a small image only once it is fully downloaded, and only to its neighbours', async () => {
   const { reports, hinted, change } = await host(100)
   await change(STEPS[0]!)
   expect([...hinted]).toEqual([])
@@ -175,7 +175,7 @@ test('a host reports only the result, not each step, when a rollout first instal
   expect(reports).toEqual(['running v2 passing'])
 })
 
-test('a replacement host reports a new layer immediately', async () => {
+test('a host that replaces another host reports a new layer as soon as it starts fetching the image', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change({ ...STEPS[0], health: 'unknown', updated: 0, replaces: { node: 'predecessor' } })
   expect(reports).toEqual(['fetching v1 unknown'])

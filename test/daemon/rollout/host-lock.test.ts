@@ -60,7 +60,7 @@ test('a layer may use only a permit that matches its app and lock mode', () => {
   expect(permitOfLayer(drained, node, 'app', 'exclusive')).toBeUndefined()
 })
 
-test('only a layer with a local ledger may pass a holder that is releasing its permit', () => {
+test('only a locally coordinated layer can take the lock while the holder is still returning its permit', () => {
   const lock = createHostLock()
   lock.resume('nav')
   expect(lock.take('radio', 'shared', true)).toContain('nav')

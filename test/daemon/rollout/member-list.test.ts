@@ -24,7 +24,7 @@ test.each([
   { voters: ['self', 'a', 'b'], sync: 'alone', mayAsk: false },
   { voters: ['a'], sync: 'alone', mayAsk: false },
   { voters: ['a'], sync: 'done', mayAsk: true },
-])("awaitMemberList returns $mayAsk when the voters are $voters and the first sync's state is $sync", async each => {
+])('a starting host may request a permit: $mayAsk (voters: $voters, first membership sync: $sync)', async each => {
   const { node, known } = host(each.voters, each.sync)
   expect(await awaitMemberList(node, known, AbortSignal.abort())).toBe(each.mayAsk)
 })

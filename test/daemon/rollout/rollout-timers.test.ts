@@ -60,7 +60,7 @@ async function asksAfter(after: number, { asked, observe, stop }: ReturnType<typ
 const takes = (value: LedgerValue, action: LedgerAction | undefined): boolean =>
   action !== undefined && !isRefusal(attempt(value, action))
 
-test('retries its request to end the soak period until the rollout moves on', async () => {
+test('a host keeps asking to end an elapsed soak period until the rollout changes phase', async () => {
   const { asked, observe, stop } = host()
   const value = soaking(Date.now())
   observe(value)
@@ -106,7 +106,7 @@ test.each([
   await asksAfter(15 * MINUTE, one, rolling(Date.now() + writer))
 })
 
-test('a partitioned host cannot pause a rollout that has since progressed', async () => {
+test('a host with an outdated ledger cannot mark a rollout as stalled after it has made progress', async () => {
   const { asked, observe, stop } = host()
   observe(rolling(Date.now()))
   await vi.advanceTimersByTimeAsync(16 * MINUTE)

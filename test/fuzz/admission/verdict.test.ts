@@ -11,7 +11,7 @@ const calm: Reading = {
 }
 const passing: Outcome = { path: 'port', inputs: 100, missed: 3, start: calm, end: calm, errors: [] }
 
-test('a run without stalls, growth or errors passes', () => expect(faultsOf(passing)).toEqual([]))
+test('a fuzzing run passes if it has no stalls, resource growth or errors', () => expect(faultsOf(passing)).toEqual([]))
 
 test.each<[string, Partial<Outcome>]>([
   ['stall of 101 ms', { start: { ...calm, stallMs: 101 } }],

@@ -62,7 +62,7 @@ describe.each([
     0.33,
   ],
 ])('%s', (_name, make, average, largest) => {
-  test("the median error of five runs is at most 25% above Serf's error bounds", () => {
+  test("the RTT estimation error (median of five runs) is at most 25% above Serf's bounds", () => {
     const runs = [1, 2, 3, 4, 5].map(seed => learn(make(seededRandom(seed)), seed))
     const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[2]!
     expect(median(runs.map(run => run.average))).toBeLessThanOrEqual(1.25 * average)

@@ -12,7 +12,7 @@ const ship: Partial<MembershipInit> = { record: record(nodeNumber(0), { class: '
 const tellsAnything = (effects: readonly MembershipEffect[]): boolean =>
   effects.some(each => each.type === 'send' && each.frame.type === 'items' && each.frame.items.length > 0)
 
-test('reaps a left member after a day and ignores its stale records for a week', () => {
+test('removes a member a day after it left, and ignores its stale records for a week', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a, { seq: 2, presence: 'left' }) })
   expect(eventsOf(at.pass(DAY - HOUR), a)).toEqual([])
@@ -25,7 +25,7 @@ test('reaps a left member after a day and ignores its stale records for a week',
   expect(at.machine.record(a)).toBeUndefined()
 }, 60_000)
 
-test('a new node lists a recently force-left member even if its last record is old', () => {
+test("a new node lists a member as left after a recent force-leave, even if the member's record is old", () => {
   const heard: VerifiedStatement[] = [
     { kind: 'record', statement: record(a, {}, T0 - 10 * DAY) },
     { kind: 'suspicion', statement: suspicion(a, { evidence: 'refused' }, T0 - 2 * HOUR), observer: b },
@@ -67,7 +67,7 @@ test.each([
   60_000,
 )
 
-test('a node stops sharing stale member records if its only contacts for a day were intermittent hosts', () => {
+test('a device stops sharing records of always-on hosts after a day of contact with only other devices', () => {
   const at = bench(ship)
   const [self, c] = [nodeNumber(0), nodeNumber(3)]
   const ships = [b, c].map(node => record(node, { class: 'intermittent', contactDeadline: 7 * DAY }))
@@ -83,7 +83,7 @@ test('a node stops sharing stale member records if its only contacts for a day w
   expect(at.status(a)).toBe('alive')
 }, 60_000)
 
-test('an intermittent node that stays connected keeps its member table', () => {
+test('an intermittent node that stays connected for over a day still lists its peers as alive', () => {
   const at = bench(ship)
   for (const node of [a, b]) at.hear({ kind: 'record', statement: record(node) })
   at.give({ type: 'linkUp', peer: b })

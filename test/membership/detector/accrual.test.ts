@@ -30,6 +30,6 @@ test('requires more missed probes during packet loss and fewer once it ends', ()
   expect(probesNeeded(after(30, 0, accrual), 1_000)).toBe(2)
 })
 
-test('never waits for more than twelve missed probes, even if false alarms are frequent', () => {
+test('needs at most twelve missed probes to suspect a node, even if false alarms are frequent', () => {
   expect(probesNeeded(after(1_000, 50), 20_000)).toBe(12)
 })

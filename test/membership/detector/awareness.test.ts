@@ -17,7 +17,7 @@ test.each<[string, (awareness: Awareness) => void, number]>([
   expect(awareness.score).toBe(2 + by)
 })
 
-test('the health score is always an integer from 0 to 8', () => {
+test("a node's local health score is always an integer from 0 to 8", () => {
   const step = fc.oneof(
     fc.constantFrom('probeAnswered' as const, 'missedNack' as const, 'refuted' as const),
     fc.double({ min: 0, max: 1e9, noNaN: true }),

@@ -136,7 +136,7 @@ test('suspects a node in a large fleet only after several missed probes with no 
   expect(of('unheard')[0]).toEqual(['unheard', SUBJECT, 'silence'])
 })
 
-test('sends two indirect probes exactly at the probe timeout', () => {
+test('sends two indirect probes as soon as a direct probe times out', () => {
   const serial = probed()
   pass(profile.probeTimeout - 1)
   expect(of('relay')).toEqual([])
@@ -169,7 +169,7 @@ describe('indirect probes', () => {
     expect(awareness.score).toBe(0)
   })
 
-  test("worsens the local health score when a relay's nack is missing", () => {
+  test('worsens the local health score if a peer asked to probe indirectly sends neither ack nor nack', () => {
     detector.relayed(serial, RELAYS[0], false)
     pass(600)
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
@@ -250,7 +250,7 @@ test("measures a live peer's RTT every other round at first, and then every tent
   expect(rounds(0, 40)).toBe(20)
 })
 
-describe('RTT sampling of a live subject', () => {
+describe('RTT sampling of a live peer', () => {
   /**
    * Runs the detector for `rounds` probe intervals, and returns the number of probes sent. Each probe is acknowledged
    * after `rttMs`.
@@ -278,18 +278,18 @@ describe('RTT sampling of a live subject', () => {
     expect(probesIn(600, 1)).toBe(10)
   })
 
-  test('goes back to probing a peer every tenth round after two round-trip times differ from the prediction', () => {
+  test('probes a peer more often after two round-trip times differ from the estimate', () => {
     expect(probesIn(120, 50)).toBe(2)
     expect(probesIn(100, 50)).toBe(10)
   })
 
-  test('probes within ten rounds of a network change', () => {
+  test('probes a peer within ten probe intervals of a local network change', () => {
     probesIn(25, 1)
     detector.networkChanged()
     expect(probesIn(10, 1)).toBe(1)
   })
 
-  test('probes every tenth round while the local node is unhealthy', () => {
+  test('an unhealthy node probes often enough to restore its local health score in about 40 intervals', () => {
     for (let point = 0; point < 4; point++) awareness.refuted()
     probesIn(41, 1)
     expect(awareness.score).toBe(0)
@@ -307,13 +307,13 @@ test('keeps heartbeats aligned to multiples of the probe interval, even after th
   expect(detector.nextAt() - world.now).toBe(profile.probeInterval - 40)
 })
 
-test('sends a heartbeat to a monitoring node if nothing else was sent to that node in the round', () => {
+test('sends a heartbeat to a peer that monitors this node after a probe interval with no other traffic', () => {
   world.observers = [nodeNumber(5)]
   pass(profile.probeInterval)
   expect(of('beat')).toEqual([['beat', nodeNumber(5)]])
 })
 
-test('skips one heartbeat to a monitoring node that was just sent other traffic', () => {
+test('skips one heartbeat to a monitoring peer right after sending it other traffic', () => {
   Object.assign(world, { subjects: [], observers: [nodeNumber(5)] })
   pass(detector.nextAt() - world.now - 1)
   world.saidAt = world.now
@@ -401,7 +401,7 @@ describe('TCP probes', () => {
     expect(of('unheard')).toEqual([])
   })
 
-  test('waits for a TCP probe that outlasts the indirect probes', () => {
+  test('does not suspect a peer until the TCP probe ends, even if the indirect probes have timed out', () => {
     usually('open')
     world.linked = false
     silent()
@@ -411,7 +411,7 @@ describe('TCP probes', () => {
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'unreachable']])
   })
 
-  test('suspects with "refused" evidence when the TCP probe is refused', () => {
+  test('suspects a peer with the reason "refused" if it refuses the TCP connection', () => {
     usually('open')
     silent()
     detector.tcpProbed(millis(world.now), SUBJECT, 'refused')
@@ -460,7 +460,7 @@ describe('TCP probes', () => {
     },
   )
 
-  test('forgets whether a peer normally answers TCP probes when its addresses change', () => {
+  test("after a peer's addresses change, an unanswered TCP probe does not mark it as unreachable", () => {
     usually('open')
     detector.moved(SUBJECT)
     // The address change triggers a TCP probe, to learn whether the new addresses normally answer. Report it as

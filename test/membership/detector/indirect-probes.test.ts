@@ -14,7 +14,7 @@ test("routes an ack to the requester once, with the requester's sequence number"
   expect(relays.answered(serial, SUBJECT)).toBeUndefined()
 })
 
-test('ignores an ack from the wrong node or with an unknown serial', () => {
+test('ignores an ack from the wrong node or with an unknown sequence number', () => {
   const relays = createIndirectProbes(lan())
   const serial = relays.begin(now, ASKER, 7, SUBJECT)!
   expect(relays.answered(serial, ASKER)).toBeUndefined()

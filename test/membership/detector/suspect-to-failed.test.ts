@@ -127,14 +127,14 @@ describe('suspicions with "silence" evidence', () => {
     expect(failsAfter()).toBeCloseTo(times * lasts(1), -1)
   })
 
-  test("a new member's suspicion timeout starts when the suspicion is raised, not when it is received", () => {
+  test('for a newly discovered member, the timeout runs from when the suspicion was signed, not received', () => {
     doubt(A, 5_000, {}, true)
     expect(failsAfter()).toBe(lasts(1))
   })
 })
 
 describe('suspicions with "refused" evidence', () => {
-  test('marks the member as failed after the fixed refutation grace period', () => {
+  test('marks the member as failed if it does not refute the suspicion within a fixed grace period', () => {
     doubt(A, 0, { evidence: 'refused' })
     expect(failsAfter()).toBe(profile.refusedGrace)
   })
@@ -145,7 +145,7 @@ describe('suspicions with "refused" evidence', () => {
     expect(failsAfter()).toBe(1_000 + profile.refusedGrace)
   })
 
-  test('uses the long timeout if the reporting node is not assigned to monitor the member', () => {
+  test('waits longer to mark a member as failed if the reporting node is not assigned to monitor it', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
     expect(timers.suspected(member)).toBe(false)
     expect(failsAfter()).toBe(Math.round(unassignedTimeout(profile, SIZE)))
@@ -154,7 +154,7 @@ describe('suspicions with "refused" evidence', () => {
 })
 
 describe('confirmation thresholds', () => {
-  test('considers it confirmed that a member refuses connections once two observers report it', () => {
+  test('two observers are enough to confirm that a member refuses connections', () => {
     doubt(A, 0, { evidence: 'unreachable' })
     doubt(B, 0, { evidence: 'refused' })
     expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(false)
@@ -183,14 +183,14 @@ describe('confirmation thresholds', () => {
   })
 })
 
-test('a newer member record restarts the suspicion timer even if the same node suspects the member again', () => {
+test('the suspicion timer restarts if a member refutes a suspicion and the same peer suspects it again', () => {
   doubt(A, 0, { evidence: 'refused' })
   ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
   doubt(A, 500, { seq: 2 })
   expect(failsAfter()).toBe(500 + lasts(1))
 })
 
-test('shortens a running timeout when the local health score recovers', () => {
+test("shortens a running suspicion timeout when the local node's health score recovers", () => {
   for (let n = 0; n < 8; n += 1) awareness.refuted()
   for (const observer of [A, B, C]) doubt(observer, 0)
   for (let n = 0; n < 8; n += 1) awareness.probeAnswered()
@@ -226,7 +226,7 @@ describe('suspicions with "unreachable" evidence', () => {
     expect(failsAfter()).toBe(profile.unreachableGrace)
   })
 
-  test('marks a member as failed on the third suspicion if the grace period has already passed', () => {
+  test('marks the member as failed at once if the third observer reports it after the grace period', () => {
     doubt(A, 0, UNREACHABLE)
     doubt(B, 0, UNREACHABLE)
     doubt(C, 2 * profile.unreachableGrace, UNREACHABLE)

@@ -72,7 +72,7 @@ function pair() {
 const seen = (kept: readonly Delivered[]): string[] =>
   kept.map(({ statement, told }) => `${statement.body.name} ${told}`)
 
-test('a new node receives past events as history and new events as live', () => {
+test('a new node marks events fired before it joined as history, and later events as live', () => {
   const { meet, fire, run, delivered } = pair()
   fire('before')
   meet(member, newcomer)
@@ -106,7 +106,7 @@ test('a new node marks events from before it joined as old, even if its first pe
     expect(seen(each)).toEqual(['old 0 false', 'old 1 false', 'old 2 false', 'new true'])
 })
 
-test('a node that lost its event state resumes its sequence numbers', () => {
+test('a peer still receives new events from a node that has lost its event state', () => {
   const { meet, fire, run, delivered, lose } = pair()
   for (const [a, b] of [
     [member, newcomer],

@@ -27,7 +27,7 @@ function ordered() {
 const at = (seconds: number) => millis(T0 + seconds * 1_000)
 const nobody = (): boolean => false
 
-test('a full buffer still accepts the missing event that the buffered events are waiting for', () => {
+test('a full reorder buffer still accepts the missing event that unblocks delivery', () => {
   const { order, delivered } = ordered()
   let seq = 2
   while (order.take(at(0), event(seq), peer)) seq += 1

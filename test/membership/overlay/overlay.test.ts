@@ -16,7 +16,7 @@ const overlayOf = (self: NodeId, live: readonly NodeId[], lost: readonly NodeId[
   return overlay
 }
 
-test('ring lookups match a sorted-list model after any role changes', () => {
+test('ring lookups match a sorted-list model after nodes are added, lost or removed in any order', () => {
   const change = fc.tuple(fc.constantFrom<Role>('live', 'lost', 'none'), fc.nat({ max: 12 }))
   fc.assert(
     fc.property(fc.array(change, { maxLength: 60, size: 'max' }), fc.nat({ max: 14 }), (changes, asked) => {
@@ -78,7 +78,7 @@ test('every node is monitored by a peer, and other nodes agree on that assignmen
     for (const subject of view.successors()) expect(views[0]!.mayObserve(all[index]!, subject)).toBe(true)
 })
 
-test('allows a node to monitor a peer for failure even if member lists differ slightly', () => {
+test('a node accepts one peer as the monitor of another even if their member lists differ slightly', () => {
   const all = nodes(60)
   const observer = all[5]!
   const subject = overlayOf(observer, all).successors()[0]!

@@ -25,7 +25,7 @@ test('resets the dial backoff when the local address changes', () => {
 const calls = (effects: readonly MembershipEffect[], address: Address): number =>
   effects.filter(effect => effect.type === 'connect' && effect.addresses.includes(address)).length
 
-test('dials an unknown node discovered on the LAN, but not a known non-neighbour', () => {
+test('LAN discovery dials an unknown node, but not a known member that is not a neighbour', () => {
   const one = bench()
   const at = (index: number): Address => `/ip4/10.0.1.${index}/tcp/7946` as Address
   const others = Array.from({ length: 40 }, (_, index) => nodeNumber(index + 1))
@@ -58,7 +58,7 @@ test('periodically marks a link to a non-neighbour as unneeded instead of discon
   expect(told).toEqual(['release', 'release'])
 })
 
-test('redials a join address only while a known peer is missing', () => {
+test('after joining, a node redials its join address only while a previously known peer is missing', () => {
   const seed = '/dns4/fleet.example/tcp/7946' as Address
   const joined = (lost: boolean): number => {
     const old = [nodeNumber(5), ['/ip4/10.0.0.5/tcp/7946' as Address]] as const

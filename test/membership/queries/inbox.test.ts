@@ -121,7 +121,7 @@ test('advances the Lamport clock from received queries but caps the jump', () =>
   expect(inbox.ltime()).toBeLessThan(2 ** 21)
 })
 
-test('accepts queries sent after startup, but not before, once a clock that ran ahead is corrected', () => {
+test('after a fast clock is corrected, accepts only queries sent since the daemon started', () => {
   const lead = 7_200_000
   const inbox = createInbox(millis(T0 + lead), () => lead)
   expect(inbox.hear(millis(T0 + lead + 2_000), query({}, T0 - 1))).toBe('late')

@@ -100,7 +100,7 @@ test('scales the default timeout and the response jitter with fleet size', () =>
   )
 })
 
-test('a node must match every filter, and a missing tag matches as an empty value', () => {
+test('a query targets only nodes that match every filter, treating a missing tag as empty', () => {
   const node = { id: nodeNumber(1), group: 'web', zone: 'z1', tags: { role: 'db' } }
   const all = { nodes: [], tags: {}, groups: [], zones: [] }
   const matches = (pattern: string, value: string): boolean => pattern === value

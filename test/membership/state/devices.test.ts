@@ -16,14 +16,14 @@ test.each([
   [HOUR, 'away'],
   [2 * DAY, 'overdue'],
   [100 * DAY, undefined],
-])('a restored device that was last heard %i ms ago has the status %s', (age, status) => {
+])('after a daemon restart, a device last heard from %i ms ago has the status %s', (age, status) => {
   const at = bench()
   at.give({ type: 'restore', validForMs: DAY, statements: signedAgo(age) })
   expect(at.status(device)).toBe(status)
   expect(at.machine.invariants()).toEqual([])
 })
 
-test('a record that a device signed during the downtime does not count as contact now', () => {
+test('a restarted host does not mark a device as alive on a record signed while the host was down', () => {
   const at = bench()
   at.give({ type: 'restore', validForMs: DAY, statements: signedAgo(2 * DAY) })
   at.hear(signedAgo(HOUR, 2)[0])
@@ -33,7 +33,7 @@ test('a record that a device signed during the downtime does not count as contac
   expect(at.status(device)).toBe('alive')
 })
 
-test('a pruned device stays unlisted and is saved with its dismissal, and servers are not saved', () => {
+test('a pruned device stays pruned after a restart, and the saved device list omits always-on hosts', () => {
   const at = bench()
   const pruned = { kind: 'dismissal', statement: dismissal(device, { prune: true }) } as const
   at.give({ type: 'restore', validForMs: DAY, statements: [...signedAgo(2 * DAY), pruned] })
@@ -42,7 +42,7 @@ test('a pruned device stays unlisted and is saved with its dismissal, and server
   expect(at.machine.devices().messages.map(each => decodeGossip(each)[0])).toEqual(['record', 'vitals', 'dismissal'])
 })
 
-test('a device does not save other devices', () => {
+test('an intermittent host does not persist the records of other intermittent hosts', () => {
   const at = bench({ record: record(nodeNumber(0), { class: 'intermittent' }).body })
   at.hear(signedAgo(0)[0])
   expect(at.machine.devices().messages).toEqual([])
@@ -52,7 +52,7 @@ test.each([
   { days: 3, isAlone: false, status: 'overdue' },
   { days: 7, isAlone: false, status: undefined },
   { days: 30, isAlone: true, status: 'overdue' },
-])('after a suspend of $days days a device is $status (only online host: $isAlone)', ({ days, isAlone, status }) => {
+])('a host suspended for $days days lists a device as $status (sole server: $isAlone)', ({ days, isAlone, status }) => {
   const at = bench()
   at.hear(signedAgo(0)[0])
   if (!isAlone) at.hear(serverRecord)
@@ -61,7 +61,7 @@ test.each([
   expect([at.status(device), at.status(server)]).toEqual([status, undefined])
 })
 
-test('a restarted host keeps the saved validity until it hears from a member', () => {
+test('a restarted host keeps the expiry of its saved device list until it hears from a member', () => {
   const at = bench()
   at.give({ type: 'restore', validForMs: DAY, statements: signedAgo(HOUR) })
   expect([at.machine.isRestored(device), at.machine.devices().validForMs]).toEqual([true, DAY])

@@ -58,7 +58,7 @@ const tableOf = (list: readonly Op[]): MembershipTable => {
   return table
 }
 
-test('merging statements is commutative and idempotent', () => {
+test('the member table is the same regardless of the order or repetition of its updates', () => {
   fc.assert(
     fc.property(
       ops.chain(list => fc.tuple(fc.constant(list), fc.shuffledSubarray(list, { minLength: list.length }), ops)),

@@ -151,7 +151,7 @@ test.each([
   expect(a.digests()).toEqual(b.digests())
 })
 
-test('requests an entry from one peer at a time and fails over when that peer drops', () => {
+test('requests an entry from one peer at a time, and asks another if that peer disconnects', () => {
   const puller = createPuller()
   const names = { members: [nodeNumber(5)], documents: [] }
   expect(puller.ask(now, A, names)).toMatchObject({ type: 'want', members: [nodeNumber(5)] })

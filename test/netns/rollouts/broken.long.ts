@@ -7,7 +7,7 @@ import { examine } from './checker.ts'
 import { K, rolloutFleet } from './fleet.ts'
 
 test.skipIf(lacks(...NAMESPACES))(
-  'the checker detects daemons that do not enforce the disruption budget',
+  'the rollout trace checker detects daemons that do not enforce the disruption budget',
   async () => {
     const program = resolve(import.meta.dirname, '../../../dist/test/without-budget/fleetd.js')
     await bundleDaemon(program, { 'rollout/ledger/budget.ts': 'test/netns/rollouts/no-budget.ts' })

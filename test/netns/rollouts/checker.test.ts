@@ -80,7 +80,7 @@ test.each<[string, Trace, RegExp]>([
   ],
   ['a permit that is lost while it is in use', andSeen(seen(1_320, 4, [2], 3)), /^lost value: a is out of service/],
   ['a released permit that reappears', andSeen(seen(3_100, 8, [1], 4)), /^lost value: token 1 is held again/],
-])('reports %s', (_, trace, violation) => {
+])('detects a violation in a rollout trace with %s', (_, trace, violation) => {
   expect(
     examine(trace).some(text => violation.test(text)),
     JSON.stringify(examine(trace)),

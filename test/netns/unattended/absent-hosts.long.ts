@@ -119,7 +119,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
       await allServe('v1')
     })
 
-    test('reaches a reconnected device at once despite its stale connections', async () => {
+    test('updates a device that comes back online even though its old TCP connections are dead', async () => {
       await startFleet('intermittent')
       await goOutOfRange()
       const outage = passed(15)

@@ -28,7 +28,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeou
     await expect.poll(() => live[0].ctl('doctor'), POLL).toMatchObject({ code: 0 })
   })
 
-  test('rolls back a release after it kills two hosts, without denylisting it', async () => {
+  test('rolls back a release, but does not denylist it, after two hosts die while updating to it', async () => {
     const { live, release, reclaimAfter, terminate, firstOn, allServe, status, ledger } = await lanFleet(5)
     await reclaimAfter('10s')
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })

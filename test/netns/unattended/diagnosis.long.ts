@@ -110,7 +110,7 @@ describe.skipIf(lacks(...NEEDS))(
       await expectNoProblem(here)
     })
 
-    test('reports a host that dies while holding a permit, and again if it returns after a write-off', async () => {
+    test('reports a host that dies holding a permit, and advises readmitting it when it returns written off', async () => {
       const { live, release, allServe } = await fleetOnV1()
       const [here, victim] = live
       const deploy = here.ctl(...release('v2', SLOW))
@@ -243,7 +243,7 @@ describe.skipIf(lacks(...NEEDS))(
       await expectNoProblem(here)
     })
 
-    test('reports a rollout stalled by a ready hook, and resumes automatically once the hook passes', async () => {
+    test('reports a rollout stalled by a ready hook, and the rollout resumes once the hook passes', async () => {
       const { box, live, release, allServe } = await lanFleet(3)
       const [here] = live
       const gate = join(box.dir, 'gate')

@@ -46,7 +46,7 @@ describe.skipIf(lacks(...NAMESPACES))('network loss during a fleetd upgrade', { 
     expect(members.map(({ version }) => version)).toEqual([NEXT, NEXT, NEXT])
   })
 
-  test('exits with 3 and denylists nothing if the new fleetd always loses the network', async () => {
+  test('fleetctl upgrade exits with 3 and denylists nothing if a host loses the network on every attempt', async () => {
     const { box, live, ledger } = await lanFleet(3, [], { hasLauncher: true })
     const args = ['upgrade', await nextPackage(box), '--min-healthy', '5s', '--deadline', '12s']
     const first = live[0].ctl(...args)

@@ -49,7 +49,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a 
     await allServe('v2')
   })
 
-  test('a host disconnected just before its health deadline does not fail the release', async () => {
+  test('does not denylist a release if a host is disconnected just before its health check deadline', async () => {
     const { live, release, ledger } = await lanFleet(3)
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
     const deploy = release('v2', { check: 'false', rollout: { minHealthy: '100ms', deadline: '1500ms', maxFailed: 1 } })

@@ -29,7 +29,7 @@ async function leave(daemon: Daemon): Promise<void> {
 describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has left', () => {
   beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
 
-  test('a new group can deploy, and the founder becomes one of its voters after rejoining', async () => {
+  test('an app deploys to a new group, and the founding node becomes a voter of that group on rejoining', async () => {
     const hosts = hostsOn(world, world.lan(), 4)
     const [founder, second] = (await box.fleet(2, at => ({ ...on(hosts[at]!), group: 'web' }))) as [Daemon, Daemon]
     await allSeeAlive([founder, second])
@@ -63,7 +63,7 @@ describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has le
     await votersBecome(db[0]!, db, 'db')
   }, 400_000)
 
-  test('a new group can deploy after all original hosts are replaced', async () => {
+  test('an app deploys to a new group after all original hosts are replaced', async () => {
     const hosts = hostsOn(world, world.lan(), 5)
     const [founder, heir] = (await box.fleet(2, at => ({ ...on(hosts[at]!), group: 'web' }))) as [Daemon, Daemon]
     await allSeeAlive([founder, heir])

@@ -92,7 +92,7 @@ describe.skipIf(lacks(...NAMESPACES, 'curl'))('a site with its own group', () =>
     }
   }, 900_000)
 
-  test('prints the recovery command once the lost voters are marked as left', async () => {
+  test('status suggests ledger recover for another group once its lost voter is marked as left', async () => {
     const { hqHosts, siteHosts } = twoLans()
     const hq = await box.start({ ...on(hqHosts[0]!), init: true, group: 'hq' })
     const site = await addHost(box, hq, { ...on(siteHosts[0]!), group: 'site' })

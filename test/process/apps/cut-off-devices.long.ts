@@ -40,7 +40,7 @@ beforeEach(async () => {
 })
 afterEach(() => box?.close())
 
-test('after reconnecting, a device retries a release whose health check needs the network', async () => {
+test('after reconnecting, a device retries a release that failed its health check while offline', async () => {
   const uplink = gate(box, 'uplink')
   await deploy('nav', 'v2', { check: uplink.isOpen })
   await runs('nav', 'v2')
@@ -54,7 +54,7 @@ test('after reconnecting, a device retries a release whose health check needs th
   await runs('nav', 'v2')
 })
 
-test('tries a broken release once while offline, and denylists it after reconnecting', async () => {
+test('an offline device tries a broken release only once, and the release is denylisted on reconnection', async () => {
   await kill(device)
   await deploy('nav', 'v2', { check: 'false' })
   await kill(shore)

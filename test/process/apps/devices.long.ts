@@ -60,7 +60,7 @@ test('a paused rollout of one app does not block other apps', async () => {
   await reaches('nav', { phase: 'rolling', ok: 1 })
 })
 
-test('fleetctl restart uses the new release if only offline devices have yet to receive it', async () => {
+test('fleetctl restart keeps the new release while its rollout is waiting only for offline devices', async () => {
   // The API must report the new release as the target, because `restart` in fleetctl 0.2 uses the reported target.
   expect(await getJson(shore, '/v1/apps?app=nav')).toMatchObject({ apps: [{ target: { version: 'nav:v2' } }] })
   await deploy('radio', 'v2.1')
@@ -91,7 +91,7 @@ test('a first release that fails is stopped', async () => {
   await runs('sonar')
 })
 
-test('an offline device imports bundles for two apps in either order, and reports both updates later', async () => {
+test("an offline device installs two apps' bundles out of order, and reports both on reconnecting", async () => {
   await kill(device)
   const apps = ['nav', 'radio']
   const bundleOf = (app: string) => join(box.dir, `${app}.bundle`)

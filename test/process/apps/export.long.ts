@@ -89,7 +89,7 @@ test('rejects an export that would bypass the budget of an active rollout', asyn
   expect(await historyOf(shore)).toEqual(['nav:v2 canary', 'nav:v1 done'])
 })
 
-test('deploying again renews an expired local plan', async () => {
+test('deploying a release again replaces its expired, locally coordinated plan with a new one', async () => {
   const { box, shore, hosts, accepted } = await fleet('intermittent')
   await kill(hosts[0])
   const release = (expires: string) => deployOf(box, 'nav', 'v1', { rollout: { coordination: 'local', expires } })
@@ -155,7 +155,7 @@ test('a rollback that waits for an offline device does not block the next deploy
   expect(await historyOf(shore)).toMatchObject({ 1: 'nav:v2 aborted' })
 })
 
-test("accepts deploys while all devices are offline, but respects an operator's pause", async () => {
+test('a deploy replaces a rollout that is waiting for offline devices, unless an operator paused it', async () => {
   const { box, shore, hosts, accepted } = await fleet('intermittent', 'intermittent')
   await accepted(...deployOf(box, 'nav', 'v1'))
   await kill(...hosts)

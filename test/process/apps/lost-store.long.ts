@@ -5,7 +5,9 @@ import { sandbox } from '../../support/daemons.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { deployOf, POLL } from './support.ts'
 
-test('a drift scan fetches the running image again after the store was lost', { timeout: 240_000 }, async () => {
+test("a drift scan fetches the running image again if the host's image store was deleted", {
+  timeout: 240_000,
+}, async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   let [peer, victim] = await webFleet(box, 2)

@@ -7,7 +7,7 @@ import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { deployOf, POLL, running } from './support.ts'
 
 test.concurrent.for(['SIGTERM', 'SIGKILL'] as const)(
-  'the only online host remembers an offline device after %s, until the device is revoked',
+  'after %s and a restart, the only online host still lists an offline device unless it was revoked',
   { timeout: 240_000 },
   async (signal, { expect, onTestFinished }) => {
     const box = await sandbox()

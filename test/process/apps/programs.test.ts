@@ -35,7 +35,7 @@ describe.concurrent('deploy', () => {
     expect(failed.stderr).toContain('n0 failed: the command cannot be run')
   })
 
-  test('accepts a program that exits a few times while it waits for a dependency', async ({ expect }) => {
+  test('succeeds if the program exits a few times at startup and then stays up', async ({ expect }) => {
     const command = 'echo >> $FLEET_DATA/n; [ $(wc -l < $FLEET_DATA/n) -gt 3 ] && exec sleep 600; echo no db; exit 1'
     const done = await release('waits', { command }, {}, { minHealthy: '3s', deadline: '100s' })
     expectExit(done, 0)
@@ -61,7 +61,7 @@ describe.concurrent('deploy', () => {
     expect(await bodyAt(0, port)).toBe('old')
   })
 
-  test('restores the scratch directory from the image on rollback', async ({ expect }) => {
+  test('a rollback resets the paths in run.writable to their contents in the image', async ({ expect }) => {
     const command = `[ ! -e tmp/pid ] && [ ! -e app.pid ] || exit 1
       cat tmp/seed >> $FLEET_DATA/seen; echo changed > tmp/seed; ln -s $FLEET_DATA tmp/data
       echo $$ | tee tmp/pid app.pid; exec sleep 600`

@@ -16,7 +16,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-test('an image whose version is "purged" does not count as an undeploy', async () => {
+test('status does not mistake an earlier image with the version "purged" for an undeploy', async () => {
   const digests: string[] = []
   for (const version of ['purged', 'v2']) {
     const directory = writeFiles(join(box.dir, version), { version })
@@ -29,7 +29,7 @@ test('an image whose version is "purged" does not count as an undeploy', async (
   expect((await host.json('status', 'cache')).apps[0].earlier).toMatchObject([{ digest: digests[0] }])
 })
 
-test('the metrics show a paused rollout and its permit after another app was deployed', async () => {
+test("metrics still show one app's paused rollout and its permit after another app is deployed", async () => {
   expectExit(
     await host.ctl(...deployOf(box, 'worker', 'v1', { check: 'false', rollout: { deadline: '10m' } }), '--detach'),
     0,
@@ -43,7 +43,7 @@ test('the metrics show a paused rollout and its permit after another app was dep
     expect(body).toContain(`fleet_rollout_${gauge}{group="web"} 1`)
 })
 
-test('deploy reports that the previous release is unhealthy after a rollback', async () => {
+test('a failed deploy tells the operator if the release that it rolled back to is unhealthy', async () => {
   const check = '! grep -q v2 "$FLEET_DATA/starts"'
   expectExit(await host.ctl(...deployOf(box, 'shop', 'v1', { check })), 0)
   const failed = await host.ctl(...deployOf(box, 'shop', 'v2', { check: 'false', rollout: IMPATIENT }))

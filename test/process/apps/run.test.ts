@@ -58,7 +58,9 @@ function start(...command: string[]) {
   return child
 }
 
-test.concurrent('runs a command in the release and returns its output and exit code', async ({ expect }) => {
+test.concurrent("fleetctl run gives a command the app's files and variables, and returns its output and exit code", async ({
+  expect,
+}) => {
   const script = 'cat name; echo " $MODE $SHOP_TOKEN $1"; id -un > /dev/stderr; exit 42'
   const result = await relay.ctl('run', 'shop', '--', 'sh', '-c', script, 'sh', "--format json '${FLEET_DATA}")
   expect(result).toMatchObject({ code: 42, stdout: `shop live ${SECRET} --format json '\${FLEET_DATA}\n` })
@@ -162,7 +164,9 @@ test.concurrent('rejects unauthorized, expired, replayed and stolen run requests
   expect(readFileSync(join(host.dir, 'data/shop/replays'), 'utf8')).toBe('ran\n')
 })
 
-test('killing the daemon stops its one-off commands, which cannot be replayed after a restart', async ({ expect }) => {
+test('killing the daemon stops a "fleetctl run" command, and a used request is rejected after a restart', async ({
+  expect,
+}) => {
   const child = start('sh', '-c', 'echo $$; exec sleep 3600')
   const [closed, errors] = [once(child, 'close'), text(child.stderr)]
   const pid = Number((await once(child.stdout, 'data'))[0])

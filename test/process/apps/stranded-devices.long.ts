@@ -15,7 +15,7 @@ async function kill(daemon: Daemon): Promise<void> {
 }
 
 test.concurrent.for(['before it switched', 'after it rolled back'])(
-  'a device that lost the voters %s installs bundles, and returns its permit later',
+  'a device cut off mid-update (%s) still installs bundles, and returns its permit on reconnecting',
   { timeout: 400_000 },
   async (when, { expect, onTestFinished }) => {
     const box = await sandbox()

@@ -37,12 +37,12 @@ async function rollOut(layer: string, version: string, ...flags: string[]): Prom
   expectExit(await hosts[0].ctl('rollout', 'start', ...plan, '--max-unavailable', '2', '--min-healthy', '200ms'), 0)
 }
 
-test('a system rollout respects the disruption budgets of the apps on its hosts', async () => {
+test('an OS rollout respects the disruption budgets of the apps on its hosts', async () => {
   await rollOut('os', '1')
   expect(readFileSync(trace, 'utf8')).toBe('down\nup\n'.repeat(3))
 })
 
-test('an exec layer with wholeHost: false is limited only by its own budget', async () => {
+test("the rollout of an exec-driver layer with wholeHost: false ignores the budgets of the hosts' apps", async () => {
   await rollOut('tools', '1')
   expect(running(hosts, 'database')).toEqual(['v1', 'v1', 'v1'])
 })

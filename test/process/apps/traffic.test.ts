@@ -25,7 +25,7 @@ afterAll(() => box?.close())
 const sumOver = async (daemons: Daemon[], series: string) =>
   (await Promise.all(daemons.map(scrape))).reduce((sum, samples) => sum + total(samples, series), 0)
 
-test("a host in another group learns a deploy's result from health reports", async () => {
+test("a host outside the app's group learns the deployed version without receiving rollout gossip", async () => {
   const layers = async () =>
     (await outsider.json('members')).members.flatMap(({ layers }) =>
       layers.map(({ version, state }) => `${version} ${state}`),

@@ -19,7 +19,7 @@ afterAll(() => box?.close())
 const ctl = (...args: string[]) => hosts[0].ctl(...args)
 const deploy = (app: string, version: string, options: ReleaseOptions) => ctl(...deployOf(box, app, version, options))
 
-test('keeps app data that was restored from a backup after undeploy --purge', async () => {
+test('an earlier undeploy --purge does not delete app data that is later restored from a backup', async () => {
   expectExit(await deploy('db', 'v1', { placement: { hosts: ['n1'] } }), 0)
   expectExit(await ctl('undeploy', 'db', '--purge'), 0)
   const backups = hosts.map(({ dir }) => join(writeFiles(join(dir, 'data/db'), { backup: 'rows' }), 'backup'))
@@ -52,7 +52,7 @@ test('can move or undeploy an app whose only host is down', async () => {
   await expect.poll(() => hosts.map(host => running([host], 'cache')), POLL).toEqual([[], ['v1'], []])
 })
 
-test('a newly unresponsive host does not block a deploy', async () => {
+test('a deploy succeeds with a warning if a host has just stopped responding', async () => {
   hosts[2]!.kill('SIGSTOP')
   const result = await deploy('shop', 'v1', {})
   expectExit(result, 0)

@@ -59,7 +59,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-test('a device that has never been online runs the plans that select it, and no others', async () => {
+test('a device that has never been online applies an imported plan only if the plan selects it', async () => {
   expect(await importPlan('nav', 'v1')).toMatchObject({ started: true })
   await runs('nav', 'v1')
   expect(await importPlan('radio', 'v2')).toMatchObject({ started: true })

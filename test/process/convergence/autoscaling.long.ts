@@ -28,7 +28,7 @@ function project(version: string, minHealthy: string): string {
   return writeFiles(join(box.dir, version), { version, 'deploy.yaml': stringify(file) })
 }
 
-test('handles a release, a broken release and a rollback while every host is replaced twice', async () => {
+test('a deploy, an automatic rollback and a manual rollback finish while every host is replaced twice', async () => {
   const hosts = await box.fleet(SIZE, () => HOST)
   const everyHost = [...hosts]
   const { token } = await hosts[0]!.json<{ token: string }>('invite', '--ttl', '1h')

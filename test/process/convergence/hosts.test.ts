@@ -17,7 +17,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box.close())
 
-test('updates the unhealthy host first when two hosts share a budget of one', LONG, async () => {
+test('updates an unhealthy host before a healthy one if only one host may be down at a time', LONG, async () => {
   await group.breakCheck('n1')
   const seen = disruptions(group.hosts)
   seen.forget()
@@ -42,7 +42,7 @@ test('a host that was down during a rollout takes a permit and updates on restar
   expect(disruptions([group.hosts[2]]).list()).toEqual([expect.objectContaining({ token: expect.any(Number) })])
 })
 
-test('a host that joins with the old image in mid-rollout converges', LONG, async () => {
+test('a host that joins mid-rollout runs the old image, and gets the new one once the rollout ends', LONG, async () => {
   await group.roll('v2', '--max-unavailable', '2', '--analysis', '1h', '--detach')
   await group.add()
   await group.untilRunning('v2', 'v2', 'v2', 'v3')

@@ -11,7 +11,7 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-test('hosts that leave during a drain or update block no rollout, and catch up on rejoining', async () => {
+test("leaving while drained or updating frees a host's permit, and a host that rejoins catches up", async () => {
   const group = await startGroup(box, 3)
   const [first, second, third] = group.hosts
   // Query the API directly, because a permit could be released in the time that fleetctl takes to start.

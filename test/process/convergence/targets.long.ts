@@ -45,7 +45,7 @@ test("doctor does not flag hosts outside the rollout's selector", LONG, async ()
   await group.roll('v2')
 })
 
-test('doctor does not warn that a canary runs a different image until the rollout is aborted', LONG, async () => {
+test("doctor warns about a canary's differing image only after the rollout is aborted", LONG, async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--detach')
   await group.untilPhase('soaking')
   await untilPrinted('pending  targets: n0 does not run shop:v2', 'doctor')
@@ -61,7 +61,7 @@ test('doctor does not warn that a canary runs a different image until the rollou
   await untilPrinted('targets: every live member runs its target', 'doctor')
 })
 
-test('reports a host that dies during a rollout, and then counts it as skipped', LONG, async () => {
+test('rollout status reports a host that dies mid-rollout as passed over, not as failed', LONG, async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--max-unavailable', '2', '--deadline', '8s', '--detach')
   await group.untilPhase('soaking')
   group.hosts[2]!.kill('SIGKILL')

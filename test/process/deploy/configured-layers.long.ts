@@ -56,19 +56,25 @@ async function running(TEXT: string) {
 
 const divergence = async (host: Daemon) => (await host.ctl('divergence')).stdout
 
-test('reports a changed env setting as divergence until the next rollout or restart applies it', LONG, async () => {
-  let host = await (await running('one')).restart({ layers: layers('two') })
-  expect(await bodyAt(0, port)).toBe('one')
-  await eventually('it to be diverged', async () => (await divergence(host)).includes('fleetctl restart app'))
-  expect((await host.ctl('status')).stdout).toContain('app on a: its configured run settings differ from those in use')
-  expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }), 0)
-  expect(await bodyAt(0, port)).toBe('two')
-  await eventually('it to be in line', async () => !(await divergence(host)).includes('fleetctl restart app'))
+test(
+  "fleetctl divergence reports a layer's edited env setting until a rollout or restart applies it",
+  LONG,
+  async () => {
+    let host = await (await running('one')).restart({ layers: layers('two') })
+    expect(await bodyAt(0, port)).toBe('one')
+    await eventually('it to be diverged', async () => (await divergence(host)).includes('fleetctl restart app'))
+    expect((await host.ctl('status')).stdout).toContain(
+      'app on a: its configured run settings differ from those in use',
+    )
+    expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }), 0)
+    expect(await bodyAt(0, port)).toBe('two')
+    await eventually('it to be in line', async () => !(await divergence(host)).includes('fleetctl restart app'))
 
-  host = await host.restart({ layers: layers('three') })
-  expectExit(await host.ctl('restart', 'app'), 0)
-  expect(await bodyAt(0, port)).toBe('three')
-})
+    host = await host.restart({ layers: layers('three') })
+    expectExit(await host.ctl('restart', 'app'), 0)
+    expect(await bodyAt(0, port)).toBe('three')
+  },
+)
 
 test('a rollback restores the previous command along with the previous image', LONG, async () => {
   const host = await (await running('one')).restart({ layers: layers('two', { command: ['node', 'v2.js'] }) })
@@ -88,28 +94,36 @@ test('a restart with broken settings reverts to the previous settings', LONG, as
   expect(await bodyAt(0, port)).toBe('two')
 })
 
-test('a command that never worked is replaced as soon as the configuration is corrected', LONG, async () => {
-  const host = await box.start({ name: 'a', init: true, layers: layers('one', { command: ['node', 'typo.js'] }) })
-  expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }, '1s'), 4)
-  await host.restart({ layers: layers('one') })
-  await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
-})
+test(
+  "a layer whose command never worked starts without a new rollout once the host's config is fixed",
+  LONG,
+  async () => {
+    const host = await box.start({ name: 'a', init: true, layers: layers('one', { command: ['node', 'typo.js'] }) })
+    expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }, '1s'), 4)
+    await host.restart({ layers: layers('one') })
+    await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
+  },
+)
 
-test("the host's configuration overrides a release, and deploy reports it", LONG, async () => {
-  const host = await box.start({ name: 'a', init: true, layers: layers('of the host') })
-  const directory = writeFiles(join(box.dir, 'shop'), { 'v1.js': SERVER, 'package.json': '{}' })
-  const file = { name: 'shop', layer: 'app', run: { command: 'exit 1' } }
-  expect(await deploy(host, directory, { ...file, preDeploy: 'true' })).toMatchObject({
-    code: 5,
-    stderr: expect.stringContaining("so it cannot run the release's preDeploy"),
-  })
-  const result = await deploy(host, directory, file)
-  expectExit(result, 0)
-  expect(result.stderr).toContain(
-    "a: layer app is defined in the host's configuration, which overrides the release's run settings",
-  )
-  expect(await bodyAt(0, port)).toBe('of the host')
-})
+test(
+  "a layer in the host's configuration overrides a release's run settings, and deploy warns of this",
+  LONG,
+  async () => {
+    const host = await box.start({ name: 'a', init: true, layers: layers('of the host') })
+    const directory = writeFiles(join(box.dir, 'shop'), { 'v1.js': SERVER, 'package.json': '{}' })
+    const file = { name: 'shop', layer: 'app', run: { command: 'exit 1' } }
+    expect(await deploy(host, directory, { ...file, preDeploy: 'true' })).toMatchObject({
+      code: 5,
+      stderr: expect.stringContaining("so it cannot run the release's preDeploy"),
+    })
+    const result = await deploy(host, directory, file)
+    expectExit(result, 0)
+    expect(result.stderr).toContain(
+      "a: layer app is defined in the host's configuration, which overrides the release's run settings",
+    )
+    expect(await bodyAt(0, port)).toBe('of the host')
+  },
+)
 
 const nginx = () => ({
   files: {

@@ -87,7 +87,7 @@ describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
     return port
   }
 
-  test('manages the whole lifecycle of a container from an oci-archive', async () => {
+  test('deploys, upgrades, scales and undeploys a container from an oci-archive', async () => {
     const port = await deployUpgradeAndFail('archive', async version => {
       await writeFiles(join(box.dir, 'apps'), { 'image.tar': await tarOf(await imageOf(version)) })
       return 'oci-archive:image.tar'
@@ -133,7 +133,7 @@ describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
     expect(await answers(port)).toEqual(['v3', 'v3'])
   })
 
-  test('runs a pushed image in a host-configured layer', async () => {
+  test("rolls out an image from the fleet's registry to a container layer declared in the host's config", async () => {
     const port = await freePort()
     const page = join(box.dir, 'page.html')
     await writeFile(page, 'from the host', { mode: 0o644 })

@@ -207,7 +207,7 @@ describe("a deployer's signature", () => {
     expect((await local.call('GET /v1/rollouts/:group', { params: web })).generation).toBe(3)
   })
 
-  test("a deployer's timestamp does not advance the daemon's clock", async () => {
+  test("a future-dated plan from a deployer does not advance the daemon's clock", async () => {
     const stale = await planOf({ generation: 1 })
     const submitAhead = (ms: number): Promise<unknown> => {
       const { bytes } = sign(PLAN, fleetId, millis(Date.now() + ms), stale, [fleet.key])
@@ -269,7 +269,7 @@ test('a deployer can list and use only its own secrets', async () => {
   await eventually('the rollout to complete', async () => (await targetOf('shop')) === image)
 }, 120_000)
 
-test('a removed key loses access, but new hosts still get the release that it deployed', async () => {
+test('a deployer key removed from the policy loses access, but new hosts still get its last release', async () => {
   const image = await upload(remote, { version: 'last' })
   await endorse(remote, image)
   await remote.call('POST /v1/rollouts', signed(PLAN, await planOf({ image })))

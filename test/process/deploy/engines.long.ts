@@ -40,7 +40,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)(
       ['image', 'QUIT', { StopSignal: '3' }, {}],
       ['setting', 'USR1', { StopSignal: 'SIGQUIT' }, { stopSignal: 'usr1' }],
     ])(
-      'sends the stop signal from the %s (%s) only once, even after a daemon restart',
+      'stopping a container sends its stop signal exactly once (source: %s, signal: %s)',
       async (name, signal, config, run) => {
         const script = `
       for name in TERM QUIT USR1; do trap "echo $name >>/state/signals" $name; done
@@ -68,7 +68,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)(
       expect(await host.state('mixed', 'db/log')).toBe('0\n1234\n')
     })
 
-    test('applies resource limits, and reports an OOM kill without causing drift', async () => {
+    test('applies CPU and memory limits, logs an OOM kill, and finds no drift afterwards', async () => {
       const limits = 'cd /sys/fs/cgroup; cat cpu.max 2>&- || cat cpu/cpu.cfs_quota_us'
       const script = `(${limits}) >/state/quota
       until test -e /state/grow; do sleep 0.1; done; busybox rm /state/grow
@@ -87,7 +87,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)(
       expect(host.daemon().log()).toContain('the program ended (exit 137)')
     })
 
-    test('preDeploy, a job and a one-off command each run in a container with the volumes', async () => {
+    test("preDeploy, scheduled jobs and fleetctl run each use a container with the app's volumes mounted", async () => {
       const jobs = { slow: { command: 'echo job >/state/job; sleep 3600', schedule: '*/5 * * * * *', timeout: '2s' } }
       const release = { preDeploy: 'echo migrating; echo once >>/state/migrations', jobs, run: { stopTimeout: '1s' } }
       const deployed = await host.deploy('tasks', release)

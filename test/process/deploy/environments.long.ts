@@ -162,7 +162,7 @@ test('releases with the same name and version can be exported and removed by dig
   expect(await outputOf(fleet.daemons[PRODUCTION]!.ctl('image', 'import', bundle))).toContain('shop:c1 imported')
 })
 
-test('resolves a command through PATH, and keeps a secret in a URL out of logs and manifests', async () => {
+test('interpolates PATH and a secret into env values, and keeps the secret out of logs and the manifest', async () => {
   const directory = writeFiles(join(box.dir, 'worker'), {
     'bin/work': '#!/bin/sh\necho "$1 $URL" | tee "$FLEET_DATA/seen"\nexec sleep 600\n',
   })

@@ -129,7 +129,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     expect(posts()).toHaveLength(Math.floor(answers.length / 2))
   })
 
-  test('does not repeat a POST that reached the app', async () => {
+  test('the proxy does not retry a POST that failed after reaching the app', async () => {
     expect(await send('POST', '', { path: '/crash' })).toBe('failed with 502')
     expect(posts().filter(post => post === '/crash')).toHaveLength(1)
   })
@@ -139,7 +139,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     await expect.poll(() => send('GET', '', { host: 1 }), SOON).toBe('v2 ')
   })
 
-  test('warns about a service of the same name in another group, and routes no requests to it', async () => {
+  test("if another group reuses a service's name, deploy warns and the proxy sends that group no requests", async () => {
     await addHost(2, 'staging')
     const staged = await release('staging', { group: 'staging' })
     expectExit(staged, 0)

@@ -29,7 +29,7 @@ function largeApp(name: string): { directory: string; file: object } {
 const packs = (): string[] =>
   readdirSync(builder.dir, { recursive: true, encoding: 'utf8' }).filter(path => path.includes('packs/'))
 
-test('a dry run of a large tree uploads nothing, and a first deploy arrives intact', async () => {
+test('deploy uploads a large source directory, but uploads nothing with --dry-run', async () => {
   const { directory, file } = largeApp('shop')
   expectExit(await deploy(builder, directory, file, '--dry-run'), 0)
   expect(packs()).toEqual([])

@@ -68,7 +68,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))(
     ]
 
     test.each(ENGINES)(
-      'builds with $engine, and detects no change on a rebuild or a deploy by tag',
+      'deploy builds with $engine, and reports no change if the same image is rebuilt or given by tag',
       async ({ engine, prefix, call }) => {
         const name = `${engine}-app`
         const build = { context: 'app', target: 'base', args: { GREETING: `from ${engine}` } }

@@ -89,7 +89,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     expect((await logs('--since', since, '-t')).stdout).toBe(`n1 | ${since} three\\x07\n`)
   })
 
-  it('fails if --group does not run the app, --node is in another group or --since is invalid', async () => {
+  it("fails for a --group without the app, a --node outside the app's group, or an invalid --since", async () => {
     expect((await logs('--group', 'ops')).stderr).toContain('no host of group ops has app app')
     expect((await logs('--node', 'n2')).stderr).toContain('n2 is in group ops, not in web')
     expect((await logs('--since', 'soon')).code).toBe(2)

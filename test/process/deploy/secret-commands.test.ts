@@ -23,7 +23,7 @@ const holds = (daemon: Daemon, value: string): boolean => placesWith([value], fi
 const listed = async (): Promise<SecretView[]> =>
   (await unbound.json<{ secrets: SecretView[] }>('secret', 'list')).secrets
 
-test('--allow-host applies to later secret versions until --drop-host, and rm deletes all versions', async () => {
+test('--allow-host sends a host every new secret version until --drop-host, and rm deletes all versions', async () => {
   expect(secret(['set', 'A', '--allow-host', 'n1'], 'value-number-1\n').stdout).toContain('stored on n0, n1\n')
   expect(secret(['set', 'A'], 'value-number-2\n').stdout).toContain('stored on n0, n1\n')
   expect(secret(['set', 'A', '--drop-host', 'n1'], 'value-number-3\n').stdout).toContain('withheld from n1')

@@ -189,16 +189,20 @@ test('a host starts the program with its secret while no peer is reachable', SLO
   await eventually('the program to serve', async () => (await bodyAt(1, port)) === `hello ${VALUES[0]}`)
 })
 
-test("the leak check catches a faulty daemon that shares secrets without checking a member's group", SLOW, async () => {
-  const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
-  await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
-  const faulty = await sandbox()
-  try {
-    const [holder, stranger] = (await faulty.fleet(2, () => ({ group: 'web', program }))) as [Daemon, Daemon]
-    await untilAlive(holder, 2)
-    await setToken(holder, VALUES[0])
-    expect(heldByStrangers(VALUES, [stranger])).toEqual([expect.stringMatching(/^n1\/secrets\//)])
-  } finally {
-    await faulty.close()
-  }
-})
+test(
+  'the leak check in these tests catches a faulty daemon that sends secrets to an unverified member',
+  SLOW,
+  async () => {
+    const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
+    await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
+    const faulty = await sandbox()
+    try {
+      const [holder, stranger] = (await faulty.fleet(2, () => ({ group: 'web', program }))) as [Daemon, Daemon]
+      await untilAlive(holder, 2)
+      await setToken(holder, VALUES[0])
+      expect(heldByStrangers(VALUES, [stranger])).toEqual([expect.stringMatching(/^n1\/secrets\//)])
+    } finally {
+      await faulty.close()
+    }
+  },
+)

@@ -171,17 +171,21 @@ test('an Express app runs with its node_modules', { timeout: 180_000 }, async ()
   })
 })
 
-test.skipIf(lacks('root', '/usr/bin/busybox'))('deploys just a busybox binary', { timeout: 120_000 }, async () => {
-  await goesThroughItsLife('busybox', {
-    complaint: 'applet not found',
-    build(_directory, version, port) {
-      const serve = `echo ${version} > $FLEET_DATA/index.html; exec ./busybox httpd -f -p $FLEET_ADDRESS:${port} -h $FLEET_DATA`
-      const command = version === 'broken' ? './busybox no-such-thing' : serve
-      return { source: '/usr/bin/busybox', run: { command, checks: [httpCheck(port)] } }
-    },
-  })
-  expect(usersOf('busybox')).toEqual(['nobody'])
-})
+test.skipIf(lacks('root', '/usr/bin/busybox'))(
+  'deploys an app whose source is a single busybox binary',
+  { timeout: 120_000 },
+  async () => {
+    await goesThroughItsLife('busybox', {
+      complaint: 'applet not found',
+      build(_directory, version, port) {
+        const serve = `echo ${version} > $FLEET_DATA/index.html; exec ./busybox httpd -f -p $FLEET_ADDRESS:${port} -h $FLEET_DATA`
+        const command = version === 'broken' ? './busybox no-such-thing' : serve
+        return { source: '/usr/bin/busybox', run: { command, checks: [httpCheck(port)] } }
+      },
+    })
+    expect(usersOf('busybox')).toEqual(['nobody'])
+  },
+)
 
 test.skipIf(lacks('root', '/usr/bin/busybox', 'zip')).each([
   ['site.tar.gz', 'tar -czf ../site.tar.gz .'],

@@ -145,7 +145,7 @@ test.each([
   ['exits immediately', '1.0.3', /it exited 3 times/],
   ['hangs', '1.0.4', /did not become healthy within/],
 ])(
-  'the launcher reverts a build that %s, and the rollout rolls back',
+  'if a new fleetd version %s, the host returns to the old version and the rollout rolls back',
   async (_, version, why) => {
     watched.forget()
     const before = await selves()

@@ -34,7 +34,7 @@ test('a rollout survives the death of the host that built its image, because a c
   await fleet.untilDone()
 }, 90_000)
 
-test("reports that an image's only holder has failed, and resumes the rollout after a rebuild", async () => {
+test('a rollout reports that the only host with its image died, and resumes once the image is rebuilt', async () => {
   await fleet.restartBuilder(SLOW)
   fleet.source('v2', 4_000_000)
   const { digest } = await build(fleet.builder(), 'v2')

@@ -30,7 +30,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receiv
     for (const daemon of receivers()) expect(await verify(daemon, image)).toBe(0)
   }
 
-  test('completes without the seed once the receivers collectively hold every chunk', async () => {
+  test('completes after the seed dies if the receivers together hold every chunk', async () => {
     const image = await site.build(0, 'spread', noise(MIB))
     // Slow the receivers further, so that the seed is killed before any download completes, even on a busy machine.
     receiveAt('2mbit')

@@ -45,7 +45,7 @@ describe.skipIf(lacks('root'))("a root daemon's data directory", { timeout: 90_0
     expect(readable.filter(path => !path.startsWith('layers/shop/slots/'))).toEqual([])
   })
 
-  it("does not adopt another user's process that poses as the app", async () => {
+  it("a restarted daemon starts a dead app again even if another user's process poses as that app", async () => {
     const before = pidOfApp()
     host.kill('SIGKILL')
     await host.exited()

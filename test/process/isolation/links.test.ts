@@ -46,7 +46,7 @@ describe.skipIf(lacks('root'))('a root daemon with links that an app has planted
   }, 120_000)
   afterAll(() => box.close())
 
-  it("a drift report omits root's files when an app replaces a directory with a symlink", async () => {
+  it("drift evidence does not expose root's files if an app replaces a directory with a symlink to them", async () => {
     await deployWithPrivateFiles('swapped')
     asApp(`chmod u+w . inner; rm -r inner; ln -s ${vault} inner; echo mine >added`, join(slotOf('swapped'), 'private'))
     expect(await evidenceAfterScan('swapped')).toMatchObject({

@@ -51,14 +51,17 @@ test.each([
   ['(?!web).*', 'n1'],
   ['(.)\\1+', 'n1'],
   ['.*(?<=green)', 'n0'],
-])('selects hosts by the pattern %s, and warns that hosts cannot evaluate it themselves', async (pattern, name) => {
-  const { names, select, warnings } = await draft(`role=${pattern}`)
-  expect({ names, select }).toEqual({ names: [name], select: undefined })
-  expect(warnings).toContain('hosts cannot evaluate --select')
-  expect(await memberNames('--tag', `role=${pattern}`)).toEqual([name])
-})
+])(
+  'fleetctl resolves the --select pattern %s to host names, and warns that hosts cannot evaluate it',
+  async (pattern, name) => {
+    const { names, select, warnings } = await draft(`role=${pattern}`)
+    expect({ names, select }).toEqual({ names: [name], select: undefined })
+    expect(warnings).toContain('hosts cannot evaluate --select')
+    expect(await memberNames('--tag', `role=${pattern}`)).toEqual([name])
+  },
+)
 
-test('warns about a pattern that hosts cannot evaluate, even without a terminal', async () => {
+test('rollout start warns if hosts cannot evaluate the --select pattern, even without a terminal', async () => {
   const result = await start('--select', 'role=(?!web).*', '--sign', join(box.dir, 'plan.signed'))
   expectExit(result, 0)
   expect(result.stderr).toContain('warning: hosts cannot evaluate --select')

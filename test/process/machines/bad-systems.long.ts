@@ -19,7 +19,7 @@ async function withMachine(kind: Kind, run: (fleet: MachineFleet) => Promise<voi
 // These tests mostly wait for deadlines, so they run side by side.
 describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
   test.for(['systemd-boot', 'exec'] as const)(
-    'returns to the previous OS after booting a bad image once (%s)',
+    'a host boots a bad image only once, then returns to the previous OS (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, status, ops }) => {
         const fails = async (...[name, fault, reason]: [string, Parameters<typeof rollOut>[1], string]) => {
@@ -68,7 +68,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       }),
   )
 
-  test('stops booting a system that panics, even if the script cannot identify the booted image', ({ expect }) =>
+  test('gives up on an OS that panics twice, even if the driver script cannot tell which image booted', ({ expect }) =>
     withMachine('script', async ({ machines: [machine], rollOut, status }) => {
       expectExit(await rollOut('panic', 'panic'), 3)
       expect((await status()).reason).toContain('its boot loader probably fell back')
@@ -76,7 +76,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       expectExit(await rollOut('good'), 0)
     }))
 
-  test("stays in the fleet when a rollout's reboot sends SIGTERM, despite leave_on_terminate", ({ expect }) =>
+  test("a host stays in the fleet when a rollout's reboot sends SIGTERM, despite leave_on_terminate", ({ expect }) =>
     withMachine('serf', async ({ machines: [machine], rollOut }) => {
       const before = machine.daemon
       expectExit(await rollOut('good'), 0)

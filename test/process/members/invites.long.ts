@@ -51,7 +51,7 @@ test('rejects used, revoked and expired invites with a reason, even after a rest
   expect((await a.ctl('invites', 'revoke', 'web')).code).toBe(2)
 }, 240_000)
 
-test("tells a joining host when a member's clock skew causes its rejection", async () => {
+test("a host whose invite is rejected because a member's clock is wrong is told about the clock skew", async () => {
   const box = await newSandbox()
   const a = await box.start({ name: 'a', init: true })
   const token = await invite(a)

@@ -5,7 +5,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { findings, invite, lists, stop } from './support.ts'
 
-test('a rebuilt host keeps its name under a new node ID without causing failure events', async () => {
+test('once a rebuilt host rejoins under the same name, its old node ID triggers no failure handlers', async () => {
   const box = await sandbox()
   onTestFinished(box.close)
   const file = join(box.dir, 'events')

@@ -3,7 +3,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { expiryOf, findings, invite, lists, stop } from './support.ts'
 
-test('rejects a revoked host and a first join with an expired invite, and tells each why', async () => {
+test('tells a host why it cannot join if its invite has expired or the host was revoked', async () => {
   const box = await sandbox()
   onTestFinished(box.close)
   let a = await box.start({ name: 'a', init: true })

@@ -30,7 +30,7 @@ async function ctl(...args: string[]): Promise<string> {
 }
 const dataOn = (host: number): string => readFileSync(join(hosts[host]!.dir, APP_DATA, 'database/rows'), 'utf8')
 
-test('a worker runs on any two hosts, and starts on another when one of them dies', async () => {
+test('an app with two replicas gets a replacement on another host when one of its hosts dies', async () => {
   expectExit(await worker.deploy({ placement: { replicas: 2, failover: `${FAILOVER_MS}ms` } }), 0)
   const [survivor, victim] = (await worker.settlesOn(2)) as [number, number]
   const pids = await Promise.all([survivor, victim].map(worker.pidOn))
@@ -114,7 +114,7 @@ test("draining the host of an app's only replica drops no requests, and a pendin
   expect(await worker.settlesOn(1)).not.toContain(from)
 })
 
-test('a database moves to the host that now has its placement tag, and DNS returns only one instance', async () => {
+test('an app moves when its placement tag moves to another host, and DNS returns only one instance', async () => {
   expectExit(await hosts[1]!.ctl('tags', '--set', 'role=db'), 0)
   await expect.poll(() => ctl('members', '--tag', 'role=db'), SOON).toContain('n1')
   const run = { ...database.run, command: `echo row >> "$FLEET_DATA/rows"; ${database.run.command}` }
@@ -132,7 +132,7 @@ test('a database moves to the host that now has its placement tag, and DNS retur
   expect(dataOn(1)).toBe('row\n')
 })
 
-test('a pinned replica stops when no host matches its placement, and status gives the reason', async () => {
+test('status explains that a replica with "failover: never" is down while no host has its required tag', async () => {
   const pinned = await testApp(box, hosts, 'pinned')
   expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
   await expect.poll(() => ctl('members', '--tag', 'disk=ssd'), SOON).toContain('n3')
@@ -162,7 +162,7 @@ test('--purge deletes the data that a moved replica left behind, except on hosts
   expect(dataOn(2)).toBe('row\n')
 })
 
-test('a leaving host waits for its replica to move, if a move is possible', async () => {
+test('a host moves its replica before leaving, but a drain only warns if the replica has nowhere to go', async () => {
   expectExit(await worker.deploy({ placement: { replicas: 1, hosts: ['n1', 'n3'] } }), 0)
   const [from] = (await worker.settlesOn(1)) as [number]
   const to = from === 1 ? 3 : 1

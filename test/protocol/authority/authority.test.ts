@@ -72,7 +72,7 @@ describe('a policy chain', () => {
     )
   })
 
-  it('requires a new policy to meet both the previous and its own signature threshold', () => {
+  it('requires a new policy to meet its own signature threshold and that of the previous policy', () => {
     const [a, b, c, d] = keys(4) as [KeyPair, KeyPair, KeyPair, KeyPair]
     const first = sign(POLICY, '', NOW, policy([a, b], { threshold: 2 }), [a, b])
     const authority = authorityFrom([first.bytes])
@@ -208,7 +208,7 @@ describe('a revocation', () => {
   const revoke = (home: ReturnType<typeof fleet>, id: NodeId, signer = home.operator): Uint8Array =>
     sign(REVOCATION, home.id, NOW, { node: id, reason: 'stolen' }, [signer]).bytes
 
-  it("rejects a revoked node's certificate, record, health report and suspicions", () => {
+  it("rejects a revoked node's certificate, member record, health report and reports of suspect peers", () => {
     const home = fleet()
     const member = node(home)
     const other = node(home)
@@ -287,7 +287,7 @@ describe('a revocation', () => {
     expect(signers([old, renewed].reduce(withStoredRevocation, rotated))).toEqual([successor.publicKey])
   })
 
-  it('restores a stored revocation that a former operator signed', () => {
+  it('loads a stored revocation even if its signer is no longer an operator', () => {
     const operator = generateKeyPair()
     const successor = generateKeyPair()
     const home = fleet(operator)

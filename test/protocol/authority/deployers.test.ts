@@ -60,13 +60,13 @@ describe("a deployer's plan", () => {
     )
   })
 
-  test("rejects a deployer's plan for the agent layer, even if the deployer's grant lists that layer", () => {
+  test("rejects a deployer's plan to update fleetd itself, even if the deployer was granted that layer", () => {
     const granted = withDeployers([{ ...grant, apps: ['shop', 'fleetd', 'agent'] }])
     expect(openPlan(granted, planBy(ci).bytes).body.layer).toBe('shop')
     expect(thrown(() => openPlan(granted, planBy(ci, { layer: 'agent' }).bytes))).toEqual(refusal('unauthorized'))
   })
 
-  test('rejects a new plan from a removed deployer but still loads a stored plan', () => {
+  test("rejects a removed deployer's plan unless the plan is loaded from storage", () => {
     const { bytes, id } = planBy(ci)
     expect(openPlan(authority, bytes).id).toBe(id)
     expect(thrown(() => openPlan(withDeployers([]), bytes))).toEqual(refusal('unauthorized'))
@@ -130,7 +130,7 @@ describe('release authorisation on a host', () => {
     ["a deployer's image that is not a release", run(manifestOf([]), ci, operator)],
     ['an unsigned release', run(release('shop'))],
     ["an unsigned image in a deployer's plan", run(manifestOf([]), undefined, ci)],
-  ])('refuses %s', (_, attempt) => expect(thrown(attempt)).toEqual(refusal('unauthorized', /may not run/)))
+  ])('refuses to run %s', (_, attempt) => expect(thrown(attempt)).toEqual(refusal('unauthorized', /may not run/)))
 })
 
 describe('changing deployer grants while some members run a fleetd without deployer support', () => {

@@ -3,7 +3,7 @@ import { openOrReuse } from '../../../protocol/authority/last-opened.ts'
 import { AUDIT_HEAD, type FleetId, generateKeyPair, nodeIdOf, sha256, sign } from '../../../protocol/index.ts'
 import { NOW } from '../fleet.ts'
 
-test('reuses a cached verification only for the same bytes and fleet', () => {
+test('reuses a cached signature check only for an identical statement in the same fleet', () => {
   const key = generateKeyPair()
   const [fleet, other] = ['a', 'b'].map(letter => letter.repeat(64) as FleetId)
   const body = { node: nodeIdOf(key.publicKey), epoch: 1, seq: 1, hash: sha256() }

@@ -94,7 +94,7 @@ describe('a node record', () => {
 })
 
 describe('health reports and suspicions', () => {
-  it('rejects a health report signed by another node and a suspicion with two signers', () => {
+  it('rejects a health report not signed by its own node, and a suspect-node report with two signers', () => {
     const home = fleet()
     const member = node(home)
     const other = node(home)

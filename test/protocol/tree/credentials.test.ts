@@ -19,7 +19,7 @@ async function searched(sizes: number[]) {
   return { reads, files: (await withoutKeys(files, {}, new Warnings(), new AbortController().signal)) as FileEntry[] }
 }
 
-test('serves a file from memory after scanning it for private keys', async () => {
+test('caches a file while scanning it for private keys, so that it is read only once', async () => {
   const { files, reads } = await searched([100])
   const into = new Uint8Array(3)
   files[0]!.read(into, 10)

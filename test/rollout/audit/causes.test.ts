@@ -36,7 +36,7 @@ test('traces the running image back to the permit and plan that installed it', (
   ])
 })
 
-test("explains a host's state with an active reinstall request, but not with drift that has been resolved", () => {
+test("lists an active taint, but not resolved drift, as a cause of a host's state", () => {
   const log = [
     entry('taint', '', { state: 'on' }),
     entry('drift', 'app', { layer: 'app', state: 'on' }),

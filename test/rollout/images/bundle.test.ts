@@ -49,7 +49,7 @@ test('round-trips a bundle, with policies before plans and no duplicate chunks',
   expect([...chunks]).toEqual([0, 1, 2, 4].map(at => [at, index[at]!.digest]))
 })
 
-test('omits the chunks of a base image, and skips unwanted chunks without reading them', async () => {
+test("writing a bundle can omit a base image's chunks, and reading one can skip unwanted chunks", async () => {
   const without = new Set([index[1]!.digest])
   const whole = written()
   const less = written({ ...PARTS, without })
@@ -65,7 +65,7 @@ test('the error for a truncated bundle says how many bytes are present', async (
   await expect(parts.next()).rejects.toThrow('it has only 40 bytes, and the rest is missing')
 })
 
-test('rejects a truncated bundle, up front if the size is known', async () => {
+test('rejects a truncated bundle, and does so before returning any chunk if the file size is known', async () => {
   const bytes = written()
   const { before } = bundleOf(PARTS)
   await fc.assert(
@@ -113,7 +113,7 @@ test.each([
   ['an oversized header', 'h', 2 ** 32 - 1, 'too-large'],
   ['an unknown section type', 'x', 4, 'corrupt'],
   ['chunks that precede the header', 'c', 4, 'corrupt'],
-])('rejects %s without reading the payload', async (_, letter, length, code) => {
+])("rejects a bundle with %s before reading the section's payload", async (_, letter, length, code) => {
   const head = Buffer.alloc(5)
   head.write(letter)
   head.writeUInt32BE(length, 1)

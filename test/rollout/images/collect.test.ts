@@ -43,7 +43,7 @@ const states = fc
   })
 const options = fc.record({ room: fc.nat(300), all: fc.boolean() })
 
-test('never collects a GC root image, a chunk of a retained image or a chunk held by a build', () => {
+test('never garbage-collects an image in use, a chunk of a kept image or a chunk that a build is using', () => {
   fc.assert(
     fc.property(states, options, (state, wanted) => {
       const { images, chunks, bytes } = decideCollection(state, wanted)
@@ -64,7 +64,7 @@ test('never collects a GC root image, a chunk of a retained image or a chunk hel
   )
 })
 
-test('garbage collection frees enough space or all that it can, and is idempotent', () => {
+test('garbage collection frees the space needed, or as much as possible, and a second run frees nothing', () => {
   fc.assert(
     fc.property(states, options, (state, wanted) => {
       const { images, chunks, bytes } = decideCollection(state, wanted)
@@ -132,7 +132,7 @@ test('frees shared chunks only when no image uses them', () => {
   expect(decideCollection(pair).bytes).toBe(200)
 })
 
-test('keeps images used in the last minute, unless `all` is set', () => {
+test('does not garbage-collect images used in the last minute, unless the "all" option is set', () => {
   const wanted = state({ images: [imageOf('fresh', 0, 'a')], chunks: of100('a'), quota: 0 })
   expect(decideCollection(wanted).images).toEqual([])
   expect(decideCollection(wanted, { all: true }).images).toEqual([digestOf('fresh')])

@@ -74,7 +74,7 @@ it('names the incomplete image in the error when a chunk is missing', async () =
   )
 })
 
-it('reports a file or directory that became private as a change of mode', async () => {
+it('reports a mode change when a file or directory goes from 0755 to 0700', async () => {
   for (const path of ['lib', 'lib/old']) chmodSync(join(source, path), 0o755)
   const v1 = await build('v1')
   for (const path of ['lib', 'lib/old']) chmodSync(join(source, path), 0o700)

@@ -91,14 +91,14 @@ test('refuses to unpack a blob that does not match its digest', async () => {
   )
 })
 
-test('rejects a blob boundary inside a chunk', async () => {
+test('rejects a manifest in which a blob ends in the middle of a chunk', async () => {
   const image = await addOciImage(store, 'shop', 'v1', [await blob(ROOT), await blob(LAYERS[0]!)])
   const [[a, one], [b, two]] = image.manifest.blobs as [[never, number], [never, number]]
   const manifest = { ...image.manifest, blobs: [[a, one + 1] as never, [b, two - 1] as never] }
   expect(thrown(() => spansOf({ manifest, index: image.index }))).toEqual(refusal('corrupt'))
 })
 
-test('allows blobs only in an oci manifest, and requires unique digests and matching sizes', async () => {
+test("only an OCI image's manifest may list blobs, which must be unique and add up to the image size", async () => {
   const image = await addOciImage(store, 'shop', 'v1', [await blob(ROOT), await blob(CONFIG)])
   const good = decode(encodeManifest(image.manifest), 1_000_000) as Record<string, unknown>
   const blobs = image.manifest.blobs!
@@ -124,7 +124,7 @@ test('allows blobs only in an oci manifest, and requires unique digests and matc
   expect(openManifest(file, sha256(file)).kind).toBe('file')
 })
 
-test("parses a manifest's subject, infers its media type and enforces size limits", () => {
+test('parsing an OCI manifest reads its "subject" field, infers its media type and enforces size limits', () => {
   expect(parseDocument(ROOT)).toMatchObject({ mediaType: MANIFEST, artifactType: 'x/y', manifests: [] })
   const index = { schemaVersion: 2, manifests: [named(ROOT)], subject: named(CONFIG) }
   expect(parseDocument(Buffer.from(JSON.stringify(index)))).toMatchObject({

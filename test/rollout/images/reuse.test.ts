@@ -66,7 +66,7 @@ const edit = (path: string, content: string): void => {
   fs.chmodSync(path, 0o444)
 }
 
-test('hard-links only unchanged files outside writable paths', async () => {
+test('hard-links a file from the previous slot only if it is unchanged and not in a writable path', async () => {
   const big = noise(5_000_000, 1)
   const same = { 'lib/same': 'same', big, 'tls.key': 'key', 'var/db': 'db', 'run.sh': 'exit' }
   const old = await slotOf(await imageWith({ ...same, late: big, text: 'one' }))
@@ -102,7 +102,7 @@ test('a hotfix to one unpacked image does not modify another through hard links'
   expect(fs.statSync(join(old, 'etc/config')).mode & 0o777).toBe(0o444)
 })
 
-test('reuses the unpacked files of a discarded image when they are safe to move', async () => {
+test("moves a discarded slot's files into the new slot, unless they are hard-linked or behind a symlink", async () => {
   const image = await imageWith({ 'lib/same': 'same', 'var/file': 'outside', twice: 'twice' })
   const old = await slotOf(image)
   await unseal(old)
@@ -133,7 +133,7 @@ test('a sparse file stays sparse, even when it is copied for a hotfix', async ()
   expect(usage().blocks * 512).toBeLessThan(20_000)
 })
 
-test('preserves file names with line feeds and long symlink targets when unpacking', async () => {
+test('unpacking preserves long symlink targets, and line feeds in file names', async () => {
   const name = `é\n12 path=x\n${'n'.repeat(150)}`
   const target = 't/'.repeat(300)
   const slot = await slotOf(await imageWith({ [name]: 'x' }, source => fs.symlinkSync(target, join(source, 'link'))))

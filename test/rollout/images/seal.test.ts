@@ -30,7 +30,7 @@ test('deletes a read-only tree that contains a non-UTF-8 file name', async () =>
 test.each([
   ['syncs the file system during its walk and after it', 0, 2],
   ['does not rely on a second sync of the file system after the first has failed', 1, 1],
-])('sealing a large tree %s', async (_, exitCode, calls) => {
+])('making a large directory tree read-only %s', async (_, exitCode, calls) => {
   const directory = await mkdtemp(join(tmpdir(), 'fleetd-'))
   onTestFinished(async () => {
     vi.unstubAllEnvs()

@@ -48,11 +48,11 @@ async function jobsFor(files: number, bytes: number): Promise<Record<string, num
   return { unpack: calls(unpackJob), seal: calls(sealJob), drift: calls(driftJob) }
 }
 
-test('unpacks, seals and drift-checks a small image without worker threads', async () => {
+test('uses no worker threads to unpack a small image, make it read-only or check it for drift', async () => {
   expect(await jobsFor(20, 100_000)).toEqual({ unpack: 0, seal: 0, drift: 0 })
 })
 
-test('unpacks and drift-checks a large image in worker threads', async () => {
+test('uses worker threads to unpack a large image and to check it for drift', async () => {
   expect(await jobsFor(1, 5_000_000)).toEqual({ unpack: 1, seal: 0, drift: 1 })
 })
 
@@ -60,7 +60,7 @@ test('uses worker threads to make an image with many files read-only and to chec
   expect(await jobsFor(FEW_ENTRIES, 1)).toEqual({ unpack: 0, seal: 2, drift: 1 })
 })
 
-test('counts entries in subdirectories without following symlinks', () => {
+test('the check for a small directory tree counts entries in subdirectories but does not follow symlinks', () => {
   const many = writeFiles(join(disk.dir, 'many/below'), FEW_ENTRIES)
   symlinkSync(many, join(writeFiles(join(disk.dir, 'few'), 1), 'link'))
   expect(['many', 'few', 'missing'].map(name => hasFewEntries(join(disk.dir, name)))).toEqual([false, true, false])

@@ -50,7 +50,7 @@ test('stores shared chunks once, and keeps them when one of their images is remo
   expect(store.bytes()).toBe(600 * KIB)
 })
 
-test('keeps its content and byte count after reopening', async () => {
+test('a reopened store still has its images and reports the same total size', async () => {
   const metadata = memoryMetadata()
   const store = await openStore(box.dir, metadata)
   const { digest } = await imageOf(store, box.dir, 'a', noise(300 * KIB, 1))
@@ -60,7 +60,7 @@ test('keeps its content and byte count after reopening', async () => {
   expect(await isWhole(again, digest)).toBe(true)
 })
 
-test('does not collect unreferenced chunks while a build holds them', async () => {
+test('does not garbage-collect unreferenced chunks while an image build is using them', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   const { space } = spaceOf(store)
   const [old, fresh] = [chunkOf(noise(20 * KIB, 1)), chunkOf(noise(20 * KIB, 2))]
@@ -102,7 +102,7 @@ test('an image that is rebuilt while it is being removed is kept, even after a r
   expect(await isWhole(await openStore(box.dir, metadata), digest)).toBe(true)
 })
 
-test('evicts an unused image at the quota, and rejects writes if all images are in use', async () => {
+test('evicts an unused image when the quota is reached, and rejects writes if all images are in use', async () => {
   const store = await openStore(box.dir, memoryMetadata(), { now: () => millis(Date.now()) })
   const roots = new Set<Digest>()
   const { collected } = spaceOf(store, { roots: () => roots })
@@ -138,7 +138,7 @@ test('rejects writes while free space is below --min-free, and accepts them once
   expect(store.bytes()).toBe(60 * KIB)
 })
 
-test('collects nothing until the GC roots are known', async () => {
+test('garbage collection removes nothing while it is unknown which images are in use', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   const { space } = spaceOf(store, { roots: () => undefined })
   const { digest } = await imageOf(store, box.dir, 'a', noise(100 * KIB, 1))

@@ -60,7 +60,7 @@ test('accepts a manifest only if it matches the uploaded content', async () => {
   expect(await verify()).toEqual(encodeIndex(REFS))
 })
 
-test('rejects an index with the wrong length for a stored chunk', async () => {
+test('rejects an upload whose chunk index gives the wrong length for an already stored chunk', async () => {
   await put(await started(), record(0))
   const refs = [{ ...REFS[0]!, length: 30_000 }]
   const verified = uploads.with(await started(refs), upload => upload.verify(manifestOf(refs), signal))

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { sha256 } from '../../../protocol/index.ts'
 import { verifyRun } from '../../../rollout/index.ts'
 
-test('verifies a batch and names the first bad chunk', () => {
+test('verifies a batch of chunks and returns the position of the first invalid one', () => {
   const contents = fc.array(fc.uint8Array({ minLength: 2 }), { minLength: 1 })
   fc.assert(
     fc.property(contents, fc.nat(), fc.nat(), (chunks, a, b) => {
@@ -25,7 +25,7 @@ test('verifies a batch and names the first bad chunk', () => {
   )
 })
 
-test("attaches the sender's checksums to the chunks, and tolerates a short checksum list", () => {
+test("attaches the sender's checksums to verified chunks, even if there are fewer checksums than chunks", () => {
   const chunks = [1, 2, 3].map(byte => Buffer.of(byte))
   const index = chunks.map(bytes => ({ digest: sha256(bytes), length: 1 }))
   const told = Buffer.from('99fffffffe000000000102', 'hex').subarray(1)

@@ -74,7 +74,7 @@ function installed(): ReturnType<typeof voter> {
 }
 
 describe('ballots', () => {
-  test('promises only a higher ballot, and returns the promised ballot on rejection', () => {
+  test('rejects a Paxos prepare request unless its ballot is the highest so far, and returns the highest', () => {
     const one = installed()
     expect(one.ask(prepare(ballot(2)))).toMatchObject({ type: 'promised', value: first })
     expect(one.ask(prepare(ballot(2)))).toEqual({ type: 'rejected', promised: ballot(2) })
@@ -104,7 +104,7 @@ describe('ballots', () => {
     })
   })
 
-  test('a repeated accept is idempotent', () => {
+  test("a repeated Paxos accept request succeeds without changing the voter's state", () => {
     const one = installed()
     expect(one.ask(accept(ballot(1), first, start))).toEqual({ type: 'accepted' })
     const before = one.state()
@@ -175,7 +175,7 @@ describe('epochs', () => {
   const closed = applied(applied(first, start), { type: 'reconfigure', voters: NODES.slice(0, 5) })
   const second = successor(closed)
 
-  test('answers prepare and read requests with "not-installed" until an epoch is installed', () => {
+  test('a voter that has no ledger yet answers prepare and read requests with "not-installed"', () => {
     const one = voter()
     expect(one.ask(prepare(ballot(1)))).toEqual({ type: 'not-installed' })
     expect(one.ask({ type: 'read', group: 'web', epoch: 1 })).toEqual({ type: 'not-installed' })
@@ -189,7 +189,7 @@ describe('epochs', () => {
     expect(one.ask({ type: 'install', group: 'web', first })).toEqual({ type: 'moved', first: second })
   })
 
-  test('installing an epoch again does not overwrite later writes', () => {
+  test('a repeated request to initialise a ledger epoch does not overwrite values accepted in between', () => {
     const one = installed()
     one.ask(accept(ballot(1), first, start))
     const before = one.state()

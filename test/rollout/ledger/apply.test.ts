@@ -51,7 +51,7 @@ describe('reboot permits', () => {
     expect(refused(applied(done(all), reboot(b)), reboot(c))).toBe('budget')
   })
 
-  test('a reboot permit belongs to the client that requested it', () => {
+  test("refuses a second client's request for a host that already holds a reboot permit", () => {
     const value = applied(done(), reboot(a))
     expect(refused(value, reboot(a))).toBe('unchanged')
     expect(refused(value, reboot(a, 'another'))).toBe('turn')
@@ -69,7 +69,7 @@ describe('reboot permits', () => {
   })
 })
 
-test('writing off a canary that holds a permit triggers a rollback; other written-off hosts are skipped', () => {
+test('writing off a host rolls back the rollout only if the host is a canary that holds a permit', () => {
   const roster = [a, b, c]
   const ran = ledgerWith({ app: image('v1') })
   const canary = plan({ roster, canary: 1, previous: image('v1'), maxFailed: 2 })
@@ -118,7 +118,7 @@ describe('drain permits', () => {
     expect(hasBit(view(applied(back, release(c, 7))).ok, 2)).toBe(false)
   })
 
-  test('a rollout waits for a drained host that is its canary or its only host', () => {
+  test('a rollout waits for a drained host if that host is the canary or the only host in the plan', () => {
     const alone = plan({ roster: [c], maxUnavailable: 1 })
     expect(view(applied(first, start(alone), drain(c))).phase).toBe('rolling')
     const canary = plan({ roster: [c, a], strategy: 'canary', canary: 1, maxUnavailable: 2 })
@@ -132,7 +132,7 @@ describe('drain permits', () => {
     expect(refused(applied(value, release(a, 2)), unwell)).toBe('allowed')
   })
 
-  test('a skipped host that fails to catch up does not retry, and the rollout stays completed', () => {
+  test('if a host skipped while drained later fails to update, it may not retry and the rollout stays done', () => {
     const strict = plan({ roster, maxUnavailable: 2, maxFailed: 1, previous: image('v1') })
     const begun = applied(ledgerWith({ app: image('v1') }), start(strict))
     const one = applied(begun, drain(c), grant(a), release(a, 2), grant(b), release(b, 3), release(c, 1))
@@ -144,7 +144,7 @@ describe('drain permits', () => {
     [1, 'phase'],
     [2, 'allowed'],
   ])(
-    'a skipped host may update later only if the failure limit has not been reached (one failure, maxFailed %i)',
+    'after one failure with maxFailed %i, a host skipped while drained may update only if below the limit',
     (maxFailed, outcome) => {
       const limited = plan({ roster, maxUnavailable: 3, maxFailed, previous: image('v1') })
       const begun = applied(ledgerWith({ app: image('v1') }), start(limited))
@@ -268,7 +268,7 @@ describe('granting a permit', () => {
     expect(refused(applied(again, release(a, 1)), grant(c))).toBe('allowed')
   })
 
-  test('grants permits only to canaries until they finish or are promoted', () => {
+  test('refuses permits to non-canary hosts until the canaries finish or the rollout is promoted', () => {
     const q = plan({ canary: 1 })
     const value = applied(first, start(q))
     expect(view(value).phase).toBe('canary')
@@ -322,7 +322,7 @@ describe('releasing a permit', () => {
     expect(view(value).phase).toBe('rolled-back')
   })
 
-  test('pauses a failed rollout that has no previous image', () => {
+  test('pauses a failed rollout if there is no previous image to roll back to', () => {
     const q = plan()
     const value = applied(first, start(q), grant(a), release(a, 1, 'rolledback'))
     expect(view(value)).toMatchObject({ phase: 'paused', resumeTo: 'rolling' })
@@ -405,7 +405,7 @@ describe('operator commands', () => {
     expect(refused(undone, order('undo'))).toBe('unchanged')
   })
 
-  test('writing off a node releases its permit, fences the node and lets the rollout finish', () => {
+  test('writing off a node frees its permit, rejects its late result and lets the rollout finish', () => {
     const small = plan({ roster: [a, b] })
     const value = applied(first, start(small), grant(a), grant(b), release(b, 2), writeOff(a))
     expect(view(value)).toMatchObject({ phase: 'done', permits: [], fenced: [a] })
@@ -456,7 +456,7 @@ describe('operator commands', () => {
     expect(refused(rolling, word(1, 'v1'))).toBe('stale')
   })
 
-  test('a closed epoch rejects all actions, and the next epoch inherits its state', () => {
+  test('after a change of voters, the old ledger epoch rejects actions and the new one inherits its state', () => {
     const closed = applied(rolling, grant(a), { type: 'reconfigure', voters: NODES.slice(0, 5) })
     for (const action of [grant(b), release(a, 1), order('pause'), start(plan({ generation: 9 }))])
       expect(refused(closed, action)).toBe('closed')
@@ -475,7 +475,7 @@ describe('operator commands', () => {
     ['an empty voter set', [], 'phase'],
     ['a set with a duplicate voter', [a, a, b], 'phase'],
     ['the current voters', [c, b, a], 'unchanged'],
-  ])('rejects a reconfiguration to %s', (_, voters, reason) => {
+  ])("refuses to change the ledger's voters to %s", (_, voters, reason) => {
     expect(refused({ ...first, voters: [a, b, c] }, { type: 'reconfigure', voters })).toBe(reason)
   })
 })
@@ -506,7 +506,7 @@ const anyAction: fc.Arbitrary<LedgerAction> = fc.oneof(
   { weight: 1, arbitrary: node.map(writeOff) },
 )
 
-test('pauses a stalled rollout only if the deadline has passed since its last progress', () => {
+test('pauses a rollout as stalled only after it has made no progress for the full timeout', () => {
   const of = plan()
   const begun = applied(first, start(of))
   const patience = of.body.deadline + of.body.progressDeadline
@@ -541,7 +541,7 @@ test('no sequence of actions decreases the permit or rollout counter, or exceeds
   )
 })
 
-test('the invariant checker detects each kind of invalid value', () => {
+test('the invariant checker detects a ledger with inconsistent permits or an inconsistent rollout phase', () => {
   const p = plan()
   const value = applied(first, start(p), grant(a), grant(b))
   const [one, two] = value.permits as [LedgerValue['permits'][0], LedgerValue['permits'][0]]

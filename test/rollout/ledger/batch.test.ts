@@ -167,7 +167,7 @@ test('omits an action from a retried batch if its caller has cancelled it', asyn
   expect(holders(await third)).toEqual([0, 2])
 })
 
-test('splits a batch without retrying when a required plan is missing', async () => {
+test('a batched read succeeds without a retry even if the proposer lacks a plan that other requests need', async () => {
   const { clientAt, rounds } = register(started())
   const client = clientAt(0, () => undefined)
   const done = new AbortController()

@@ -35,7 +35,7 @@ test('the next host takes over as canary when the canary leaves', () => {
   expect(view(ledger.step(b, 'rolledback', a).value).phase).toBe('rolled-back')
 })
 
-test('if every host in a rollout is gone, the rollout waits for a new member to install the image', () => {
+test('if every host in the plan has left, a member outside the plan can complete the rollout', () => {
   const ledger = group().roll('v1').start('v2')
   expect(seatFor(ledger, outsider, [a, b, c])).toBe(a)
   expect(view(ledger.step(outsider, 'ok', a).act(skip(b, c)).value).phase).toBe('done')
@@ -61,7 +61,7 @@ test('a host that is not in the plan waits until the rollout ends before it upda
   expect(ledger.attempt(grant(a, { converge: 'app' }))).toMatchObject({ refused: 'budget' })
 })
 
-test("encodes an outdated host's permit request in a field that fleetd 0.1 ignores", () => {
+test('encodes a request for a permit to catch up on a missed rollout so that fleetd 0.1 ignores it', () => {
   const { value } = group().roll('v1')
   const action = { ...grant(outsider, { converge: 'app' }), unavailable: [], now: NOW }
   const ballot = { round: 1, node: a }
@@ -73,7 +73,7 @@ test("encodes an outdated host's permit request in a field that fleetd 0.1 ignor
   expect(decodeProposal(encodeProposal('web', action))).toEqual({ group: 'web', action })
 })
 
-test('does not replace a missing canary with a host that was declared lost', () => {
+test('does not replace a missing canary with a written-off host', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 }).act({ type: 'write-off', node: b, reason: 'gone' })
   expect(seatFor(ledger, c, [a])).toBe(a)
 })

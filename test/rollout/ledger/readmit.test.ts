@@ -40,7 +40,7 @@ test('replaying a duplicate readmit request does not readmit a host that was wri
   expect(ledger.attempt(order('readmit', a, 3))).toMatchObject({ refused: 'stale' })
 })
 
-test("rejects a replayed write-off even after the host's readmission record has been evicted", () => {
+test('rejects a replayed write-off of a readmitted host even after the readmission is pruned from the ledger', () => {
   const ledger = readmitted()
   for (let n = 0; n < MAX_READMITTED; n++)
     ledger.act(order('write-off', `node${n}`, 10 + n)).act(order('readmit', `node${n}`, 11 + n))
@@ -61,7 +61,7 @@ test('a command to readmit a host must be signed', () => {
   expect(ledger.attempt({ type: 'readmit', node: a, reason: '' })).toMatchObject({ refused: 'phase' })
 })
 
-test('readmits only the specified host, even if the ledger stores that written-off host only as a hash', () => {
+test('readmits a written-off host that the ledger stores only as a hash, and leaves the others written off', () => {
   const ledger = group()
   const others = Array.from({ length: MAX_LISTED.fenced + 1 }, (_, n) => `node${n}`)
   ledger.value = { ...ledger.value, ...fence(ledger.value, [b, a, ...others]) }

@@ -49,7 +49,7 @@ test.each([1, 2])('with max-unavailable %i, a bad image crashes at most twice th
   }
 })
 
-test("stops an app's first release on the surviving hosts if too many hosts are lost", () => {
+test("a surviving host removes a new app if too many hosts die during the app's first rollout", () => {
   const ledger = group().start('v1', { onFailure: 'stop' }).step(a)
   for (const node of [b, c]) ledger.act(grant(node)).act(reclaim(ledger, node))
   const { machine, observe } = stepper()
@@ -103,7 +103,7 @@ describe('absence tracking', () => {
     expect(goneSinceStart('alive alive failed', 'alive alive alive', 'alive alive failed')).toEqual([unlisted])
   })
 
-  test('a voter resets its count of how long hosts have been absent when it is itself partitioned', () => {
+  test("a voter resets all hosts' absence timers when it loses contact with the majority", () => {
     expect(goneSinceStart('alive alive failed', 'alive failed failed', 'alive alive failed')).toEqual([])
   })
 })

@@ -70,7 +70,7 @@ test('permits created by a ledger recovery count against the disruption budget u
   expect(isRefusal(attempt(first, start)) && 'an older plan does not begin').toBe('an older plan does not begin')
 })
 
-test('rejects a lost node as a voter of the recovered ledger', () => {
+test('a host that was declared lost in a ledger recovery cannot become a voter again', () => {
   const lost: LedgerAction = { type: 'reconfigure', voters: [NODES[0]!, NODES[2]!, NODES[3]!] }
   expect(attempt(first, lost)).toMatchObject({ refused: 'fenced' })
 })
@@ -131,7 +131,7 @@ test('a voter refuses a recovered ledger unless an operator has signed the recov
   expect(vote(null, after, context(5, higher)).reply).toEqual({ type: 'moved', first: higher })
 })
 
-test('a node releases a permit that a ledger recovery assigned to it, instead of using it to update', () => {
+test('a node that got its permit from a ledger recovery releases the permit without updating', () => {
   const next = plan({ roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const machine = createReplacement({
     ...{ node: NODES[3]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
@@ -150,7 +150,7 @@ test('a node releases a permit that a ledger recovery assigned to it, instead of
   )
 })
 
-test("after a ledger recovery, a drained host's recovery permit is converted to a drain permit", () => {
+test('an already drained host can turn the permit that it got from a ledger recovery into a drain permit', () => {
   const [held] = first.permits as [(typeof first.permits)[number]]
   const asked = { type: 'grant', node: held.node, zone: 'z', unavailable: [], drain: true, now: NOW } as const
   expect(attempt(first, asked), 'it may only now be asked to').toMatchObject({ refused: 'turn' })

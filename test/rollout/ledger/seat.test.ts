@@ -33,7 +33,7 @@ test('if a rollout is undone after a host was replaced, the replacement host per
   expect(view(back).phase).toBe('rolled-back')
 })
 
-test("counts a replacement host's failure or write-off against the host that it replaced", () => {
+test("records a replacement host's failure or write-off under the original host's roster entry", () => {
   const replaced = applied(begun, grant(old), release(old, 1))
   const { generation } = replaced
   const ill = applied(replaced, { type: 'unwell', node: fresh, seat: old, generation, reason: 'http 500', now: NOW })

@@ -101,7 +101,7 @@ describe('waves', () => {
     expect(view(m.value()).phase).toBe('done')
   })
 
-  test('promote ends the soak, or starts the next wave before the current one finishes', () => {
+  test('a promote order starts the next wave without waiting for the current wave or its soak period', () => {
     const l = ledger(plan(WAVES))
     l.did(order('promote'))
     expect(view(l.value())).toMatchObject({ phase: 'rolling', wave: 1 })
@@ -126,7 +126,7 @@ describe('waves', () => {
     expect(view(l.value())).toMatchObject({ phase: 'soaking', soakUntil: later(10_000) })
   })
 
-  test('applies the soak period after the canaries', () => {
+  test('waits for the soak period after the canaries update, before starting the next wave', () => {
     const l = ledger(plan({ canary: 1, soak: 1_000 }))
     l.replace(0)
     expect(view(l.value())).toMatchObject({ phase: 'soaking', reason: expect.stringContaining('canaries') })
@@ -145,7 +145,7 @@ describe('health monitoring of updated hosts', () => {
     expect(view(l.value())).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
   })
 
-  test('counts a host that turns unhealthy after its update as one failure, and reverts it', () => {
+  test('counts each host that turns unhealthy after updating as one failure, and includes it in the rollback', () => {
     const l = ledger(plan(WAVES))
     l.replace(0)
     l.did(unwell(0))

@@ -37,7 +37,7 @@ describe('a rollout that stalled while waiting for a host to request its permit'
     expect(ledger.app().phase).toBe('done')
   })
 
-  test('resuming a completed rollout is a no-op if it had stalled, and is refused otherwise', () => {
+  test('a resume order after completion is a no-op, but is refused for a rollout that never stalled', () => {
     const ledger = stalled().finish()
     expect(ledger.attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'unchanged' })
     expect(ledger.roll('v3').attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'phase' })
@@ -48,12 +48,12 @@ describe('a rollout that stalled while waiting for a host to request its permit'
     expect(ledger.act({ type: 'write-off', node: c, reason: 'gone' }).app().phase).toBe('done')
   })
 
-  test('a stalled rollback also resumes automatically', () => {
+  test('a stalled rollback resumes and completes once the host requests its permit', () => {
     const ledger = stalled(group().roll('v1').start('v2').step(a).order('undo'))
     expect(ledger.step(a).app().phase).toBe('rolled-back')
   })
 
-  test('grants a repair permit to an unhealthy host that the rollout plan does not list', () => {
+  test('an unhealthy host outside the roster can still get a permit to update', () => {
     expect(stalled().act(grant(d, { converge: 'app', failing: true })).value.permits).toMatchObject([{ node: d }])
   })
 

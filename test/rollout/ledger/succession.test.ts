@@ -37,7 +37,7 @@ test.each([
   ['two witnesses and two members without it', [real.id, real.id, null, null], true],
   ['two witnesses for it and one for a rival', [real.id, real.id, rival], true],
   ['two witnesses for it and two for a rival', [real.id, real.id, rival, rival], false],
-])('a voter role transfer signed by a revoked key needs enough witnesses (%s)', (_who, answers, isAccepted) => {
+])('enough members must confirm a voter role transfer signed by a revoked key (%s)', (_who, answers, isAccepted) => {
   const witnesses = new Map(answers.map((answer, at) => [[liar, second, third, fourth][at]!, answer]))
   expect(mayExtend(knowing([founder]), [], real, witnesses)).toBe(isAccepted)
 })

@@ -89,7 +89,7 @@ test('a busy ledger writes only to the fastest majority of voters', () => {
   expect(busyLedger().write(grantTo(5))).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 
-test('falls back to all voters if a preferred voter is slow, and then avoids that voter', () => {
+test('sends a write to all voters if one of the fastest does not answer, and omits that voter next time', () => {
   const ledger = busyLedger()
   ledger.down.add(VOTERS[1]!)
   expect(ledger.write(grantTo(5))).toEqual({ asked: [0, 1, 2, 3, 4], tookMs: 500 })
@@ -108,7 +108,7 @@ test('writes an operator command to every voter', () => {
   expect(busyLedger().write(pause).asked).toEqual([0, 1, 2, 3, 4])
 })
 
-test('every eighth ballot goes to every voter', () => {
+test('a busy ledger sends every eighth write to all voters instead of just a majority', () => {
   const ledger = busyLedger({ round: 5 })
   const writes = [ledger.write(grantTo(5)), ledger.release(0), ledger.release(1)]
   expect(writes.map(({ asked }) => asked.length)).toEqual([3, 5, 3])
@@ -131,7 +131,7 @@ test('a read sees the latest write even if it starts with voters that missed tha
   expect(ledger.permitsSeen()).toBe(6)
 })
 
-test('a read succeeds if a preferred voter has failed since the last write', () => {
+test('a read succeeds even if one of the voters that accepted the last write is down', () => {
   const ledger = busyLedger()
   ledger.write(grantTo(5))
   ledger.down.add(VOTERS[1]!)

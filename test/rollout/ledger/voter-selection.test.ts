@@ -120,7 +120,7 @@ test('adds only stable members to a healthy voter set', () => {
   )
 })
 
-test('adds voters even if the current voter is often offline, as long as it is reachable now', () => {
+test('a sole voter that is often offline can still add voters while it is reachable', () => {
   const laptop = { ...steady(0), steady: false }
   expect(grow('web', one, [laptop, steady(1), steady(2)])).toEqual(NODES.slice(0, 3))
 })
@@ -153,14 +153,14 @@ test('replaces a failed voter sooner when the quorum is at risk', () => {
   expect([ofThree(DELAY_MS / 4 - 1), ofThree(DELAY_MS / 4)]).toEqual([undefined, nodes(0, 1, 3)])
 })
 
-test('waits longer to remove a failed voter that has no replacement', () => {
+test('waits five times as long to remove a failed voter if no member can replace it', () => {
   const after = (ms: number, ...more: VoterCandidate[]) =>
     nextVoters(electorate(THREE, [...all(0, 1), ...more], [], { 2: ms }))
   expect([after(5 * DELAY_MS - 1), after(5 * DELAY_MS)]).toEqual([undefined, one])
   expect(after(99 * DELAY_MS, { ...steady(2), here: false, steady: false, intermittent: true })).toBeUndefined()
 })
 
-test('a leaving voter hands its vote to reachable members that are not leaving too', () => {
+test('when a voter leaves, the new voter set contains only reachable members that are staying', () => {
   const after = (...args: Parameters<typeof electorate>) => votersAfterLeave(electorate(...args), NODES[0]!)
   expect(after(one, all(0, 1))).toEqual(nodes(1))
   expect(after(FIVE, all(0, 1, 2, 3, 4))).toEqual(nodes(1, 2, 3))

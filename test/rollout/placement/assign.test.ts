@@ -11,7 +11,7 @@ const serving = (name: string, rest: Partial<ReplicaHost> = {}) => host(name, { 
 const assign = (replicas: number, current: string[], hosts: ReplicaHost[], pinned = false) =>
   assignReplicas({ replicas, pinned }, current as NodeId[], hosts)
 
-test('spreads over zones first, and then prefers hosts with few apps', () => {
+test('spreads replicas across zones first, and then prefers hosts with fewer apps', () => {
   const hosts = [host('a', { load: 1 }), host('b'), host('c', { zone: 'y', load: 5 })]
   expect(assign(2, [], hosts).assignment).toEqual(['b', 'c'])
 })
@@ -21,7 +21,7 @@ test.each([
   ['lost', ['b'], []],
   ['vacating', ['b'], ['a']],
 ] as const)(
-  'when host a is %s, its replica is assigned to %j, but a pinned replica stays on a',
+  'when host "a" is %s, its replica is assigned to %j, unless the replica is pinned to "a"',
   (state, assignment, outgoing) => {
     const hosts = [serving('a', { state }), host('b')]
     expect(assign(1, ['a'], hosts)).toEqual({ assignment, outgoing })

@@ -16,7 +16,7 @@ test('a host that already runs the image reports itself as updated once it is he
   expect(waiting().step({ type: 'health', health: 'passing', reason: '' }, 5_000)).toEqual(['already'])
 })
 
-test("ledger updates do not extend an unhealthy host's deadline", () => {
+test("ledger changes do not extend a host's deadline for becoming healthy", () => {
   const { step, observe, ledger } = waiting()
   expect(observe(ledger.step(NODES[1]!), 9_999)).toEqual([])
   expect(step({ type: 'wake' }, 10_000)).toEqual(['already'])

@@ -97,7 +97,7 @@ test('a reinstall needs operator consent if drift caused it, but not if an opera
   expect(world.run(() => world.hosts[0]!.mark === null, 120)).toBe(false)
 })
 
-test('a first install needs no consent, while the hosts that run the app still wait for it', () => {
+test('a host installs an app for the first time without consent, while hosts that already run it wait', () => {
   const world = guarded()
   world.hosts[0]!.current = null
   restart(world, {})
@@ -114,7 +114,7 @@ test('a first deploy to a protected group finishes without consent', () => {
   expect(ran(world)).toEqual([v2, v2, v2])
 })
 
-test.each([{ surges: true }, { hasFallback: true }])('a layer that runs without an image needs consent: %o', kind => {
+test.each([{ surges: true }, { hasFallback: true }])('a disruptive first install needs operator consent: %o', kind => {
   const world = guarded(null)
   restart(world, kind)
   world.submit(planFor(world, { image: v2 }))

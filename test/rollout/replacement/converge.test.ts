@@ -101,7 +101,7 @@ describe('a host that leaves', () => {
     },
   )
 
-  test('a leaving host does not release its permit until it has saved the decision to disk', () => {
+  test('does not release its permit until it has saved its intent to release it to disk', () => {
     const host = straggler()
     host.run(MINUTE, 'persist-intent')
     host.input({ type: 'leaving' })
@@ -109,7 +109,7 @@ describe('a host that leaves', () => {
     expect(host.pending.map(({ type }) => type)).not.toContain('release')
   })
 
-  test('releases a permit whose grant reply was lost', () => {
+  test('releases a permit that the ledger granted even though the reply never reached the host', () => {
     const host = straggler()
     host.input({ type: 'leaving' })
     host.ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
@@ -156,7 +156,7 @@ describe('a permit that is granted after its request timed out', () => {
   test.each([
     ['used if it covers the apps of the repeated request', ['app'], 'replace'],
     ['released if the host has got another app since', ['app', 'db'], 'release'],
-  ])('the permit is %s', (_, apps, act) => {
+  ])('when the host requests a permit again, the earlier permit is %s', (_, apps, act) => {
     const host = straggler()
     host.run(MINUTE, 'ask-permit')
     host.ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
@@ -192,7 +192,7 @@ test('a host does not install an image whose rollout was undone, even if the und
   expect(host.all('flip')).toEqual([])
 })
 
-test('cancels a pending update when a newer rollout of the same image is undone', () => {
+test('a host stops catching up to an image when a newer rollout of that image is undone', () => {
   const host = straggler()
   host.input({ type: 'health', health: 'failing', reason: 'http 500' })
   host.run(MINUTE, 'reread')

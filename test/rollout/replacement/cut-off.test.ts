@@ -93,7 +93,7 @@ test('denylists an image that fails while the host is online, despite an earlier
   expect(ledger.value.denied).toEqual([image('v2')])
 })
 
-test('reports that checks did not pass for long enough if an image turns healthy too late', () => {
+test('if health checks start passing just before the deadline, rolls back and says they passed too briefly', () => {
   expect(firstHost().attempt([FAILING, DEADLINE_MS - 1, PASSING, 1, IN_CONTACT])).toMatchObject({
     outcome: 'rolledback',
     reason: 'not healthy within 40 s: its checks have not passed for 5 s in a row',
@@ -128,7 +128,7 @@ test('a host that cannot roll back keeps its permit during a network outage', ()
   expect(release().outcome).toBe('rolledback')
 })
 
-test('repeated short network outages do not mark an image as failed when a host updates on its own', () => {
+test('repeated short network outages during a locally coordinated update do not mark the image as failed', () => {
   const body = { coordination: 'local', strategy: 'at-once', roster: [node], maxUnavailable: 1 } as const
   const signed = plan({ ...body, image: image('v2'), previous: image('v1'), minHealthy: 5_000, deadline: DEADLINE_MS })
   const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
@@ -197,7 +197,7 @@ describe('crash loop detection', () => {
     expect(flipped(terms).step(...inputs)).not.toContainEqual(CHECK)
   })
 
-  test('an at-once rollout allows a grace period before reporting a crash loop', () => {
+  test('tolerates more program exits when a rollout updates all hosts at once', () => {
     const { ledger, step, observe } = flipped({ strategy: 'at-once', maxUnavailable: 3 })
     step(...exits(6, 2_000))
     ledger.act(grant(NODES[1]!)).act(grant(NODES[2]!))
@@ -206,7 +206,7 @@ describe('crash loop detection', () => {
     expect(step(...exits(1, 2_000))).toContainEqual(CHECK)
   })
 
-  test('does not denylist the image if the host was partitioned', () => {
+  test('does not denylist a crash-looping image if the host was cut off from the network', () => {
     const { ledger, attempt } = firstHost()
     const inputs = [...exits(5, 2_000), { ...IN_CONTACT, isCutOff: true }, DEADLINE_MS]
     expect(attempt(inputs)).toMatchObject({ outcome: 'skipped' })
@@ -222,13 +222,13 @@ describe('crash loop detection', () => {
     expect(step(...exits(3, 200, { cause: 'bad-command' }))).not.toContainEqual(CHECK)
   })
 
-  test('keeps the image if the program recovers during the connectivity check', () => {
+  test('does not roll back if the program recovers while the host is checking for a network outage', () => {
     const { step } = flipped()
     expect(step(...exits(5, 2_000), PASSING, IN_CONTACT).map(({ type }) => type)).not.toContain('persist-intent')
     expect(step(FAILING, DEADLINE_MS)).toContainEqual(CHECK)
   })
 
-  test('the failure reason mentions that the previous image is also unhealthy', () => {
+  test('if the previous image is unhealthy after the rollback, the failure reason says so', () => {
     const { step, release } = flipped()
     step(...exits(5, 2_000), IN_CONTACT, { type: 'intent-persisted' })
     step({ type: 'flipped', image: image('v1') }, FAILING, DEADLINE_MS)

@@ -7,7 +7,7 @@ import { grant, group } from '../ledger/group.ts'
 test.each([
   ['passing', true],
   ['failing', false],
-] as const)("a host rechecks its replacement's health before draining (health: %s)", (health, drains) => {
+] as const)('a host drains only if the instance that replaces it is still healthy (health: %s)', (health, drains) => {
   const node = NODES[0]!
   const { value } = group().roll('v1').start('v2', { strategy: 'surge' }).act(grant(node))
   const [from, to] = [image('v1'), image('v2')]

@@ -27,11 +27,11 @@ function fetchesAfter(at: number, value: LedgerValue, current = 'v1'): number | 
   }
 }
 
-test('each batch of hosts starts downloading a quarter of minHealthy after the previous batch', () => {
+test('staggers image downloads between batches of hosts by a quarter of the minHealthy period', () => {
   expect(NODES.map((_, at) => fetchesAfter(at, begun))).toEqual([0, 0, 10_000, 10_000, 20_000, 20_000, 30_000])
 })
 
-test('updated hosts do not delay the downloads of later hosts', () => {
+test('does not count already updated hosts when it staggers image downloads', () => {
   const done = withRollout(begun, { ok: Uint8Array.of(0b1111) })
   expect([4, 5, 6].map(at => fetchesAfter(at, done))).toEqual([0, 0, 10_000])
 })

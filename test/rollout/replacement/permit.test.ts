@@ -68,7 +68,7 @@ test('a node that holds a permit switches images even if the rollout is paused',
   expect(flips(applied(granted, order('pause')))).toBe(true)
 })
 
-test('ignores a late reply to a quorum read that was sent before the drain', () => {
+test('a drained host confirms its permit with a new ledger read, ignoring a late reply to an earlier read', () => {
   const machine = restarted()
   machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
   machine.step(NOW, { type: 'reread', asked: NOW, value: granted })
@@ -108,7 +108,7 @@ test.each<[string, LedgerValue, RegExp]>([
 test.each([
   ['another plan', next],
   ['an unknown plan', undefined],
-])('a host returns to service without updating if %s starts while it reads the ledger', (_, plan) => {
+])('a drained host returns to service without updating if %s starts during its permit check', (_, plan) => {
   const followed = applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW })
   const late = millis(NOW + 1_000)
   const machine = restarted()
@@ -152,7 +152,7 @@ test('releases an unused permit only after the node is undrained and healthy', (
   ])
 })
 
-test('finishes verification under the original plan when a newer plan starts', () => {
+test('a host finishes health-checking its update even if the rollout is aborted and a newer plan starts', () => {
   const machine = restarted('v2')
   const followed = applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW })
   const later = millis(NOW + INTENT.minHealthy)
@@ -169,7 +169,7 @@ test('finishes verification under the original plan when a newer plan starts', (
   })
 })
 
-test('retries health confirmation from peers with a capped backoff', () => {
+test("asks peers again to confirm the host's health, backing off to at most one second", () => {
   const waitAfter = (healthyForMs: number): number => {
     const machine = restarted('v2', { ...INTENT, minHealthy: millis(0) })
     machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
@@ -215,7 +215,7 @@ test('a host that is unhealthy after an undo releases its permit when a new plan
   expect(acts(late, { type: 'ledger', value: followed, plans: knownPlans })).toEqual(['release'])
 })
 
-test('after a restart, a new image is verified and rolled back even if no voter answers', () => {
+test('a restarted daemon health-checks a new image and can roll it back even if no voter answers', () => {
   // Wakes the state machine, fails any ledger read as if no voter had answered, and returns the resulting stage.
   const stages = (machine: ReturnType<typeof restarted>): string => {
     const asks = machine.step(NOW, { type: 'wake' }).some(({ type }) => type === 'reread')

@@ -27,7 +27,7 @@ test.each([
   ],
   ['failed in its first rollout', failed()],
   ['failed again with another image', failed().start('v2', { onFailure: 'stop' }).step(b, 'rolledback')],
-])('an app that %s is stopped after a quorum read, without taking a permit', (_, ledger) => {
+])('if an app %s, the host confirms this with a quorum and removes the app without a permit', (_, ledger) => {
   const { machine, step, observe } = stepper()
   expect(observe(ledger)).toEqual(['reread'])
   expect(step(read(ledger))).toEqual(['remove'])
@@ -35,7 +35,7 @@ test.each([
   expect(machine.view()).toMatchObject({ stage: 'idle', current: null })
 })
 
-test('keeps running a release from an aborted rollout when the next rollout fails', () => {
+test('a host keeps the release that it installed in an aborted rollout if the next rollout fails elsewhere', () => {
   const aborted = group().start('v1').step(a).step(b, 'rolledback').order('abort')
   expect(stepper().observe(aborted.start('v2', { onFailure: 'stop' }).step(b, 'rolledback'))).toEqual([])
 })
@@ -69,7 +69,7 @@ test('a stale ledger read neither triggers nor cancels the pending removal of an
   expect(step({ type: 'reread', asked: later(60_000), value: movedAgain.value }, 60_000)).toEqual(['remove'])
 })
 
-test('removes an app that moved to another host during daemon startup', () => {
+test('removes an app that was reassigned to another host while this daemon was starting', () => {
   const { step, observe } = stepper(true, { act: 'release', token: 1, outcome: 'ok', reason: '' })
   const before = group().roll('v1', placedOn(a))
   expect(observe(before)).toEqual(['reread'])

@@ -18,7 +18,7 @@ function localLedger(layer = 'app') {
   return { type: 'ledger', value, plans: () => singleNodePlan(plan, node) } as const
 }
 
-test('a device that cannot release its permit follows a local plan', () => {
+test('a device that cannot reach the voters to release its permit drops it to start a locally coordinated plan', () => {
   const { machine, step } = stepper(true, RELEASE)
   expect(machine.view().awaitsContact).toBe(true)
   step(localLedger())
@@ -28,7 +28,7 @@ test('a device that cannot release its permit follows a local plan', () => {
   expect(machine.view()).toMatchObject({ token: null, wanted: image('v3') })
 })
 
-test("a device keeps its permit if the local plan is another app's", () => {
+test("an offline device keeps one app's permit when a locally coordinated plan starts for another app", () => {
   const { machine, step } = stepper(true, RELEASE)
   step(localLedger('radio'))
   expect(step(NO_ANSWER)).toEqual([])
@@ -37,7 +37,7 @@ test("a device keeps its permit if the local plan is another app's", () => {
   expect(machine.view().token).toBe(1)
 })
 
-test('a drained device that cannot confirm its permit returns to service for a local plan', () => {
+test('a drained device that cannot reach the voters undrains when a locally coordinated plan starts', () => {
   const { machine, step, observe } = stepper()
   const ledger = group().roll('v1').start('v2')
   observe(ledger)
@@ -53,7 +53,7 @@ test('a drained device that cannot confirm its permit returns to service for a l
   expect(step(NO_ANSWER)).toEqual(['undrain'])
 })
 
-test('a device that can neither verify nor roll back an update gives up its permit for a local plan', () => {
+test('an offline device stuck verifying an update gives up its permit when a locally coordinated plan starts', () => {
   const update = { plan: image('plan'), token: 1, from: null, to: image('v1'), minHealthy: 0, deadline: 1_000 }
   for (const kind of ['replace', 'revert'] as const) {
     const { machine, step } = stepper(true, { act: 'replace', kind, failure: null, ...update })
@@ -70,7 +70,7 @@ test('a device that can neither verify nor roll back an update gives up its perm
 test.each([
   [true, 'releasing'],
   [false, 'binding'],
-])('does not use a permit that may have been abandoned (%s: %s)', (mayBeAbandoned, stage) => {
+])('a host releases a permit that it may have given up before (in doubt: %s, stage: %s)', (mayBeAbandoned, stage) => {
   const { machine, step, observe } = stepper()
   observe(group().roll('v0').roll('v1'))
   step({ type: 'marked', mark: { reason: 'drift', ordered: false, due: true } })

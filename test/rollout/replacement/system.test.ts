@@ -121,7 +121,7 @@ test('undoing the first OS rollout also reverts a host that the plan does not li
   expect(desiredImage({ ...input, current: INSTALLED_SYSTEM })).toMatchObject({ type: 'stay' })
 })
 
-test("does not denylist an image if a device's failed update may have had another cause", () => {
+test('does not denylist an image if a device rolled it back but a network outage may have been the cause', () => {
   const ledger = group('per-app').roll('v1')
   const plan = ledger.draft('v2', { coordination: 'local', strategy: 'at-once', maxUnavailable: 3 })
   ledger.act({ type: 'start', plan })
@@ -165,7 +165,7 @@ test('stops a rollback after three boot attempts, until the rollout is resumed',
   expect(stages()).toBe(true)
 })
 
-test('undrains a previously updated host if it cannot schedule a trial boot of the next OS image', () => {
+test('a host returns to service if it cannot switch to a new OS image after an earlier successful OS update', () => {
   const ledger = group('per-app').roll('v1').roll('v2')
   const trial = { hasTrial: true, isOnTrial: true, report: { token: 1, state: 'on-trial' } } as const
   const { step, observe } = hostWith('v2', trial, intentOf({ token: 1 }))
@@ -180,7 +180,7 @@ test('undrains a previously updated host if it cannot schedule a trial boot of t
   expect(step(PERSISTED)).toContainEqual({ type: 'undrain' })
 })
 
-test('a host that is testing a new OS without a permit does not report itself as already updated', () => {
+test('a host in a trial boot of the target OS without a permit does not report itself as already updated', () => {
   const { observe, step } = hostWith('v2', { hasTrial: true, isOnTrial: true })
   step(PASSING)
   expect(observe(group('per-app').roll('v1').start('v2')).map(({ type }) => type)).not.toContain('already')

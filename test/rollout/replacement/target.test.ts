@@ -63,7 +63,7 @@ describe('a host that the plan does not list', () => {
     if (FORMAT === 'legacy') expect(ledger.value.older!.length).toBeLessThanOrEqual(3)
   })
 
-  test('a host keeps its image if fleetd 0.1 dropped the plan for the newer image from the rollout history', () => {
+  test('keeps its image if fleetd 0.1 has pruned the record of which hosts the newer image is for', () => {
     const ledger = group('legacy').roll('v1').roll('v2')
     for (let count = 0; count < 20; count++) ledger.roll(`other-${count}`, { layer: 'other' })
     const { older: _, ...value } = ledger.value
@@ -88,7 +88,7 @@ describe('a host that the plan does not list', () => {
 })
 
 describe('conditions that block convergence', () => {
-  test('a host that the plan does not select updates only if an earlier plan assigned it the same image', () => {
+  test('a host that the latest plan does not select installs its image only if an earlier plan assigned it', () => {
     expect(moveOf(group().roll('v1').roll('v2', RACK_B), 'v1')).toMatchObject(stays(/does not select this node/))
     expect(moveOf(group().roll('v1').roll('v2').roll('v2', RACK_B), 'v1')).toMatchObject(goesTo('v2'))
   })
@@ -149,7 +149,7 @@ describe('conditions that block convergence', () => {
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/took its place/))
   })
 
-  test('a host that failed the first rollout reports that it has no previous image', () => {
+  test("a host that failed an app's first rollout reports that it has no image to roll back to", () => {
     const ledger = group().start('v1', { maxFailed: 1 }).step(NODES[0]!, 'rolledback')
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 1 .*no previous image/))
   })
@@ -167,7 +167,7 @@ test.each([
   ['rolled back', 'v1', ledger => ledger.step(NODES[0]!, 'rolledback')],
   ['done', 'v2', ledger => ledger.finish()],
 ] as [string, string, (ledger: ReturnType<typeof group>) => ReturnType<typeof group>][])(
-  'while the last rollout is %s, a new host installs %s even if the plan has expired',
+  'if the rollout from v1 to v2 is %s, a new host installs %s even after the plan has expired',
   (_, version, change) => {
     const ledger = change(group().roll('v1').start('v2'))
     expect(moveOf(ledger, null, { now: millis(NOW + 1e11) })).toEqual({ type: 'install', image: image(version) })
@@ -195,13 +195,13 @@ describe.each([
   const mark = { reason: 'drift', ordered: false, due: true }
   const deployed = () => group().roll('v1').roll('v2', { windows })
 
-  test('the command itself does not wait', () => {
+  test("the command takes effect outside the last deploy's maintenance window", () => {
     const ledger = deployed().start(version, change)
     expect(moveOf(ledger, 'v2', { node: NODES[0], mark })).toMatchObject({ wanted: { open: true } })
     expect(moveOf(ledger, 'v0', { failing: true })).toMatchObject(goesTo(version))
   })
 
-  test('a host waits for the last deploy’s window to reinstall or catch up, but applies a missed rollback at once', () => {
+  test('after the command, reinstalls and missed updates wait for the window, but a missed rollback does not', () => {
     const ledger = deployed().roll(version, change)
     expect(moveOf(ledger, version, { mark })).toMatchObject(waits(/maintenance window/))
     expect(moveOf(ledger, 'v0')).toMatchObject(command === 'rollback' ? goesTo(version) : waits(/maintenance window/))

@@ -76,7 +76,7 @@ describe('nodes several versions behind', () => {
 describe('an image that depends on another layer', () => {
   const conditions = () => ({ requires: { base: v2 }, reversible: true })
 
-  it('a host does not take a permit until a layer that the new image depends on runs the required image', () => {
+  it('a host takes no permit until the other layer runs the required image', () => {
     const world = createWorld(3, 4, { healthy: () => true, faults: calm, initial: v1, conditions })
     for (const host of world.hosts) world.beside(host, 'base', v1)
     world.submit(planFor(world, { image: v3 }))

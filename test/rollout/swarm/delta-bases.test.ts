@@ -10,7 +10,7 @@ const namesOf = (refs: readonly ChunkRef[]): string =>
     .map(({ digest }) => [...'abcdefghijklmnopqrstuvwxyz'].find(letter => sha256(Buffer.from(letter)) === digest))
     .join('')
 
-test("uses the old chunks that overlap a changed chunk's position as its delta bases", () => {
+test('diffs a changed chunk against the chunks at the same position in the old image', () => {
   const like = createDeltaBases(image('abXde'), [image('abcde')])
   expect(namesOf(like(2))).toBe('c')
   const two = createDeltaBases([...image('ab'), ...image('X', 100_000), ...image('efg')], [image('abcdefg')])

@@ -52,7 +52,7 @@ test('never exceeds a rate limit by more than 10% in any second', () => {
   )
 })
 
-test('divides the full rate evenly among saturating transfers', () => {
+test('transfers with unlimited demand use the whole rate limit and share it evenly', () => {
   fc.assert(
     fc.property(rate, fc.integer({ min: 1, max: 6 }), (total, count) => {
       const { allot } = createRateLimiter()
@@ -89,7 +89,7 @@ test('applies a raised, lowered or removed limit immediately', () => {
   expect(over(3_000, 3_025, { zones: {} })).toBe(10_000_000)
 })
 
-test('stops metered traffic at the budget until the next window, and exempts unmetered traffic', () => {
+test('pauses only metered traffic once the data allowance is spent, until the next period starts', () => {
   const { allot } = createRateLimiter()
   const tracker = createBudgetTracker()
   const budget = { bytes: 10_000, window: 60_000 }

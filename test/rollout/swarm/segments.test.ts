@@ -7,7 +7,7 @@ import { segmentsOf } from '../../../rollout/swarm/segments.ts'
 
 const chunksOf = (lengths: readonly number[]): ChunkRef[] => lengths.map(length => ({ digest: '' as Digest, length }))
 
-test('segments are contiguous, as long as possible, and fit in one frame', () => {
+test('groups consecutive chunks into the longest allowed segments, each fitting in one network frame', () => {
   const lengths = fc.array(fc.integer({ min: CHUNK.min, max: CHUNK.max }), { minLength: 1, maxLength: 50 })
   fc.assert(
     fc.property(lengths, fc.integer({ min: 1, max: 300 }), (some, times) => {

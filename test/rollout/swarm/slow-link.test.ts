@@ -119,7 +119,7 @@ test('drops unresponsive peers with little delay, even if they are the majority'
   }
 })
 
-test('requests chunks from two more peers while the first chunk is slow to arrive', () => {
+test('requests one chunk each from only three peers while no chunk has arrived yet', () => {
   const chunks = someChunks(1, 2 ** 24).map(({ digest }) => ({ digest, length: 64 * 1024 }))
   const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
   const peers = ['a', 'b', 'c', 'd', 'e'] as NodeId[]

@@ -4,7 +4,7 @@ import { millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
 import { createSuperSeeder, createSwarm } from '../../../rollout/index.ts'
 import { someChunks } from '../../sim/swarm-world.ts'
 
-test('super-seeding gives each chunk to only one downloader, but always serves ordinary requests', () => {
+test('a seed sends each chunk to only one super-seeding downloader, but serves every ordinary request', () => {
   const asking = fc.record({ by: fc.nat(2), indexes: fc.uniqueArray(fc.nat(24)), firstCopy: fc.boolean() })
   fc.assert(
     fc.property(fc.array(asking), askings => {

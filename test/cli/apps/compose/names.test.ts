@@ -29,14 +29,17 @@ test.each([
   ['MAIL=db@example.com', false],
   ['STORE=db', true],
   ['IMAGE=db:16', true],
-])('leaves the variable %s unchanged and publishes no port (adds a review note: %s)', async (variable, isListed) => {
-  const { apps, notes } = await withDb([`environment: ["${variable}"]`])
-  expect(Object.entries(apps.web!.run.env as object).map(entry => entry.join('='))).toEqual([variable])
-  expect(apps.db!.run.ports).toBeUndefined()
-  expect(notes.some(({ service }) => service === 'web')).toBe(isListed)
-})
+])(
+  'does not treat the variable %s as a reference to a service (flagged for review: %s)',
+  async (variable, isListed) => {
+    const { apps, notes } = await withDb([`environment: ["${variable}"]`])
+    expect(Object.entries(apps.web!.run.env as object).map(entry => entry.join('='))).toEqual([variable])
+    expect(apps.db!.run.ports).toBeUndefined()
+    expect(notes.some(({ service }) => service === 'web')).toBe(isListed)
+  },
+)
 
-test('keeps a remapped port reachable by URL and by host name', async () => {
+test('keeps a service with a remapped port reachable whether a variable holds its URL or its host name', async () => {
   const db = 'image: postgres, ports: ["5433:5432"]'
   const byUrl = await withDb(['environment: [URL=postgres://db/shop]'], db)
   expect([byUrl.apps.web!.run.env, byUrl.apps.db!.run.ports]).toEqual([
@@ -85,7 +88,7 @@ test('converts service names that are invalid in DNS to unique labels', async ()
 })
 
 test.each(['redis://db:6379', 'redis://default:c0rrect-h0rse@db:6379'])(
-  'reads "-u %s" as a URL, not as a user and a password',
+  'reads "-u %s" in a command as a URL, not as user:password',
   async url => {
     const { apps } = await withDb([`command: redis-cli -u ${url} ping`])
     const command = JSON.stringify(apps.web!.run.command)
@@ -100,7 +103,7 @@ test.each([
   [['environment: [URL=http://db:9000]'], 'expose: [9000, 9001, 9000/udp]', [1, 2]],
   [['depends_on: [db]'], 'expose: [9000/tcp]', []],
   [[], 'expose: [9001, 9000-9002, 9000-9003, 53/udp], ports: ["9000-9002:9000-9002", "53/udp"]', [2]],
-])('notes the exposed ports that are not published (%j, %s)', async (lines, keys, dropped) => {
+])('reports "expose" entries as dropped if their ports are not published (%j, %s)', async (lines, keys, dropped) => {
   const { listed } = await withDb(lines, `image: store, ${keys}`)
   expect(listed.filter(note => note.includes('expose'))).toEqual(dropped.map(at => `dropped db.expose.${at}`))
 })

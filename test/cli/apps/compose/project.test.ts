@@ -46,7 +46,7 @@ test('reads the files listed in COMPOSE_FILE', async () => {
   expect(await runOf(web('user: root'), { files })).toEqual({ user: 'app' })
 })
 
-test('a YAML merge prefers explicit keys, then earlier anchors', async () => {
+test('explicit keys override keys merged with "<<", and earlier YAML anchors override later ones', async () => {
   const anchors =
     'x-a: &a { user: a, stop_signal: INT }\nx-b: &b { user: b, stop_signal: HUP, stop_grace_period: 3s }\n'
   const { apps, notes } = await convert(anchors + web('user: own', '<<: [*a, *b]'))
@@ -122,7 +122,7 @@ test('applies env files in order, reads a raw file literally and reports a missi
   expect(listed).toContain('dropped web.env_file.2')
 })
 
-test('reports every dropped key with its line number', async () => {
+test('reports every Compose key that the conversion drops, with its line number', async () => {
   const compose = `${web(
     'privileged: true',
     'future_key: 1',

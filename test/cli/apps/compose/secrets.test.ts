@@ -64,7 +64,7 @@ test('does not turn settings such as TOKEN_TTL or PUBLIC_KEY into secrets', asyn
   expect((await convert(web(`environment: ${JSON.stringify(env)}`))).apps.web!.run).toEqual({ env })
 })
 
-test("replaces a URL's password with a secret reference, but keeps an identical user name", async () => {
+test("replaces a URL's password with a secret reference, but keeps a user name that equals the password", async () => {
   const db = '  db: { image: postgres, environment: [POSTGRES_USER=postgres, POSTGRES_PASSWORD=postgres] }\n'
   const { apps, secrets } = await convert(web('environment: ["URL=postgres://postgres:postgres@db/postgres"]') + db)
   expect(secrets).toMatchObject([{ name: 'POSTGRES_PASSWORD', origin: expect.stringContaining('compose.yaml:5') }])
@@ -82,13 +82,13 @@ test('creates two secrets when services give the same variable different values'
   expect(apps.other!.run).toEqual({ env: { TOKEN: '${OTHER_TOKEN}' }, secrets: ['OTHER_TOKEN'] })
 })
 
-test('replaces an embedded password with a secret reference', async () => {
+test("replaces a password inside another variable's value with a secret reference", async () => {
   const { apps } = await convert(web('environment: [PASSWORD=tr0ub4dor, LOGIN=admin/tr0ub4dor]'))
   expect(apps.web!.run.env).toEqual({ LOGIN: 'admin/${PASSWORD}' })
 })
 
 test.each([`[printf, "[%s]", "<$TOKEN>"]`, `[sh, -c, "printf [%s] '<$TOKEN>'"]`, `[sh, -c, 'printf [%s] "<$TOKEN>"']`])(
-  'passes the secret to the command %s as a single argument',
+  'a secret with spaces and quotes stays a single argument in the command %s',
   async written => {
     const [program, ...args] = (await convert(web(`command: ${written}`))).apps.web!.run.command as [string]
     expect(execFileSync(program, args, { env: { ...process.env, TOKEN: `a  'b" *` }, encoding: 'utf8' })).toBe(
@@ -97,7 +97,7 @@ test.each([`[printf, "[%s]", "<$TOKEN>"]`, `[sh, -c, "printf [%s] '<$TOKEN>'"]`,
   },
 )
 
-test("replaces NAME_FILE with a secret that is read from the Compose secret's file", async () => {
+test('converts a *_FILE variable that points to a Compose secret into a secret read from its file', async () => {
   const service = web('secrets: [db]', 'environment: [DB_PASSWORD_FILE=/run/secrets/db]')
   const { apps, secrets, directory } = await convert(`${service}secrets: { db: { file: db.txt } }\n`)
   expect(apps.web!.run).toEqual({ secrets: ['DB_PASSWORD'] })

@@ -9,7 +9,7 @@ test.each([
   ['\ufeffpassword\r\n', 'password'],
   [' password \n', ' password '],
   ['line 1\r\nline 2\r\n', 'line 1\r\nline 2\r\n'],
-])('parses %j as %j, and leaves it unchanged with --raw', (input, value) => {
+])('reads the input %j as the secret value %j, but keeps the input unchanged with --raw', (input, value) => {
   expect(parseValue(Buffer.from(input), false)).toBe(value)
   expect(parseValue(Buffer.from(input), true)).toBe(input)
 })

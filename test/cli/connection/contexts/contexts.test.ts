@@ -99,7 +99,7 @@ test('context use works when FLEETCTL_CONTEXT names a missing context', async ()
   })
 })
 
-test('accepts a BOM, reports an invalid contexts file, and ignores that file with --api', async () => {
+test('accepts a contexts file with a BOM, and reports an invalid contexts file unless --api is given', async () => {
   writeFileSync(file, `\uFEFF${readFileSync(file, 'utf8')}`)
   expect(chosen({}, {}).keyFile).toBe('/p.key')
   writeFileSync(file, '{"contexts":{"a":{}}}')

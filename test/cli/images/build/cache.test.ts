@@ -129,7 +129,7 @@ test('a file that was rewritten with its old size and mtime is read again', asyn
   expect(await build(dir, env)).toBeGreaterThan(0)
 })
 
-test('rereads files that were modified just before the previous build', async () => {
+test('does not trust the cache for files that were modified just before the previous build', async () => {
   const { dir, env, size } = fixture(8)
   vi.setSystemTime(statSync(join(dir, 'f0')).ctimeMs + 1_000)
   await build(dir, env)

@@ -49,7 +49,7 @@ async function send({ quota = 2 ** 30, onBatch }: Link = {}): Promise<{ sentByte
   return result
 }
 
-test('sends only the chunks that the daemon lacks, and closes its upload', async () => {
+test('uploads only the chunks that the daemon lacks during a build, then closes the upload session', async () => {
   await store.put(...CHUNKS.filter((_, at) => at % 3 === 0))
   const before = store.bytes()
   const { sentBytes, routes } = await send()

@@ -56,7 +56,7 @@ function zipOf(count: number, size: number, claimed = count): Buffer {
   return Buffer.concat([listing, end])
 }
 
-test('rejects an oversized zip from its central directory, before unpacking', async () => {
+test('rejects a zip before unpacking if its central directory declares too many bytes or entries', async () => {
   await expect(openAsTree(fileOf(zipOf(100, 2 * GIB)))).rejects.toMatchObject(TOO_LARGE)
   await expect(openAsTree(fileOf(zipOf(1, 0, 1_000_001)))).rejects.toThrow('1000000 entries')
 })

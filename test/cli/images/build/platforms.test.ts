@@ -78,7 +78,7 @@ describe('platform selection', () => {
     ])
   })
 
-  test('skips attestations and artifacts, with or without a platform', async () => {
+  test('skips attestations and artifacts in an image index, whether or not they declare a platform', async () => {
     const { layout, images, manifestOf } = await imagesFor('amd64')
     const [image] = images as [Descriptor]
     const artifact = (type: string) =>
@@ -111,7 +111,7 @@ describe('platform selection', () => {
     },
   )
 
-  test('keeps the CPU variant of an app deployed by fleetctl 0.2', async () => {
+  test('a redeploy keeps the CPU variant that fleetctl 0.2 selected for the app, with a warning', async () => {
     const { indexed } = await imagesFor('amd64/v3 amd64')
     const earlier = await open(indexed(), '?platform=amd64/v3')
     const target = targetOf(['x64'], earlier.digests)
@@ -138,7 +138,7 @@ describe('platform selection on a host', () => {
     expect(best && platformName(best.platform)).toBe(taken)
   })
 
-  test('selects the baseline variant even when a newer variant is listed first', async () => {
+  test('selects the baseline CPU variant even when the image lists a newer variant first', async () => {
     const { layout, images, manifestOf } = await imagesFor(`${HOST_ARCHITECTURE}/v9 ${HOST_ARCHITECTURE}`)
     const slot = workspace()
     await writeFiles(slot, layout.files(layout.index([...images, layout.add('text/plain', Buffer.from('x'))])))

@@ -169,7 +169,7 @@ describe.concurrent('registry pulls', () => {
   })
 })
 
-test('backs off exponentially and gives up after six failures', () => {
+test('retries a registry request with exponential backoff and gives up after six failures', () => {
   const error = new TransientError('it answered 502', { remedy: 'try again later' })
   expect([1, 2, 3, 4, 5].map(failures => nextDelayMs(error, failures, 0))).toEqual([500, 1000, 2000, 4000, 8000])
   expect(nextDelayMs(error, 6, 0)).toMatchObject({ code: 'unavailable', message: expect.stringContaining('502') })

@@ -14,23 +14,26 @@ test('packs a tree with ordinary file modes to the same bytes as earlier fleetct
   expect(content.warnings).toEqual([])
 })
 
-test.each([0o000, 0o077])('private files stay private and others are world-readable, under umask %o', async umask => {
-  const content = await openAsTree(
-    workspace(`mkdir keys open; touch key group tool open/page keys/inner
+test.each([0o000, 0o077])(
+  'unpacking under umask %o keeps private files private and makes other files world-readable',
+  async umask => {
+    const content = await openAsTree(
+      workspace(`mkdir keys open; touch key group tool open/page keys/inner
       chmod 600 key; chmod 640 group; chmod 750 tool keys; chmod 666 open/page`),
-  )
-  const before = process.umask(umask)
-  const slot = await slotOf(content).finally(() => process.umask(before))
-  expect(listingOf(slot)).toEqual([
-    '600 group',
-    '600 key',
-    '700 keys',
-    '644 keys/inner',
-    '755 open',
-    '644 open/page',
-    '700 tool',
-  ])
-})
+    )
+    const before = process.umask(umask)
+    const slot = await slotOf(content).finally(() => process.umask(before))
+    expect(listingOf(slot)).toEqual([
+      '600 group',
+      '600 key',
+      '700 keys',
+      '644 keys/inner',
+      '755 open',
+      '644 open/page',
+      '700 tool',
+    ])
+  },
+)
 
 test('include patterns override exclude patterns, even inside an excluded directory', async () => {
   const dir = workspace(`mkdir -p .git cache/keep cache/drop lib/build build; mkfifo cache/pipe
@@ -87,7 +90,7 @@ test.each([
   await expect(hashOf(content)).rejects.toThrow(message)
 })
 
-test('warns about setuid bits and non-portable paths in a bounded number of lines', async () => {
+test('warns about setuid bits and non-portable paths, and names at most five files per warning', async () => {
   const dir = workspace(`for n in $(seq 10 59); do touch s$n; chmod 4755 s$n; done
     touch g; chmod 2755 g; ln -s "$PWD/g" inside; ln -s /etc/hosts outside
     printf '#!%s/venv/bin/python\\n' "$PWD" > pip; printf '#!/bin/sh\\n' > fine; chmod +x pip fine`)

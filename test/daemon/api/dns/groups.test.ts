@@ -40,7 +40,7 @@ test('does not fall back to another group when a group has no available instance
   expect(ask(fleet, 'web.service.typo.fleet')).toMatchObject({ rcode: 3, data: [] })
 })
 
-test("returns NODATA for the parent domains of a group's services", () => {
+test('returns NODATA, not NXDOMAIN, for a partial name such as service.GROUP.fleet', () => {
   const fleet = inGroups('prod.eu')
   for (const name of ['eu', 'prod.eu', 'service.prod.eu', '_tcp.service.prod.eu', 'node.prod.eu'])
     expect(ask(fleet, `${name}.fleet`), name).toMatchObject({ rcode: 0, data: [] })

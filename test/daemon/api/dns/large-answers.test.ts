@@ -10,7 +10,7 @@ const random = seededRandom(1)
 const send = (members: readonly MemberSnapshot[], query: Buffer, transport: Transport = 'udp', self = 'self') =>
   respond(query, transport, question => answer(question, members, random, self))!
 
-test('74 addresses fit into a datagram, because names are compressed', () => {
+test('name compression fits 74 addresses into a 1,232-byte UDP response', () => {
   const response = send(webHosts(74), queryFor(NAME, 'A', 1232))
   expect(response.byteLength).toBeLessThanOrEqual(1232)
   expect(read(response)).toMatchObject({ truncated: false, data: { length: 74 } })
@@ -31,7 +31,7 @@ test.each([
   },
 )
 
-test('sends a client without EDNS a subset of the TCP answer, with the TC bit set', () => {
+test('truncates a large UDP answer to a subset of the TCP answer and sets TC if the client lacks EDNS', () => {
   const fleet = webHosts(4096)
   const [short, long] = [read(send(fleet, queryFor(NAME))), read(send(fleet, queryFor(NAME), 'tcp'))]
   expect(short).toMatchObject({ truncated: true, data: { length: 29 } })
@@ -39,7 +39,7 @@ test('sends a client without EDNS a subset of the TCP answer, with the TC bit se
   expect(long.data).toEqual(expect.arrayContaining(short.data))
 })
 
-test('returns a stable subset of instances, replacing only an instance that leaves', () => {
+test('if not all instances fit, returns the same subset each time and replaces only instances that leave', () => {
   const fleet = webHosts(200)
   const ask = (members: readonly MemberSnapshot[]) => read(send(members, queryFor(NAME, 'A', 1232))).data
   const [first, second] = [ask(fleet), ask(fleet.toReversed())]
@@ -49,13 +49,13 @@ test('returns a stable subset of instances, replacing only an instance that leav
   expect(first.filter(address => !after.includes(address))).toEqual([first[0]])
 })
 
-test('different hosts return different subsets, which together cover every instance', () => {
+test('if not all instances fit in an answer, the answers of different hosts together cover all of them', () => {
   const fleet = webHosts(200)
   const given = fleet.slice(0, 30).flatMap(({ id }) => read(send(fleet, queryFor(NAME, 'A', 1232), 'udp', id)).data)
   expect(new Set(given).size).toBe(200)
 })
 
-test.each(['udp', 'local-udp', 'tcp'] as const)('over %s, each SRV target has an address and is not compressed', by => {
+test.each(['udp', 'local-udp', 'tcp'] as const)('SRV targets sent over %s are uncompressed and have A records', by => {
   const fleet = webHosts(300, index => ({
     addresses: [`/ip4/${addressOf(index)}/tcp/1`, `/ip6/fd00::${index + 1}/tcp/1`] as Address[],
   }))

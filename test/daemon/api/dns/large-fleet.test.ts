@@ -6,7 +6,7 @@ import { createDns } from '../../../../daemon/api/dns/server.ts'
 import { millis, seededRandom } from '../../../../protocol/index.ts'
 import { queryFor, read, webHosts } from './support.ts'
 
-test('answers TCP queries in order despite a slow member lookup', async () => {
+test('answers pipelined TCP queries in order, even if the first one matches 4,096 members', async () => {
   const fleet = webHosts(4_096)
   const dns = await createDns({
     ...{ address: '127.0.0.1:0', self: 'self', members: () => fleet },

@@ -171,7 +171,7 @@ test('a stream that fails before its first update returns an HTTP error', async 
   expect(events).toEqual(['1 update', '2 result'])
 })
 
-test('ends a stream with a problem event if the handler fails after an update was sent', async () => {
+test('ends a stream with a "problem" error event if the handler fails after sending an update', async () => {
   let fail!: (error: Error) => void
   fake.handlers['POST /v1/images/:ref/fetch'] = (_request, update) => {
     void update({ done: 1, total: 2, reused: 0, rate: 1, etaSeconds: 1, peers: 1 })
@@ -216,14 +216,14 @@ test('does not start watching a rollout for a client that disconnects while the 
   expect(watches).toBe(0)
 })
 
-test('answers a client that closes its side after the request, as socat does', async () => {
+test('answers a client that half-closes the connection after sending its request, as socat does', async () => {
   const address = await api.listen(socket())
   await ask(address, '/healthz')
   const client = connect(address.slice(5)).end('GET /healthz HTTP/1.0\r\n\r\n')
   expect(await text(client)).toContain('{"ok":true}')
 })
 
-test('coalesces unsent stream updates to the latest one', async () => {
+test('a stream sends only the latest update when several are waiting to be sent', async () => {
   const { serveStream } = await import('../../../../daemon/api/http/stream.ts')
   const server = createServer((_request, response) => {
     void serveStream<number>(response, new AbortController().signal, async update => {

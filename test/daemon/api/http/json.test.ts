@@ -13,7 +13,7 @@ test.each([
   expect((await jsonInTurns(value)).toString()).toBe(JSON.stringify(value))
 })
 
-test('does not serialize short lists, strings or buffers incrementally', () => {
+test('does not choose incremental serialization for a string, a buffer or a short list', () => {
   for (const value of [undefined, 'x'.repeat(500), { members: hosts(128) }, { bytes: Buffer.alloc(500) }])
     expect(hasLongList(value)).toBe(false)
 })

@@ -27,6 +27,6 @@ test('includes logs from a host that is still installing the app', async () => {
   expect(await hostsFor({})).toEqual(['n0', 'n1'])
 })
 
-test('follows the logs of a named host that the rollout has not reached yet', async () => {
+test("can follow a specific host's logs before the rollout has reached that host", async () => {
   expect(await hostsFor({ node: 'n2', follow: 'true' })).toEqual(['n2'])
 })

@@ -346,7 +346,7 @@ describe('API routes', () => {
   })
 
   test.each(NAMES.filter(name => 'body' in ROUTES[name]))(
-    '%s rejects invalid JSON bodies and other content types',
+    '%s returns 400 for an invalid JSON body or a non-JSON content type',
     async name => {
       const [method, template] = name.split(' ') as [string, string]
       const path = template.replaceAll(/:\w+/g, 'shop')
@@ -364,7 +364,7 @@ describe('API routes', () => {
     },
   )
 
-  test('every served route appears in the OpenAPI document and the test tables', async () => {
+  test("every served route appears in the OpenAPI document and in this file's route lists", async () => {
     const { createApp } = await import('../../../../daemon/api/http/app.ts')
     const app = await createApp({
       handlers: service,

@@ -10,7 +10,7 @@ afterEach(() => world?.close())
 const wholeAt = ({ store }: RegistryNode): boolean =>
   store.images().every(({ index }) => index.every(({ digest }) => store.has(digest)))
 
-test('a second push repairs a blob with a lost chunk', async () => {
+test('pushing an image again repairs a stored blob that is missing a chunk', async () => {
   world = await registryWorld(1)
   const node = world.nodes[0]!
   const image = testImage([700_000])

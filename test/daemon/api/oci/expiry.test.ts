@@ -25,7 +25,7 @@ describe('manifest expiry', () => {
     expect([0, 1, 3].map(keep => expired(all, keep))).toEqual([['c', 'a', 'b'], ['a', 'b'], []])
   })
 
-  test('an expired image index is removed with its signatures and the manifests that no other index uses', () => {
+  test('expiring an image index removes its signatures and any manifests not shared with another index', () => {
     const all = [
       ...[held('shared', 1, byDigest), held('arm', 1, byDigest), held('old', 2, { lists: ['shared', 'arm'] })],
       held('new', 3, { lists: ['shared'] }),
@@ -36,7 +36,7 @@ describe('manifest expiry', () => {
     expect(expired(all, 2)).toEqual([])
   })
 
-  test('keeps a platform manifest that an index may still need', () => {
+  test('keeps an unreferenced platform manifest for a grace period, or until an index in use is fetched', () => {
     const waiting = held('amd64', 0, byDigest)
     expect(expired([waiting], 0, INDEX_GRACE_MS - 1)).toEqual([])
     expect(expired([waiting], 0, INDEX_GRACE_MS)).toEqual(['amd64'])

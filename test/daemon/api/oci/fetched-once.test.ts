@@ -57,7 +57,7 @@ test('transfers a shared layer once when two images are fetched concurrently', a
   expectSentOnce()
 })
 
-test('deduplicates chunk transfers between overlapping partial fetches and a repair', async () => {
+test('transfers each chunk once when overlapping partial fetches and a repair run concurrently', async () => {
   const image = await published('shop', [layer])
   const { length } = image.index
   await Promise.all([
@@ -77,7 +77,7 @@ test('a registry pull completes when a concurrent fetch of the same image is can
   await Promise.all([expect(fetching).rejects.toThrow('cancelled'), pull('shop')])
 })
 
-test('an unavailable image does not block other fetches of the same chunks', async () => {
+test('fetching an image that no peer has does not block the fetch of another image with the same chunks', async () => {
   const image = await published('shop', [layer])
   const [digest] = image.manifest.blobs![0]!
   const orphan = await addOciImage(node.store, 'orphan', 'v1', [{ digest, refs: image.index }])

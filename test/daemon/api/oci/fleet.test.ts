@@ -132,7 +132,7 @@ test('accepts an index whose platform manifests were pushed to another node', as
   for (const each of platforms) await expectPull(b, 'multi', each.digest, each)
 })
 
-test("ignores a revoked node's pushes, and denies pushes under a publishers-only policy", async () => {
+test("stops serving a revoked node's pushes, and denies pushes if the policy allows only publishers to push", async () => {
   world = await registryWorld(2)
   const [a, b] = world.nodes as [RegistryNode, RegistryNode]
   const image = testImage([100])

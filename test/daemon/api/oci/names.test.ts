@@ -71,7 +71,7 @@ test('decodes a percent-encoded digest in a path', () => {
   })
 })
 
-test('never parses an arbitrary path into an invalid repository name', () => {
+test('parsing an arbitrary path never yields an invalid repository name', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string(), fc.webPath()), text => {
       try {

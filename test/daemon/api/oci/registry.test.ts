@@ -436,7 +436,7 @@ describe('management', () => {
 })
 
 describe('mirror mode', () => {
-  test("selects the upstream registry's repository with ?ns=", async () => {
+  test('looks up a repository under the upstream registry named by the ?ns= parameter', async () => {
     const each = testImage([10])
     await pushImage(node, 'docker.io/library/tiny', 'latest', each)
     const found = await get('/v2/library/tiny/manifests/latest?ns=docker.io')

@@ -52,7 +52,7 @@ async function pushBySha512(repository: string, query = '', more: object = {}) {
   return { layer, manifest, digest: sha512(manifest), response }
 }
 
-test('a chunked upload finalized with a sha512 digest survives a restart and can be mounted', async () => {
+test('a blob uploaded in chunks with a sha512 digest survives a restart and mounts in another repository', async () => {
   const blob = randomBytes(600_000)
   const digest = sha512(blob)
   const location = (await ask(here, 'POST', '/v2/any/blobs/uploads/')).headers.location!
@@ -110,7 +110,7 @@ test('deleting a manifest by sha512 digest removes all of its tags', async () =>
   expect(here.pushes.of('tags')).toEqual([])
 })
 
-test('referrers of a sha512 subject are listed by their own sha512 digests', async () => {
+test('the referrers API lists sha512 digests when the subject and its referrer were pushed by sha512', async () => {
   const subject = await pushBySha512('signed')
   const signature = await pushBySha512('signed', '', { subject: descriptor(subject.manifest, OCI_MANIFEST) })
   await putManifest(here, 'signed', 'signature', signature.manifest)
@@ -127,7 +127,7 @@ test('a release made from a pushed image keeps the sha512 digests of its blobs',
   expect(releaseManifest('shop', '1', fields, {} as Release).labels).toEqual({ [sha256(layer)]: sha512(layer) })
 })
 
-test('an image with the maximum number of blobs and digest aliases fits in a manifest', async () => {
+test('can store an image that has the maximum number of blobs and of sha512 digests', async () => {
   const blobs = Array.from({ length: LIMITS.blobs }, (_, at) => {
     const bytes = Buffer.from(String(at))
     return {

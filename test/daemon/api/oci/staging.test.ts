@@ -37,7 +37,7 @@ async function expectServed(blob: Uint8Array): Promise<void> {
 }
 
 test.each([[[]], [[1, 20_000, 20_000, 1_048_576, 1_300_000]]])(
-  'splits a blob uploaded in parts of %j bytes into the same chunks as an image build',
+  'stores the same chunks as an image build would when a blob is uploaded in parts of %j bytes',
   async (sizes: number[]) => {
     const blob = Buffer.concat([randomBytes(1_500_000), Buffer.alloc(900_000), randomBytes(300_000)])
     const location = await begin()
@@ -107,7 +107,7 @@ test("protects a pending upload's chunks from garbage collection", async () => {
   expect(await readdir(join(node.directory, 'oci/staged'))).toEqual([])
 })
 
-test('an acknowledged blob is still served and safe from garbage collection after a restart', async () => {
+test('after a restart, an uploaded blob is still served and protected from garbage collection', async () => {
   const blob = randomBytes(300_000)
   await pushBlob(node, 'a', blob)
   node = await world.restartRegistry(node)
@@ -127,7 +127,7 @@ test('treats a damaged blob as unknown until it is pushed again', async () => {
   expect((await get(blob)).status).toBe(404)
 })
 
-test('blobs that fleetd 0.1 staged as files are imported, unless they are damaged', async () => {
+test('imports uploaded blob files left by fleetd 0.1 at startup, and discards damaged ones', async () => {
   const [intact, damaged] = [randomBytes(300_000), randomBytes(100)]
   const folder = join(node.directory, 'oci/blobs')
   await mkdir(folder)

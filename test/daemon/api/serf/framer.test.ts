@@ -83,13 +83,13 @@ test('produces the same frames or error for arbitrary bytes, regardless of how t
   )
 })
 
-test('rejects an oversized value from its length prefix alone', () => {
+test('rejects an oversized value as soon as its length prefix arrives', () => {
   for (const announced of ['db7fffffff', 'c6ffffffff', 'ddffffffff', 'dfffffffff', 'da1001']) {
     expect(() => [...createFramer(() => LIMIT)(Buffer.from(announced, 'hex'))]).toThrow('over the limit of 4096 bytes')
   }
 })
 
-test('applies the size limit per value, not per read', () => {
+test('accepts many small values in one read even if together they exceed the size limit', () => {
   const small = encode(['abc'])
   const many = Buffer.concat(Array<Uint8Array>(10_000).fill(small))
   expect(cut(many, [])).toHaveLength(10_000)

@@ -70,7 +70,7 @@ describe.skipIf(lacks('serf'))('serf CLI', () => {
     })
   })
 
-  test('serf event passes on the payload and the coalesce flag', async () => {
+  test('serf event delivers its payload and -coalesce flag to the daemon', async () => {
     expect(await prints('event', 'deploy', 'v2')).toBe("Event 'deploy' dispatched! Coalescing enabled: true\n")
     expect(await prints('event', '-coalesce=false', 'deploy')).toContain('Coalescing enabled: false')
     expect(await complains('event', 'refused')).toBe('Error sending event: the payload is too large\n')
@@ -80,7 +80,7 @@ describe.skipIf(lacks('serf'))('serf CLI', () => {
     ])
   })
 
-  test('serf query passes on its flags and prints acks and responses', async () => {
+  test('serf query delivers its options to the daemon and prints acks and responses', async () => {
     const lines = (await prints('query', 'load', 'now')).split('\n')
     expect(lines[0]).toBe("Query 'load' dispatched")
     // serf reads acks and responses from two queues, so their order varies.
@@ -103,7 +103,7 @@ describe.skipIf(lacks('serf'))('serf CLI', () => {
       expect(await prints('query', 'load')).toContain('Total Acks: 103\nTotal Responses: 1\n')
   })
 
-  test('serf tags, join and force-leave pass on their arguments and report errors', async () => {
+  test('serf tags, join and force-leave deliver their arguments to the daemon and print its errors', async () => {
     expect(await prints('tags', '-set', 'a=1', '-delete', 'b')).toBe('Successfully updated agent tags\n')
     expect(await prints('join', '-replay', '192.0.2.9', 'seed.example:99')).toContain('by contacting 2 nodes')
     expect(await complains('join', '192.0.2.1:1')).toBe('Error joining the cluster: no member answered\n')

@@ -4,7 +4,7 @@ import { serveSerf } from '../../../../daemon/api/serf/serve.ts'
 import { memberView } from '../../../support/members.ts'
 import { greeted } from './client.ts'
 
-test('force-leave takes a whole name or id, and refuses a prefix', async () => {
+test("force-leave accepts a member's full name or id, but rejects a name prefix", async () => {
   const failed = memberView('web10', { status: 'failed' })
   const dismiss = vi.fn()
   const cluster = {

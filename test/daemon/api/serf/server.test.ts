@@ -73,7 +73,7 @@ describe('handshake and authentication', () => {
   test.each([
     ['auth', { AuthKey: 'wrong' }],
     ['reboot', undefined],
-  ])('ignores further commands after rejecting "%s"', async (command, body) => {
+  ])('ignores further commands on a connection after rejecting its "%s" command', async (command, body) => {
     await rpc.close()
     await serve('correct horse')
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
@@ -214,7 +214,7 @@ describe('commands', () => {
     ])
   })
 
-  test('replies to leave before the daemon stops', async () => {
+  test('acknowledges the "leave" command, leaves the fleet and stops the daemon', async () => {
     const one = await client()
     expect(await one.ask('leave', 1)).toEqual(OK(1))
     expect(fake.calls).toEqual([['leave'], ['stop']])
@@ -246,7 +246,7 @@ describe('streams', () => {
     Coalesce: true,
   })
 
-  test("streams matching events under the request's sequence number until stopped", async () => {
+  test("streams matching events, tagged with the request's sequence number, until a stop command", async () => {
     const one = await client()
     expect(await one.ask('stream', 10, { Type: 'user:a' })).toEqual(OK(10))
     expect(await one.ask('stream', 11, { Type: 'user' })).toEqual(OK(11))
@@ -378,7 +378,7 @@ describe('queries', () => {
     expect(['web', 'webserver', 'my web', 'we'].map(value => whole.test(value))).toEqual([true, true, true, false])
   })
 
-  test.each(['(', 'a)(b'])('rejects the tag filter %s even if the node filter names no member', async role => {
+  test.each(['(', 'a)(b'])('rejects the invalid tag regex %s even if the query targets no known node', async role => {
     const one = await client()
     const reply = await one.ask('query', 1, { ...asked, Name: 'up', FilterTags: { role }, FilterNodes: ['nobody'] })
     expect(reply).toEqual({ Seq: 1, Error: expect.stringContaining(`invalid regular expression "${role}"`) })

@@ -72,7 +72,7 @@ describeInBrowser('web UI with a deployed app', () => {
     await expectUsable()
   }, 90_000)
 
-  test('shows which host runs an app whose placement restricts it to one host', async () => {
+  test('shows the placement rule and the host of an app that is restricted to one host', async () => {
     const placement = { replicas: 1, hosts: ['n1'] }
     expect(await daemons[0]!.ctl(...deployOf(box, 'worker', 'v1', { placement }))).toMatchObject({ code: 0 })
     await page.goto(`${url}#/apps`)

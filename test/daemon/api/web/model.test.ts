@@ -28,7 +28,7 @@ test('reports added, changed and removed members, and ignores RTT-only changes',
   expect(changes([{ ...a, health: 'failing' }])).toMatchObject({ members: [{ name: 'a' }], gone: [b.id] })
 })
 
-test('splits a large member update into batches, and skips empty updates after the first', () => {
+test('splits a large member update into batches, and sends an empty update only as the initial one', () => {
   const members = simulatedFleet(1_001)
   const parts = [...inParts({ members, gone: [members[0]!.id] }, true)]
   expect(parts.flatMap(part => part.members)).toEqual(members)

@@ -77,7 +77,7 @@ describeInBrowser('web UI in a browser', () => {
     })
   })
 
-  test('suggests a fleetctl command when logs and events are restricted', async () => {
+  test('suggests a fleetctl command when the viewer is not allowed to see logs or events', async () => {
     await page.route('**/access.json', route => route.fulfill({ json: { restriction: 'only root may' } }))
     onTestFinished(() => page.unrouteAll())
     for (const [hash, command] of [

@@ -59,17 +59,17 @@ test('exposes only allowlisted free-text fields', () => {
   ])
 })
 
-test('hides the manifests of releases because they contain run settings, but shows those of other images', () => {
+test("hides a release's manifest, which contains run settings, but shows the manifests of other images", () => {
   const show = filter('GET /v1/images/:ref')
   expect(show({ manifest: { name: 'os' } })).toEqual({ manifest: { name: 'os' } })
   expect(() => show({ manifest: { release: { run: {} } } })).toThrow('not for you')
 })
 
-test('refuses a route that has no public view', () => {
+test('denies public access to a private API route', () => {
   expect(() => filter('GET /v1/manifests/:digest')).toThrow('not for you')
 })
 
-test('shows why a rollout is paused, but withholds the reason once a host has failed', () => {
+test("shows a rollout's pause reason, but withholds the status reason of a rollout with a failed host", () => {
   const show = filter('GET /v1/rollouts/:group')
   expect(show({ failed: 0, reason: 'paused for lunch' })).toMatchObject({ reason: 'paused for lunch' })
   expect(show({ failed: 1, reason: 'n1 failed: exit 1: oops' })).toMatchObject({ reason: '(reason withheld)' })

@@ -59,7 +59,7 @@ test('the page bundle is under 150 KB gzipped', async () => {
   expect(size).toBeLessThan(150_000)
 })
 
-test('exposes only read routes and signed submissions, however the path is encoded', async () => {
+test('exposes only API routes that read data or accept signed documents, however the path is encoded', async () => {
   for (const name of Object.keys(ROUTES)) {
     const [method, path] = name.split(' ') as [string, string]
     if (READABLE.some(each => each === name)) {

@@ -56,7 +56,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     expect(await visit(found)).toMatchObject({ 'state/time': false, 'state/pins': false })
   })
 
-  it('the node epoch keeps increasing despite a damaged epoch file', async () => {
+  it("the node's start counter (epoch) still increases if its file and the backup are both damaged", async () => {
     vi.spyOn(Date, 'now').mockReturnValue(0)
     let last = 1
     for (let round = 0; round < 2; round++) {
@@ -75,7 +75,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     expect(Number(readFileSync(at('format'), 'utf8'))).toBe(1)
   })
 
-  it("never restores a voter's ledger state from a copy", async () => {
+  it("reports a voter's damaged ledger file instead of restoring it from a backup", async () => {
     damage(at('state/ledger/web'))
     await visit(async dir => {
       expect(await dir.ledger.load('web').catch(error => error.code)).toBe(way === 'deleted' ? undefined : 'corrupt')
@@ -98,7 +98,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
   )
 })
 
-it.each(['state/intent/app', 'state/local/web'])('reports %s as lost if its backup was deleted too', async file => {
+it.each(['state/intent/app', 'state/local/web'])('reports %s as lost if it and its backup are deleted', async file => {
   for (const each of [file, `spare/${file.replaceAll('/', '+')}`]) rmSync(at(each))
   expect(await visit(dir => dir.damage.hasLost(file))).toBe(true)
 })
@@ -109,7 +109,7 @@ it('does not restore a file that was deleted deliberately', async () => {
   expect(await visit(found)).toEqual({})
 })
 
-it('ignores backup copies of state files that an older fleetd did not keep up to date', async () => {
+it('does not restore a deleted state file from a stale backup left by an older fleetd', async () => {
   cpSync(at('spare'), at('stale'), { recursive: true })
   await visit(dir => dir.intent.save('app', null))
   cpSync(at('stale'), at('spare'), { recursive: true })
@@ -122,7 +122,7 @@ it('restores a file that is damaged while the daemon runs', () =>
     expect(await dir.readFile('pins')).toEqual(bytes('pins'))
   }))
 
-it('limits the number of quarantined files', () =>
+it('keeps at most 128 damaged files in quarantine', () =>
   visit(async dir => {
     for (let count = 0; count < 135; count++) {
       writeFileSync(at(`bad${count}`), 'bad')

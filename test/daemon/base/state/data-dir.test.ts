@@ -173,7 +173,7 @@ describe('a data directory', () => {
     await visit(async again => expect(await again.ledger.load('web')).toEqual(Uint8Array.from(contentOf(9))))
   })
 
-  it('does not mistake a name ending in .new for a temporary file', async () => {
+  it('does not mistake the ledger of a group named web.new for a temporary file', async () => {
     const dir = await open()
     await dir.ledger.save('web.new', bytes('x'))
     expect(await dir.ledger.groups()).toEqual(['web.new'])

@@ -27,7 +27,7 @@ test('ignores a pid that another process has reused', async () => {
   expect(await readLivePid(dir)).toBeUndefined()
 })
 
-test('ignores a pid without a matching start time', async () => {
+test('ignores fleetd.pid if the recorded start time is missing or belongs to another process', async () => {
   await writePidFile(dir)
   write('fleetd.pid', `${process.ppid}\n`)
   expect(await readLivePid(dir)).toBeUndefined()

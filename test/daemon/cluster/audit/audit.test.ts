@@ -39,7 +39,7 @@ async function lastEntry(audit: Audit) {
   return readLine(last).entry
 }
 
-it('trims by size at start, and by age only after six hours', async () => {
+it('trims the audit log by size at startup, but by age only after six hours of uptime', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
   writeOversizedLog()
   const audit = await open()
@@ -50,13 +50,13 @@ it('trims by size at start, and by age only after six hours', async () => {
   await audit.stop()
 })
 
-it('deletes nothing if it stops before it can record the cut', async () => {
+it('deletes no audit log files if shutdown comes before the trim can be recorded', async () => {
   writeOversizedLog()
   await (await open()).stop()
   expect(files()).toHaveLength(3)
 })
 
-it('records the count of rate-limited entries when it stops', async () => {
+it('records at shutdown how many audit entries the rate limit dropped', async () => {
   const audit = await open()
   for (let index = 0; index < 65; index++) audit.note({ kind: 'log-conflict', text: 'x', outsider: true })
   await audit.stop()

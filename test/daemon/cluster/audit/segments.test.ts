@@ -117,7 +117,7 @@ describe('audit log segments', () => {
     await again.close()
   })
 
-  it('reads each line once from any position, despite corrupt lines', async () => {
+  it('resuming a read from a saved position neither skips nor repeats lines, even if one is corrupt', async () => {
     const log = await openSegments(folder, node)
     await write(log, 6)
     await log.close()

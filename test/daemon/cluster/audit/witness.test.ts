@@ -47,7 +47,7 @@ test("sends the audit log's latest hash with the next health report", async () =
   expect(seen.published).toBe(1)
 })
 
-test("gossips the audit log's latest hash separately if no health report follows a rollout step", async () => {
+test("gossips the audit log's latest hash after a rollout step, even with no health report to carry it", async () => {
   const { seen, grow } = await start(manyLogs)
   grow('rollout-phase')
   await vi.advanceTimersByTimeAsync(1_100_000)
@@ -78,7 +78,7 @@ test.each([5, 9])('ignores a forged audit checkpoint for entry %i, and accepts t
   expect(witness.heads(peer.id).heads.map(({ hash }) => hash)).toEqual([sha256(Buffer.from('real'))])
 })
 
-test('omits a stored audit log checkpoint whose signature is forged', async () => {
+test("does not list a peer's stored audit log checkpoint if its signature is forged", async () => {
   const { witness } = await start([[peer.id, encode([[headOf(5, 'forged', forger)], []])]])
   expect(witness.heads(peer.id).heads).toEqual([])
 })

@@ -39,7 +39,7 @@ test('rejects a malformed checkup reply', () => {
   expect(() => answerOf(new Uint8Array(4_096))).toThrow(FleetError)
 })
 
-test('rate-limits checkup probes and sends them only to advertised addresses', async () => {
+test("rate-limits each peer's checkup requests, and probes the peer only at its advertised addresses", async () => {
   let time = 5_000
   const knocked: (readonly Address[])[] = []
   const answer = serveCheckup({
@@ -62,7 +62,7 @@ test('rate-limits checkup probes and sends them only to advertised addresses', a
   expect(knocked).toEqual([at('192.0.2.2'), [], at('192.0.2.2')])
 })
 
-test('samples live and failed members of a large fleet and tolerates malformed replies', async () => {
+test('a checkup of a large fleet queries a sample of live and failed members, tolerating malformed replies', async () => {
   const others = Array.from({ length: 200 }, (_, index) => ({
     ...{ id: nodeId(), name: `m${index}`, addresses: at('192.0.2.9') },
     status: index < 20 ? ('failed' as const) : index < 25 ? ('left' as const) : ('alive' as const),
@@ -111,7 +111,7 @@ test('samples live and failed members of a large fleet and tolerates malformed r
   await expect(checkup.run(AbortSignal.abort(new Error('not wanted')))).rejects.toThrow('not wanted')
 })
 
-test("stays under a peer's rate limit even when the previous request was delayed", async () => {
+test("consecutive checkups stay under a peer's rate limit, even if the first request arrived late", async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const now = () => ms(Date.now())

@@ -193,7 +193,7 @@ test('keeps writing to the current segment if rotation fails', async () => {
 const sealAll = (bodies: readonly Uint8Array[]): Buffer =>
   bodies.reduce<Buffer>((before, body) => Buffer.concat([before, sealBatch(body, before.byteLength)]), Buffer.alloc(0))
 
-test('round-trips batches and stops reading at a corrupt batch', () => {
+test('reads back encoded batches unchanged, and stops at the first corrupt one', () => {
   fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ maxLength: 60 }), { minLength: 1, maxLength: 6 }),

@@ -54,7 +54,7 @@ test.each(['refused', 'new'])(
   },
 )
 
-test('renewing a certificate consumes a one-use invite, and fails with a revoked invite', async () => {
+test('renewing a host certificate with a one-use invite uses the invite up, and a revoked invite is rejected', async () => {
   const member = await host()
   const [leaked, once] = [token({ expires: at(9 * HOUR) }), token({ expires: at(9 * HOUR), once: true })]
   await member.invites.submit('revocation', revocationOf(leaked).bytes)
@@ -80,7 +80,7 @@ test.each([
   expect(joiner.state.rejections).toEqual([told])
 })
 
-test('lists an invite that is known only from the certificates of the members that used it', async () => {
+test('lists an invite with no stored record by reading the certificates of members that joined with it', async () => {
   const [member, old] = [await host(), token({ group: 'web' })]
   member.state.now = at(24 * 365 * HOUR)
   member.state.members = new Map([newcomer(old), newcomer(old)])

@@ -18,7 +18,7 @@ function fact(kind: InviteFact['kind'], serial: number, expires: number, host = 
 test.each([
   ['a day', 1, 32],
   ['twenty years', 2 * TEN_YEARS_DAYS, TEN_YEARS_DAYS],
-])('the invite registry stays bounded for ten years if each day adds an invite valid for %s', (_, ttlDays, kept) => {
+])("the registry's size stays bounded over ten years of daily invites, each valid for %s", (_, ttlDays, kept) => {
   const registry = createInviteRegistry()
   for (let day = 0; day < TEN_YEARS_DAYS; day++) {
     const [now, expires] = [at(day * DAY), at((day + ttlDays) * DAY)]

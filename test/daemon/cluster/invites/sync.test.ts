@@ -15,7 +15,7 @@ test('a member two hops away learns when an invite is used or revoked', async ()
   expect([leaked, once].map(each => c.answer(newcomer(each)))).toEqual(['invite-revoked', 'invite-used'])
 })
 
-test('batches join announcements for a reusable invite unless the invite is revoked', async () => {
+test('tells peers about uses of a reusable invite in batches, but at once when the invite is revoked', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const [a, b, shared] = [await host(), await host(), token()]

@@ -52,7 +52,7 @@ function setUp() {
   return { queue, send, drain, delivered }
 }
 
-test('splits a large frame at member boundaries and delivers one piece per event loop turn', async () => {
+test("delivers a large frame in pieces, one per event loop turn, keeping each member's items together", async () => {
   const { send, drain, delivered } = setUp()
   const whole = itemsOf(50, true)
   send(whole)

@@ -22,7 +22,7 @@ test('reports an event loop stall once', async () => {
   expect(loop.worst(0)).toBe(0)
 })
 
-test('reports a late timer as a stall even while sampling is stopped', () => {
+test('reports a late timer as an event loop stall even after delay sampling has stopped', () => {
   loop = watchLoopDelay()
   loop.stop()
   expect([loop.worst(249), loop.worst(600), loop.worst(0)]).toEqual([0, 600, 0])

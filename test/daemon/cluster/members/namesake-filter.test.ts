@@ -28,7 +28,7 @@ test("does not report a member's failure after a new member with the same name h
   ])
 })
 
-test('suppresses the reap event of a member whose name was reused', () => {
+test('does not report the removal of a failed member if a new member has taken its name', () => {
   expect(reported('join web1', 'failed web1', 'join web2', 'reap web1')).toEqual([
     ...['join web1', 'failed web1', 'join web2'],
   ])

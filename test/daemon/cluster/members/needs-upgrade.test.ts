@@ -71,7 +71,7 @@ test.each([
   expect(await needAfter(message)).toBeUndefined()
 })
 
-test('skips an unknown item kind and decodes the rest of the frame', () => {
+test('decoding a frame skips an item of an unknown kind and keeps the other items', () => {
   const items = ['weather', 'record'].map(kind => [kind, Uint8Array.of(1)])
   expect(decodeFrame(encode(['items', items, true]))).toMatchObject({ items: [['record', expect.anything()]] })
 })

@@ -65,7 +65,7 @@ test('gossips full health reports instead of deltas while any member runs fleetd
   expect([report().topic, report().topic]).toEqual(['members', 'members'])
 })
 
-test('fetches the full health report if it missed the report that a delta is based on', () => {
+test('a member fetches the full health report when it receives a delta against a report that it missed', () => {
   const { report, seen } = pair()
   report().deliver()
   report()

@@ -20,15 +20,18 @@ test.each([
   { validDays: 6, downDays: 5, count: 1 },
   { validDays: 6, downDays: 7, count: 0 },
   { validDays: Number.POSITIVE_INFINITY, downDays: 400, count: 1 },
-])('a list valid for $validDays days restores $count statements $downDays days after a crash', async each => {
-  const { start } = host([valid, revoked], each.validDays * DAY)
-  await start()
-  vi.advanceTimersByTime(30 * DAY)
-  vi.setSystemTime(Date.now() + each.downDays * DAY)
-  expect((await start()).restored).toHaveLength(each.count)
-})
+])(
+  'a saved device list valid for $validDays days restores $count records after $downDays days of downtime',
+  async each => {
+    const { start } = host([valid, revoked], each.validDays * DAY)
+    await start()
+    vi.advanceTimersByTime(30 * DAY)
+    vi.setSystemTime(Date.now() + each.downDays * DAY)
+    expect((await start()).restored).toHaveLength(each.count)
+  },
+)
 
-test('saves and restores the statements of 20,000 devices', async () => {
+test('saves and restores the gossip messages of 20,000 intermittent hosts', async () => {
   const { start } = host(Array(60_000).fill(valid), DAY)
   vi.useRealTimers()
   const first = await start()
@@ -38,7 +41,7 @@ test('saves and restores the statements of 20,000 devices', async () => {
   expect(second.restored).toHaveLength(60_000)
 })
 
-test('writes no file in a fleet without devices', async () => {
+test('does not save a device list if the fleet has no intermittent hosts', async () => {
   const { start, disk } = host([], DAY)
   const devices = await start()
   devices.stop()

@@ -194,7 +194,7 @@ test('an internal query bypasses handlers and ends once all members have acked',
   expect([a, b, c].flatMap(({ incoming }) => incoming)).toEqual([])
 })
 
-test('relays responses over the overlay when the originator cannot be dialled', async () => {
+test("relays a response through another member when the query's sender cannot be reached directly", async () => {
   const [a, b, c] = peers as [Peer, Peer, Peer]
   hub.partition(a.network.self, c.network.self)
   const query = asked(a)
@@ -225,7 +225,7 @@ describe('queries in a large fleet', () => {
     expect(callers.map(({ name }) => name)).toEqual(['b'])
   })
 
-  test('delivers responses despite a stopped relay or a forged response in the batch', async () => {
+  test('delivers valid responses even if a relaying node stops or a batch contains a forged response', async () => {
     const [a, b, c, near] = peers as [Peer, Peer, Peer, Peer]
     const far = peers.at(-1)!
     const query = asked(a, { ack: false })
@@ -283,7 +283,7 @@ test('drops messages that are forged, expired, duplicated, malformed or signed b
   expect(b.hear(signedQuery(a.key, a.network.self, { seq: 8 }))).toBe('ignore')
 })
 
-test('rejects an invalid tag pattern at the originator and tolerates it at a receiver', async () => {
+test('refuses to send a query with an invalid tag pattern, and keeps working after receiving one', async () => {
   const [a, b] = peers as [Peer, Peer]
   const refused = (pattern: string) =>
     expect(asked(a, { tags: { name: pattern } }).ended).rejects.toMatchObject({ code: 'bad-input' })

@@ -34,7 +34,7 @@ test.each([
     [via, asker, asker, 'stranded'],
     [asker, asker, 'stranded'],
   ],
-])('sends batched responses %s', async (_what, reachable, first, second) => {
+])('sends batches of query responses %s', async (_what, reachable, first, second) => {
   const { pass, tried } = returnPath(...reachable)
   for (let count = 0; count < MAX_BATCH + 3; count++) pass(child, one(300))
   await eventually('both batches', () => tried.length === first.length + second.length, { everyMs: 1 })

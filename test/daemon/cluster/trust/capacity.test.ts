@@ -22,18 +22,21 @@ test.each([
   ['many', withChain(MAX_CHAIN.policies)],
   ['large', withChain(240, () => new Uint8Array(64_000))],
   ['varied', withChain(4, () => randomBytes(60_000))],
-])('accepts only policies that remove keys once past policies are too %s to fit in an invite', async (_, authority) => {
-  await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(
-    /Only policies that remove a key are still accepted/,
-  )
-  await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
-})
+])(
+  'when past policies are too %s to fit in an invite, accepts a new one only if it removes a key',
+  async (_, authority) => {
+    await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(
+      /Only policies that remove a key are still accepted/,
+    )
+    await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
+  },
+)
 
-test('accepts the policy that brings the policy chain to its maximum length', async () => {
+test('accepts a new policy when the policy history is one short of its maximum length', async () => {
   await expect(assertRoomForPolicy(withChain(MAX_CHAIN.policies - 1), next([publisher]))).resolves.toBeUndefined()
 })
 
-test('rejects a new revocation at the limit but allows re-signing an existing revocation', () => {
+test('when the revocation list is full, accepts a revocation only for a node that is already on it', () => {
   const revoked = new Map(Array.from({ length: MAX_REVOCATIONS }, (_, at) => [`${at}` as NodeId, undefined as never]))
   expect(() => assertRoomForRevocation({ revoked }, 'new' as NodeId)).toThrow(/16000 revocations/)
   expect(() => assertRoomForRevocation({ revoked }, '0' as NodeId)).not.toThrow()

@@ -22,7 +22,7 @@ test('replaces a corrupt list of admitted nodes and persists new entries', async
   expect((await openRoll(store, log)).has(id(1))).toBe(true)
 })
 
-test('a full list of admitted nodes makes room for a joining node, but not for one learned from a peer', async () => {
+test('a full list of admitted nodes drops its oldest entry for a joining node, but not during a sync', async () => {
   const roll = await openRoll(disk(encode(ids(LIMITS.roll))), log)
   expect(roll.merge([id(LIMITS.roll)])).toBe(0)
   roll.add(id(LIMITS.roll))

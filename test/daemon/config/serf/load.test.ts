@@ -127,7 +127,7 @@ describe("Serf's keys and flags", () => {
     expect((await load(...argv)).config).toMatchObject(config)
   })
 
-  test('--check-config works on either side of --', async () => {
+  test('accepts --check-config before or after the "--" separator', async () => {
     for (const argv of [['--check-config'], ['-check-config'], ['--', '--check-config']])
       expect((await load(...argv)).checkOnly).toBe(true)
   })
@@ -218,7 +218,7 @@ test('reports all errors in flags and files at once', async () => {
   )
 })
 
-test('requires rpc_auth for non-loopback RPC and stores it in a private file', async () => {
+test('requires rpc_auth for a non-loopback RPC address, and stores the token in a private file', async () => {
   expect(await refusal(loadJson({ rpc_addr: ':7373' }))).toContain('can be reached from other hosts')
   const { config } = await loadJson({ rpc_addr: ':7373', rpc_auth: SECRET })
   const running = await withSerfTokenFile(config, { path: dir })

@@ -18,13 +18,16 @@ function monitored() {
   return { monitor, current, during, mark, compared: () => monitor.report().layers[0]!.compared }
 }
 
-test.each(['a', 'b'])('does not report an earlier scan after a reinstall into slot %s', async slot => {
-  const { monitor, current, compared } = monitored()
-  await monitor.scan(signal)
-  expect(compared()).toMatchObject({ total: 1 })
-  Object.assign(current, { slot, since: 2 })
-  expect(compared()).toBeNull()
-})
+test.each(['a', 'b'])(
+  "stops reporting the last drift scan's result once the image is reinstalled into slot %s",
+  async slot => {
+    const { monitor, current, compared } = monitored()
+    await monitor.scan(signal)
+    expect(compared()).toMatchObject({ total: 1 })
+    Object.assign(current, { slot, since: 2 })
+    expect(compared()).toBeNull()
+  },
+)
 
 test('discards a scan if its slot was reinstalled while it ran', async () => {
   const { monitor, current, during, mark, compared } = monitored()

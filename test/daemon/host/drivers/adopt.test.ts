@@ -67,7 +67,7 @@ describe('program adoption after a daemon restart', () => {
   const healthy = (driver: Driver): Promise<unknown> =>
     eventually('the program to be healthy', () => driver.health().health === 'passing', { seen: () => driver.health() })
 
-  it('adopts and supervises the program that a killed daemon left running', async () => {
+  it('resumes supervising the program that a killed daemon left running', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     await eventually('the program to answer without its daemon', async () => (await ask(port)) === `v1 ${pid}`)
     const driver = await open()
@@ -83,7 +83,7 @@ describe('program adoption after a daemon restart', () => {
     await healthy(driver)
   })
 
-  it('stops the adopted program when switching to a new image', async () => {
+  it('switching to a new image stops the program that the previous daemon started', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     const driver = await open()
     await driver.stage({ digest: image('v2') }, server('v2'), never)
@@ -93,13 +93,13 @@ describe('program adoption after a daemon restart', () => {
     expect(await ask(port)).toMatch(/^v2 /)
   })
 
-  it('does not restart the adopted program when its configuration has changed', async () => {
+  it('does not restart a program left by the previous daemon, even if its configuration has changed', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     const driver = await open({ env: { PORT: String(port), EXTRA: '1' } })
     expect(driver.state().pid).toBe(Number(pid))
   })
 
-  it('does not adopt an unrelated process that reused the pid', async () => {
+  it("leaves an unrelated process alone if it has reused the program's pid", async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     process.kill(Number(pid), 'SIGKILL')
     await eventually('the program to be gone', () => runningIn(place.directory).length === 0)
@@ -116,7 +116,7 @@ describe('program adoption after a daemon restart', () => {
     expect(other.signalCode).toBeNull()
   })
 
-  it('does not adopt a pid that was recorded before the last boot', async () => {
+  it("ignores the program's saved pid if it was recorded before the last boot", async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     const file = join(place.directory, 'program.json')
     await writeFile(file, JSON.stringify({ ...JSON.parse(textOf(file)), boot: 'another' }))
@@ -124,7 +124,7 @@ describe('program adoption after a daemon restart', () => {
     expect(driver.state().pid).not.toBe(Number(pid))
   })
 
-  it('adopts a program whose pid was not saved before the daemon was killed', async () => {
+  it('finds the running program even if the daemon was killed before saving its pid', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     const file = join(place.directory, 'program.json')
     await writeFile(file, JSON.stringify({ ...JSON.parse(textOf(file)), process: null }))
@@ -133,7 +133,7 @@ describe('program adoption after a daemon restart', () => {
     expect(runningIn(place.directory)).toEqual([Number(pid)])
   })
 
-  it('adopts a program whose state file is empty', async () => {
+  it('finds the running program even if program.json is empty', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     await writeFile(join(place.directory, 'program.json'), '')
     const driver = await open()
@@ -189,7 +189,7 @@ describe('program adoption after a daemon restart', () => {
     expect(runningIn(join(place.directory, 'kept'))).toHaveLength(1)
   })
 
-  it('adopts a program after a graceful stop with leaveRunning', async () => {
+  it('resumes supervising a program that was left running by a graceful daemon stop', async () => {
     const first = await open()
     await first.stage({ digest: image('v1') }, server('v1'), never)
     await first.flip(image('v1'), never)

@@ -52,7 +52,7 @@ async function replaced(driver: Driver, name: string, within = 10_000): Promise<
   return started()
 }
 
-test('refuses to start unless fleetd runs under fleetd-launcher', async () => {
+test('the self-upgrade driver refuses to start unless fleetd runs under fleetd-launcher', async () => {
   delete process.env.FLEET_LAUNCHER
   await expect(started()).rejects.toThrow(
     /started by fleetd-launcher, but it was not; start it with: fleetd-launcher \//,
@@ -74,7 +74,7 @@ test('keeps a fleetd upgrade revertible until it is confirmed', async () => {
   expect(third.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
 })
 
-test('rolling back an unconfirmed fleetd upgrade does not start a new trial period', async () => {
+test('rolling back an unconfirmed fleetd upgrade restores the old version without needing confirmation', async () => {
   const first = await replaced(await started(), 'v1')
   await first.settle()
   const back = await replaced(await replaced(first, 'v2'), 'v1')
@@ -83,7 +83,7 @@ test('rolling back an unconfirmed fleetd upgrade does not start a new trial peri
   expect(back.current()).toMatchObject({ digest: image('v1') })
 })
 
-test("ends an upgrade's trial period when the daemon leaves the fleet, but not on a normal stop", async () => {
+test('cancels the automatic rollback of a fleetd upgrade on leaving the fleet, but not on a normal stop', async () => {
   const driver = await replaced(await started(), 'v1')
   await driver.stop({ leaveRunning: true })
   expect(readFileSync(launch('trial'), 'utf8')).toBe('15 -\n')
@@ -106,7 +106,7 @@ test('requires a new rollout permit to retry a version that the launcher rolled 
   expect((await replaced(again, 'v1')).current().digest).toBe(image('v1'))
 })
 
-test('rejects an image without fleetd before restarting the daemon', async () => {
+test('rejects an upgrade image that does not contain fleetd, and does not restart the daemon', async () => {
   const driver = await started()
   await driver.stage({ digest: image('v1') }, async dir => writeFile(join(dir, 'README'), ''), never)
   expect(await driver.flip(image('v1'), never).catch(flipFailure)).toMatchObject({ why: 'refused' })

@@ -74,7 +74,7 @@ test('keeps the current image if the command that switches images fails, reports
   expect(driver.current().digest).toBe(image('v1'))
 })
 
-test('does not stage an image unless its prepare command succeeds', async () => {
+test('discards a new image if the `prepare` command does not succeed', async () => {
   await started({ prepare: 'exit 75', switch: 'true' })
   await expect(stage('v1')).rejects.toThrow(/command prepare is busy/)
   expect(driver.holds()).toEqual([])
@@ -94,7 +94,7 @@ test('takes the health status from the health command, and resets it whenever th
   )
 })
 
-test('runs the undrain hook on undrain', async () => {
+test('runs the `undrain` hook when the layer is returned to service', async () => {
   await started({ switch: 'true', hooks: { drain: 'true', undrain: `echo undrained > ${at('said')}` } })
   await stage('v1')
   await driver.flip(image('v1'), never)
@@ -156,7 +156,7 @@ test('undrain keeps failing until the undrain hook succeeds', async () => {
   await driver.undrain(never)
 })
 
-test('a restarted daemon waits for a running command to finish switching images before starting another', async () => {
+test("a restarted daemon waits for the previous daemon's `switch` command before running its own", async () => {
   // The command checks that its stdout is a file. With a pipe, a write after the daemon has exited would kill the
   // command.
   const config = {
@@ -199,7 +199,7 @@ test('activating an image fails if the configured switch command cannot be start
   await expect(driver.flip(image('v1'), never)).rejects.toThrow(/failed to start in/)
 })
 
-test('tries up to 5 times to undo the first install, with an empty FLEET_IMAGE', async () => {
+test('runs `undo` with an empty FLEET_IMAGE to revert a first install, and gives up on the fifth failure', async () => {
   await started({ switch: 'true', undo: `test -z "$FLEET_IMAGE$FLEET_DIRECTORY" && test -e version && . ${at('how')}` })
   await stage('v1')
   await driver.flip(image('v1'), never)
@@ -228,7 +228,7 @@ test('marks an image as failed if fleetd keeps restarting before the image is ve
   expect(driver.system!.report()).toBeNull()
 })
 
-test('keeps the current image when the `booted` command fails', async () => {
+test('still reports the same current image if the `booted` command fails after a daemon restart', async () => {
   await started({ switch: 'true', booted: 'exit 1' })
   await stage('v1')
   await driver.flip(image('v1'), never)

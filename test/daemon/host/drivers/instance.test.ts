@@ -53,7 +53,7 @@ const joins = (digest: Digest, health: 'passing' | 'unknown' = 'passing'): void 
   members = [{ id: node, status: 'alive', health, reason: '', layers }]
 }
 
-test("reuses the new host's name when a launch is repeated after a daemon restart", async () => {
+test('gives a replacement host the same name when its launch is repeated after a daemon restart', async () => {
   await started({
     launch: says('launch', `cat version >> ${join(place.directory, 'said')}; echo >> ${join(place.directory, 'said')}`),
   })
@@ -111,7 +111,7 @@ test('reports the new host healthy once it has joined, runs the image and passes
   expect(driver.surge!.successor()).toMatchObject({ health: 'failing' })
 })
 
-test('terminates the new host on rollback, and the old host when it is retired', async () => {
+test('a rollback terminates the replacement host, and a completed replacement terminates the old host', async () => {
   await started({ hooks: { drain: says('drain'), undrain: says('undrain') } })
   await stage('v2')
   await driver.flip(image('v2'), never)
@@ -127,7 +127,7 @@ test('terminates the new host on rollback, and the old host when it is retired',
   ])
 })
 
-test('a replacement host learns from its launch token which image it runs, and becomes healthy', async () => {
+test('a replacement host reports the image it was launched with, not the configured one, and is healthy', async () => {
   await started({ image: image('v0') }, { image: image('v2'), previous: image('v1') })
   expect(driver.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
   await eventually('it to be well', () => driver.health().health === 'passing')

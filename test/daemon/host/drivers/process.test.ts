@@ -86,7 +86,7 @@ describe('the process driver', () => {
     expect(seen).toEqual(['v1', 'v2', 'v1'])
   })
 
-  it('does not restart the program when switching to the current image', async () => {
+  it('does not restart the program when asked to switch to the image that it already runs', async () => {
     const driver = await open()
     await install(driver, 'v1')
     const pid = driver.state().pid
@@ -94,7 +94,7 @@ describe('the process driver', () => {
     expect(driver.state().pid).toBe(pid)
   })
 
-  it('refuses to activate an image that has not been staged, and keeps the program running', async () => {
+  it('refuses to activate an image that has not been unpacked, and keeps the program running', async () => {
     const driver = await open()
     await install(driver, 'v1')
     const pid = driver.state().pid
@@ -102,7 +102,7 @@ describe('the process driver', () => {
     expect(driver.state()).toMatchObject({ state: 'running', pid })
   })
 
-  it('rolls back while another image is still being staged', async () => {
+  it('can roll back while another image is still being fetched', async () => {
     const driver = await open({ keep: 2 })
     await install(driver, 'v1')
     await install(driver, 'v2')
@@ -192,7 +192,7 @@ describe('the process driver', () => {
     })
   })
 
-  it('reports the exit code during restart backoff', async () => {
+  it("reports a crashed program's exit code while waiting to restart it", async () => {
     const driver = await open({ command: [process.execPath, '-e', 'process.exit(9)'] })
     const reasons: string[] = []
     driver.onHealth(() => reasons.push(driver.health().reason))

@@ -122,7 +122,7 @@ InvocationID=$(wc -l < called)" > shown
     expect(await called()).toHaveLength(1)
   })
 
-  it('stays healthy through repeated `systemctl show` failures that are not consecutive', async () => {
+  it('still reports the unit as healthy when `systemctl show` fails on every other poll', async () => {
     await goTo('v1')
     // Force a poll by restarting the unit, so that the test need not wait for the poll interval.
     const poll = (name: string) => driver.flip(image('v1'), never, { restartFor: image(name) })
@@ -153,7 +153,7 @@ InvocationID=$(wc -l < called)" > shown
     expect(driver.state().state).toBe('running')
   })
 
-  it('starts the unit with the daemon, and stops it only when the host leaves the fleet', async () => {
+  it('starts the unit when the daemon starts, and stops the unit only when the host leaves the fleet', async () => {
     await goTo('v1')
     await driver.stop({ leaveRunning: true })
     driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })

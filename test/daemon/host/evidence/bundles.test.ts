@@ -45,7 +45,7 @@ test('reloads bundles after a restart and never serves a tampered bundle', async
   expect(readdirSync(dir)).toHaveLength(2)
 })
 
-test("evicts a node's oldest bundle at the limit without affecting other nodes", async () => {
+test("deletes a node's oldest evidence bundle when it has too many, and keeps those of other nodes", async () => {
   const bundles = await openBundles(dir, log)
   const put = (node: NodeId, at: number) => {
     const { digest, bytes } = encodeEvidence(evidence(node, at))

@@ -295,7 +295,7 @@ describe('user events', () => {
     await until('out', ['1', '4'])
   })
 
-  it('delays a handler until its event cursor can be saved', async () => {
+  it('does not run a handler until its position in the event log can be saved to disk', async () => {
     const events = eventLog(() => eventBus)
     let broken = true
     const handlers = await start([`user=cat >> ${dir}/out`], {}, () => broken)

@@ -47,7 +47,7 @@ describe('handler spec parsing', () => {
     .string({ minLength: 1, maxLength: 60 })
     .filter(text => !text.includes('\0') && text.trim() === text && text !== '')
 
-  it('round-trips generated filters and scripts', () => {
+  it('extracts the filters and the script from randomly generated valid specs', () => {
     fc.assert(
       fc.property(fc.array(filter, { minLength: 1, maxLength: 5 }), script, (filters, command) => {
         const head = filters.map(({ type, name }) => (name === undefined ? type : `${type}:${name}`)).join(',')

@@ -88,7 +88,7 @@ test('waits past the stop timeout while fleetd is leaving the fleet', async () =
   expect(ran()).toContain('done')
 })
 
-test('starts the new fleetd version and does not roll it back once committed', async () => {
+test('does not roll back a new fleetd version that exits after the upgrade is confirmed', async () => {
   slot('a', 'rm launch/trial; exit 3')
   expect(await launch(program('first', SWITCH))).toBe(3)
   expect(ran()).toEqual(['first --name n0 -', 'current --name n0 ../slots/a/fleetd'])

@@ -82,7 +82,7 @@ describe('log pagination', () => {
     expect(await texts({ tail: 3 })).toEqual(['before', 'key ***'])
   })
 
-  it('reports skipped output and drops a line whose start was lost', async () => {
+  it('reports a gap when rotation discards unread output, and omits a line whose start was discarded', async () => {
     await write('first\n', 10)
     const { next: cursor } = await page()
     await write(`${FILLER}QWE`, 20)
@@ -152,7 +152,7 @@ describe('log pagination', () => {
     expect(pieces.every(piece => piece.length <= MAX_LOG_LINE && !/\p{Cs}/u.test(piece))).toBe(true)
   })
 
-  it('handles binary output and floods of empty lines', async () => {
+  it('reads to the end of a log that contains binary output and thousands of empty lines', async () => {
     await write(Buffer.concat([Buffer.alloc(300_000, 0x80), Buffer.alloc(9_000), Buffer.alloc(20_000, '\n')]), 10)
     await write('end\n', 20)
     expect((await texts()).at(-1)).toBe('end')

@@ -99,7 +99,7 @@ test('runs a repair even when the disk is full', async () => {
   await reaches('kept')
 })
 
-test("suspends a host check until an image is installed in the check's layer", async () => {
+test('suspends a promise until an image is installed in its layer', async () => {
   const { promises, state, notes, reaches } = await host('true', { suspended: 'nothing is installed in layer app yet' })
   expect(promises.states()).toMatchObject([{ state: 'suspended', reason: 'nothing is installed in layer app yet' }])
   state.suspended = null
@@ -135,7 +135,7 @@ test('kills a running repair command when the host is taken out of service or fl
   expect(other.told('repair').at(-1)).toBe('repair attempt 1 of 3 for promise it was cancelled: fleetd is stopping')
 })
 
-test('marks the layer for reinstallation when all repairs fail, and does not retry them after a restart', async () => {
+test('taints the layer when all repair attempts fail, and does not retry the repair after a restart', async () => {
   const repair = { run: 'exit 3', attempts: 2, backoff: '10ms' }
   const config = { layer: 'app', replace: true }
   const { promises, state, marks, told } = await host(repair, { config })
@@ -160,7 +160,7 @@ test('refuses to set the status of a host check that is unknown or is not a TTL 
   expect(() => promises.report('other', null)).toThrow('no promise (host check) named other; its promises are: it')
 })
 
-test('a host check must have exactly one type, and must name a layer if "replace" is set', () => {
+test('a promise must have exactly one type of check, and must name a layer if "replace" is set', () => {
   const of = (it: object) => promisesSchema.safeParse({ it })
   expect(of({ tcp: '127.0.0.1:80', repair: 'true' }).data?.it?.repair).toEqual({
     ...{ run: 'true', timeout: 60_000, attempts: 3, backoff: 10_000 },

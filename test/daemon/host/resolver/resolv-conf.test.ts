@@ -23,7 +23,7 @@ test.each([
   '# from DHCP\nsearch example.com\nnameserver 192.0.2.1\nnameserver fe80::1%eth0\n\n',
   'nameserver 192.0.2.1\r\noptions rotate\r\n',
   'options timeout:1 rotate attempts:3\nnameserver 192.0.2.1\noptions\trotate',
-])('prepends the resolver to %j idempotently, and restores the original on removal', text => {
+])("adds fleetd's resolver once, as the first nameserver in %j, and restores the text on removal", text => {
   const changed = withResolver(text)
   expect(settings(changed)[0]).toBe('nameserver 169.254.53.53')
   expect(settings(changed).join()).not.toContain('rotate')
@@ -37,7 +37,7 @@ test("does not modify a resolv.conf that points to systemd-resolved's stub", () 
   expect(withResolver(text)).toBe(text)
 })
 
-test('the resolver never forwards to itself or to an invalid entry', () => {
+test("omits the resolver's own addresses and invalid nameserver lines from the upstream servers", () => {
   const text = 'nameserver 169.254.53.53\nnameserver 127.0.0.153\nnameserver dns.example\n#nameserver 192.0.2.9\n'
   expect(nameServersIn(`${text}nameserver\t192.0.2.1 # router\n`)).toEqual(['192.0.2.1'])
   expect(nameServersIn(text)).toEqual(['127.0.0.1'])

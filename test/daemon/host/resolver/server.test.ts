@@ -77,7 +77,7 @@ test('accepts clients from this host and its container bridges, but not from the
   await expect.poll(() => isOwn('10.88.0.2'), SOON).toBe(true)
 })
 
-test('never throws on a corrupt packet or sends a refusal larger than the query', () => {
+test('a corrupt DNS query never causes an exception or a REFUSED reply larger than the query', () => {
   const good = queryFor('db.service.fleet')
   const changed = fc.tuple(fc.nat(good.length), fc.nat(good.length), fc.nat(255))
   fc.assert(
@@ -113,7 +113,7 @@ test('serves cached answers while the daemon is down or starting', async () => {
   expect(await whenDaemonIs({ addresses: [], starting: false })).toEqual([])
 })
 
-test('serves a cached answer for any letter case and EDNS cookie, and never caches a format error', async () => {
+test("the DNS cache ignores a query's letter case and EDNS cookie, and does not store FORMERR replies", async () => {
   const withCookie = (name: string, cookie: string): Query => {
     const option = Buffer.from([0, 12, 0, 10, 0, 8, ...Buffer.from(cookie)])
     return parseQuery(Buffer.concat([queryFor(name, 'A', 1232).subarray(0, -2), option]), 'udp')!

@@ -3,7 +3,7 @@ import { withoutSecrets } from '../../../../daemon/host/secrets/index.ts'
 import { Redactor } from '../../../../daemon/host/secrets/redact.ts'
 import type { Evidence } from '../../../../protocol/index.ts'
 
-test('lists a changed file that contains a secret but omits its content', () => {
+test('drift evidence includes only the path, not the content, of a file that contains a secret', () => {
   const redactor = new Redactor()
   redactor.add('correct-horse')
   const harmless = { path: 'app.pid', what: 'extra', content: btoa('4711') }

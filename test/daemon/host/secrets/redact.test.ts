@@ -51,7 +51,7 @@ test('redacts a short secret only as a whole word, and ignores very short secret
   expect(redacted('1 of 10 is on', '1', 'on', '')).toBe('1 of 10 is on')
 })
 
-test('redacting 1,000 secrets takes about as many character reads as redacting one', () => {
+test('scanning a log for 1,000 secrets reads about as many characters as scanning it for one', () => {
   const values = Array.from({ length: 1000 }, (_, at) => hash('sha256', `${at}`, 'base64'))
   const log = 'GET /products/42 200 12ms "Mozilla/5.0"\n'.repeat(200)
   const text = log + values[500]

@@ -151,7 +151,7 @@ describe('secret sync between hosts', () => {
     expect(a.secrets.redact('was first-value')).toBe('was [redacted]')
   })
 
-  test('syncs secrets from a neighbour whose member record arrives late', async () => {
+  test('syncs secrets from a neighbour that connects before it appears in the member list', async () => {
     const b = await site.add('b', 'web')
     await site.stop(b)
     await published('first-value')
@@ -202,7 +202,7 @@ describe('secret resolution', () => {
     expect(await resolved(b, entry)).toBe('first-value')
   })
 
-  test('advises only deploying again once a missing secret has been set again', async () => {
+  test('the error for a missing secret version advises a redeploy if the secret has a newer value', async () => {
     const lost = site.entry('lost-value')
     await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /secret set TOKEN --group web"/))
     await published('second-value')
@@ -215,7 +215,7 @@ describe('secret resolution', () => {
     await expect(resolved(a, lost)).rejects.toEqual(refusal('not-found', /was removed; deploy the app again/))
   })
 
-  test('reports which hosts that hold the secret are unreachable', async () => {
+  test('names the unreachable host when the only copy of a secret cannot be fetched', async () => {
     const entry = await published('first-value')
     await site.stop(a)
     const b = await site.add('b', 'web')

@@ -23,7 +23,7 @@ function afterManySets(isComplete: boolean): { readonly all: Digest[]; readonly 
   return { all, keep: current.body.keep }
 }
 
-test('retains the last eight versions and any that the ledger references', () => {
+test("retains a secret's previous eight versions and any version that the ledger references", () => {
   const { all, keep } = afterManySets(true)
   expect(keep).toEqual([...all.slice(-9, -1).reverse(), all[0]])
 })

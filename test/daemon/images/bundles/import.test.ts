@@ -146,7 +146,7 @@ test('applies newer policies from a bundle and rejects a forked policy chain', a
   await expect(take(bytes, elsewhere)).rejects.toMatchObject({ code: 'conflict' })
 })
 
-test("includes the image's plan on request and rejects a plan that no operator signed", async () => {
+test("exports an image's rollout plan on request, and refuses to import a plan that no operator signed", async () => {
   const image = await imageWith(noise(100 * KIB, 8))
   await expect(bundleBytes(origin, image, { withPlan: true })).rejects.toThrow('has no rollout plan for shop:v1')
   const { body } = plan({ image: image.digest, version: 'shop:v1' })
@@ -167,7 +167,7 @@ test.each([
   { isKnown: true, phase: 'done', repeated: true },
   { isKnown: true, phase: 'rolling', repeated: undefined },
   { isKnown: false, phase: 'done', repeated: undefined },
-])('flags a known plan whose rollout has ended (known $isKnown, $phase)', async ({ isKnown, phase, repeated }) => {
+])('reports a known, finished plan as a repeat (known $isKnown, $phase)', async ({ isKnown, phase, repeated }) => {
   const image = await imageWith(noise(KIB, 1))
   const { body } = plan({ image: image.digest, version: 'shop:v1' })
   origin.plans.push(sign(PLAN, FLEET.id, NOW, body, [FLEET.operator]))

@@ -23,7 +23,7 @@ test('limits the size of a patch and evicts the least recently read patch', () =
   expect(['a', 'b', 'c'].filter(id => cache.get(id) !== undefined)).toEqual(['a', 'c'])
 })
 
-test('evicts a cached patch that nobody reads before it expires', () => {
+test('evicts a cached patch that has gone unread for ten minutes', () => {
   vi.useFakeTimers()
   const cache = createPatchCache()
   const patch = cache.begin('a', IMAGE)

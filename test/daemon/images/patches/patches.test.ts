@@ -78,7 +78,7 @@ async function fetches(to: Host, seed: Host): Promise<boolean> {
   return isWhole(to.store, digest)
 }
 
-test('the next version arrives as a small patch, and its chunks are offered to peers', async () => {
+test('a host downloads a new image version as a small patch and offers the resulting chunks to peers', async () => {
   const [seed, site] = [await host([V1, V2]), await host([V1])]
   expect(await fetches(site, seed)).toBe(true)
   expect(site.traffic.total().received).toBeLessThan(V2.length / 40)
@@ -108,7 +108,7 @@ test('computes a patch once and serves later requests from the cache', async () 
   expect(await fetches(second, seed)).toBe(true)
 })
 
-test('falls back to the seed host if the relaying peer has lost the patch', async () => {
+test('fetches a patch from the original sender if the peer in the same zone can no longer relay it', async () => {
   const [seed, relay, site] = [await host([V1, V2]), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
   await fetches(relay, seed)
   handlers.delete(peerService(relay.self, SERVICE.read))
@@ -176,7 +176,7 @@ test('fetches even a small change as a patch when the sender is in another zone'
   expect(await fetches(site, seed)).toBe(true)
 })
 
-test('a seed does not offer a patch if it lacks the earlier version of the image', async () => {
+test("a host does not offer a patch if it lacks the requester's version of the image", async () => {
   const [seed, site] = [await host([V2]), await host([V1])]
   expect(await fetches(site, seed)).toBe(false)
   expect(requests).toEqual([SERVICE.open])

@@ -56,12 +56,12 @@ test('a build host keeps only the images that have not been replicated yet', asy
   expect(laptop.status(version(151).image)?.holders).toEqual([{ node: server.id, whole: true }])
 })
 
-test('does not assume that a host has a copy of an image it has never heard of', async () => {
+test('does not count a host as holding a replica of an image that is unknown to that host', async () => {
   start('server', ALL.slice(1))
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test("ignores all of a host's image replicas if its list of missing images is too long to send", async () => {
+test('counts no replicas on a host that is missing too many images to list them all', async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })

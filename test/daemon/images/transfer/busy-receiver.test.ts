@@ -33,13 +33,13 @@ async function grantsNeeded(lateMs: (quarter: number) => number) {
   return grants
 }
 
-test("does not treat delay as congestion if the receiver's own timers always fire late", async () => {
+test("does not treat delayed data as network congestion if the receiver's own timers always fire late", async () => {
   expect(await grantsNeeded(() => 250)).toBeLessThan(40)
 })
 
 test.each([
   ['punctual', () => 0],
   ['late only now and then', (quarter: number) => (quarter % 5 === 4 ? 500 : 0)],
-])("treats delay as congestion and keeps the window small if the receiver's timers are %s", async (_, lateMs) => {
+])("treats delayed data as network congestion if the receiver's own timers are %s", async (_, lateMs) => {
   expect(await grantsNeeded(lateMs)).toBeGreaterThan(200)
 })

@@ -124,7 +124,7 @@ describe('adaptive compression', () => {
     )
   })
 
-  test('turns compression off again after a brief stall, even if the receiver decompresses slowly', () => {
+  test('stops compressing once a fast link recovers from a stall, even if decompression is slow', () => {
     const pays = createCompressionPolicy(0)
     let now = 0
     for (; pays.shouldCompress; now += 1) pays.sent(now, { bytes: CHUNK_SIZE, packing: 1 })

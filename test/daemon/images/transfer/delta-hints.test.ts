@@ -253,14 +253,14 @@ describe('a stalled peer', () => {
     return { said, request, read: () => read, ended }
   }
 
-  test('has at most MAX_HINTS patch requests outstanding, however small the chunks are', async () => {
+  test('is sent at most MAX_HINTS patch requests, even if many more chunks are requested', async () => {
     const { said, request, ended } = ask(() => [])
     expect((await request).length).toBeGreaterThan(300)
     expect(said.filter(({ type }) => type === 'like')).toHaveLength(MAX_HINTS)
     await ended()
   })
 
-  test('invalid patches do not count against the limit on pending disk writes', async () => {
+  test('does not block the download from reading further messages by sending 100 invalid patches', async () => {
     const { request, read, ended } = ask(indexes =>
       indexes.slice(0, 100).map(index => ({ type: 'patch', index, length: 0, bytes: randomBytes(9) })),
     )

@@ -81,7 +81,7 @@ async function learn(
 
 const changed = [...old.slice(0, 700), ...some(3), ...old.slice(703, 1_500), ...some(1), ...old.slice(1_500)]
 
-test('fetches six-byte digest prefixes, then full index entries only for unknown chunks', async () => {
+test('fetches a chunk index as six-byte digest prefixes, then full entries only for unknown chunks', async () => {
   const { questions, bytes } = await learn(changed, old)
   expect(questions.map(({ runs }) => runs)).toEqual([
     [],
@@ -93,7 +93,7 @@ test('fetches six-byte digest prefixes, then full index entries only for unknown
   expect(bytes).toBeLessThan(2_001 * 6 + 2_000)
 })
 
-test('requests the full index when most or all chunks are unknown', async () => {
+test("requests an image's full chunk index when this host knows few or none of its chunks", async () => {
   expect((await learn(changed, [])).questions).toMatchObject([{ short: false }])
   expect((await learn(changed, some(50))).questions).toMatchObject([{ short: true }, { short: false, runs: [] }])
 })
@@ -125,7 +125,7 @@ test('falls back to the full index if the abbreviated index is truncated or corr
   }
 })
 
-test('requests missing index ranges in batches of 512', async () => {
+test('requests the missing parts of a chunk index in batches of 512 ranges', async () => {
   const fresh = some(2_000)
   const { questions } = await learn(
     old.map((ref, at) => (at % 3 === 0 ? fresh[at]! : ref)),

@@ -30,7 +30,7 @@ test('does not delay a download when a neighbour has the image', async () => {
   expect(vi.getTimerCount()).toBe(0)
 })
 
-test('staggers downloads from non-neighbours when no neighbour has the image', async () => {
+test('hosts start their downloads at staggered times when none of their neighbours has the image', async () => {
   let has = far.slice(0, 1)
   let over = 0
   const hosts = { ...around(1), groupSize: () => 100, providers: () => has }
@@ -60,7 +60,7 @@ test('waits at most 30 seconds for a neighbour to get the image', async () => {
   await Promise.all(all)
 })
 
-test('stops waiting for a neighbour on abort, or if the image has no provider', async () => {
+test('stops waiting for a neighbour to get an image if the wait is aborted or no host has the image', async () => {
   const cancel = new AbortController()
   const hosts = { ...around(1), groupSize: () => 1e6 }
   const waiting = untilNeighbourHas({ ...hosts, providers: () => far }, image, cancel.signal)

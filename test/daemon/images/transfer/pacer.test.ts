@@ -46,7 +46,7 @@ test('does not treat a link as slow while all downloads are idle', async () => {
   expect(pacer.free).toBe(true)
 })
 
-test('immediately gives bandwidth saved by compression to other senders', async () => {
+test('when a compressed chunk leaves flow-control credit unused, a waiting sender gets credit at once', async () => {
   const pacer = createPacer(() => millis(now))
   const closing = new AbortController()
   const sender = (peer: number) => {

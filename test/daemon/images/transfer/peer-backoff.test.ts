@@ -4,7 +4,7 @@ import { millis, type NodeId } from '../../../../protocol/index.ts'
 
 const [a, b, c, d] = ['a', 'b', 'c', 'd'] as [NodeId, NodeId, NodeId, NodeId]
 
-test('backs off from untried peers once three peers time out in a row', () => {
+test('delays dialling even untried peers after three other peers time out in a row', () => {
   const backoff = createPeerBackoff()
   backoff.late(a, millis(0))
   expect(backoff.connectTimeout(d)).toBe(5_000)

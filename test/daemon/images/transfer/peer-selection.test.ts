@@ -34,7 +34,7 @@ function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true)
   return { open, look, backoff }
 }
 
-test('a download connects to a seed first, grows to eight peers and replaces a peer that disconnects', () => {
+test('a download dials a seed first, expands to eight peers and replaces any that disconnects', () => {
   const { open, look } = downloading([...nodes(15), SEED])
   expect(look(0)).toEqual([SEED])
   expect(look(300)).toHaveLength(2)
@@ -44,7 +44,7 @@ test('a download connects to a seed first, grows to eight peers and replaces a p
   expect(look(5_500)).toHaveLength(1)
 })
 
-test('prefers downloading from neighbours over a seed if the swarm is large or the download is small', () => {
+test('dials neighbours before a seed if many peers offer the image or the download is small', () => {
   expect(downloading([...nodes(50), SEED]).look(0)).not.toContain(SEED)
   expect(downloading([...nodes(5), SEED]).look(0, { missing: 2 ** 20 })).not.toContain(SEED)
 })
@@ -63,13 +63,13 @@ test('reserves three connections for peers that do not download from this node',
   expect([...open].filter(peer => !downloaders.includes(peer))).toHaveLength(3)
 })
 
-test('dials more peers, up to the limit, while a download is idle', () => {
+test('dials more peers, up to the limit, while a download makes no progress', () => {
   const { open, look } = downloading(nodes(30))
   for (let idle = 0; idle <= 20; idle++) look(500 * idle, { idle })
   expect(open.size).toBe(MAX_PEERS)
 })
 
-test('dials all providers at once if the seed is in another zone, but only two on a slow link', () => {
+test('if the seed is in another zone, dials all peers with the image at once, or two on a slow link', () => {
   const far = (peer: NodeId) => peer !== SEED
   expect(downloading([...nodes(15), SEED], far).look(0)).toHaveLength(16)
   expect(downloading([...nodes(15), SEED], far).look(0, { paced: true })).toHaveLength(2)
@@ -82,7 +82,7 @@ test('redials a timed-out seed as soon as its backoff ends', () => {
   expect(look(5_500)).toEqual([SEED])
 })
 
-test('requests the last chunk from a neighbour first, even if that neighbour is still downloading', () => {
+test('a nearly finished download dials a neighbour that is still downloading in preference to a seed', () => {
   const downloaders = nodes(1)
   expect(downloading([SEED, ...downloaders]).look(0, { downloaders, missing: 1 })).toEqual(downloaders)
 })

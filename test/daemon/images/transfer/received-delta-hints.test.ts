@@ -12,7 +12,7 @@ const names = namesOf(salt, piecesOf(chunk))
 const long = Buffer.concat([names, Buffer.alloc(MAX_HINT_BYTES - names.byteLength)])
 const like = (index: number, of: Uint8Array = names) => ({ type: 'like', index, salt, names: of }) as const
 
-test('all channels from one peer share a memory limit for the hashes that it sends for delta encoding', () => {
+test("applies one memory limit to a peer's delta-encoding hashes across all of its channels", () => {
   let now = 0
   const heard = createReceivedHints(() => millis(now))
   const channels = Array.from({ length: 8 }, () => heard.of(PEER))

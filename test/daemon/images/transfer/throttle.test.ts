@@ -4,7 +4,7 @@ import { throttled } from './support.ts'
 
 afterEach(() => vi.useRealTimers())
 
-test('grants small requests without waiting for a tick while under the limit', async () => {
+test('grants small bandwidth requests immediately while traffic is under the rate limit', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'Date'] })
   const throttle = throttled(() => ({ total: 100_000_000, zones: {}, budget: undefined }))
   const { signal } = new AbortController()

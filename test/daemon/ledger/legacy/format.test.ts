@@ -18,7 +18,7 @@ test.each([
   ['member that is down', 4, { status: 'failed' }],
   ['live member of another group', 4, { group: 'db' }],
   ['voter that has left', 0, { status: 'left' }],
-])('an outdated %s blocks the format conversion', (_, at, change) => {
+])('an outdated fleetd on a %s blocks the ledger format conversion', (_, at, change) => {
   expect(hostsTooOld(value, withOld(at, change))).toEqual([`n${at}`])
   expect(mayConvert(value, 'app', withOld(at, change))).toBe(false)
 })

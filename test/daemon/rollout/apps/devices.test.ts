@@ -47,12 +47,12 @@ describe('offline devices that block a rollout', () => {
     expect(awaitedIn(begun(), 'online away online')).toEqual([])
   })
 
-  test('does not list offline devices if the rollout also waits for a cloud host, or its hosts are unknown', () => {
+  test('lists no devices if the roster includes a cloud host, or if none of its hosts is a known member', () => {
     expect(awaitedIn(begun(), 'cloud away away')).toEqual([])
     expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
   })
 
-  test('lists the device with the only permit as blocking the rollout if it is "away", but not if unresponsive', () => {
+  test('lists a device that holds the only permit if it is "away", but not if it is merely unresponsive', () => {
     expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
     expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
   })
@@ -73,7 +73,7 @@ describe('a device that updates under a local plan', () => {
   test.each([
     ['verifying', ['fetching', 'checking']],
     ['running', []],
-  ])('shows only the progress stages that apply (layer state: %s)', async (state, stages) => {
+  ])('shows no "waiting" stage, and no stages once it has updated (layer state: %s)', async (state, stages) => {
     const ledger = group().roll('v1').start('v2')
     const plan = { ...ledger.plan(), body: { ...ledger.plan().body, coordination: 'local' as const } }
     const steps = ['fetching', 'waiting', 'checking'].map(stage => ({ stage }))
@@ -83,7 +83,7 @@ describe('a device that updates under a local plan', () => {
     expect(host.steps.map(({ stage }) => stage)).toEqual(stages)
   })
 
-  test('an offline device counts as up to date if it runs the release of its locally coordinated plan', async () => {
+  test("an offline device is up to date if it runs its own plan's release, though the group's is older", async () => {
     const rollouts = {
       groups: { read: async () => null, known: () => group().roll('v1').value },
       localLedgers: () => new Map([['app', { value: group().roll('v1').roll('v2').value, plans: knownPlans }]]),

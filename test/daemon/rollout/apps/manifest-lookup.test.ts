@@ -58,7 +58,7 @@ test('retries a failed request on the next lookup', async () => {
   expect([await get(), await get()]).toEqual([undefined, MANIFEST])
 })
 
-test('does not dial other peers while a connected peer is merely slow', async () => {
+test('waits for a slow connected peer to send a manifest instead of dialling other peers', async () => {
   const { asked, get } = holders([after(2_900), after(1)], NODES[0])
   expect(await get()).toEqual(MANIFEST)
   expect(asked).toEqual([0])

@@ -144,7 +144,7 @@ test('retries an unreachable host with backoff and resubscribes when it recovers
 test.each([
   ['has a new outcome', 'failed', 1],
   ['has restarted', '', 2],
-])('requests progress again without a backoff delay if the host %s', async (_, occasion, epoch) => {
+])('skips the retry backoff for a progress request if the unreachable host %s', async (_, occasion, epoch) => {
   const { link, step, read } = following()
   link.isUp = false
   await keepReading(read, 20)

@@ -47,7 +47,7 @@ test('advises running fleetd as root when apps share its unprivileged user', () 
   ])
 })
 
-test('falls back to the user names in the releases if a host cannot report its users', async () => {
+test('uses run.user to detect apps that share a Unix user if the host cannot report its users', async () => {
   const releaseOf = (layer: string, run: object, secrets = {}) =>
     ({ layer, kind: 'tree', release: { layer, run, secrets, select: {} } }) as unknown as Preflight
   const peers = {

@@ -3,7 +3,7 @@ import { appStatuses } from '../../../../daemon/rollout/apps/index.ts'
 import { image, knownPlans, NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
 import { group } from '../../../rollout/ledger/group.ts'
 
-test('a written-off device that does not answer is not healthy, although it is still listed as alive', async () => {
+test('app status does not count an unresponsive, written-off device as healthy, even if it is "alive"', async () => {
   const { value } = group().roll('v1').act({ type: 'write-off', node: NODES[0], reason: 'gone' })
   const device = {
     ...{ id: NODES[0], name: 'ship', group: 'web', status: 'alive', heardAt: NOW - 18_000, tags: {} },

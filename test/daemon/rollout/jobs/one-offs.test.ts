@@ -50,7 +50,7 @@ async function host() {
   }
 }
 
-test("stops a command when a policy removes the caller's key, but not for other changes", async () => {
+test("a policy change stops a running command only if it removes the caller's key", async () => {
   const { task, run, setDeployers } = await host()
   await run()
   setDeployers([{ ...grant, apps: ['shop', 'blog'] }])

@@ -27,7 +27,7 @@ test('a daemon started by the launcher advertises that it can upgrade itself', (
   expect(find()).toMatchObject({ isInUse: true })
 })
 
-test('omits the built-in agent layer if it is disabled, the config defines its own, or there is no launcher', () => {
+test('omits the built-in self-upgrade layer if it is disabled or overridden, or there is no launcher', () => {
   expect(builtInAgent(HOST, undefined, [])).toEqual({})
   expect(builtInAgent({ ...HOST, agentLayer: false }, LAUNCHER, [])).toEqual({})
   expect(builtInAgent({ ...HOST, layers: { self: agent } }, LAUNCHER, [])).toEqual({})

@@ -13,7 +13,7 @@ test.each([
   ['one is unreachable', [unreachable, yes, no, yes], { asked: 4, enough: true }],
   ['one is silent', [silent, yes, yes, no], { asked: 4, enough: true }],
   ['only one confirms', [no, yes, no, unreachable], { asked: 4, enough: false }],
-])('a host asks additional peers to confirm its health only when needed: %s', async (_, peers, expected) => {
+])('a host asks more peers to confirm its health unless the first two both do (%s)', async (_, peers, expected) => {
   let asked = 0
   const request = (peer: number, _service: string, _body: Uint8Array, { signal }: { signal: AbortSignal }) => {
     asked += 1

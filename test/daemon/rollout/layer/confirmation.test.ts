@@ -33,7 +33,7 @@ test('an isolated host is confirmed healthy only if the rollout plan lets each h
   expect(await asks([], true, false)).toBe(true)
 })
 
-test('with local coordination, a host is confirmed healthy unless a reachable peer disagrees', async () => {
+test('a host that updates on its own is confirmed healthy unless a reachable peer disagrees', async () => {
   expect(await asks(['away', 'away'], true)).toBe(true)
   expect(await asks([true, 'away'], true)).toBe(true)
   expect(await asks([false, 'away'], true)).toBe(false)

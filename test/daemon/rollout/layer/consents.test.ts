@@ -3,7 +3,7 @@ import { createConsents } from '../../../../daemon/rollout/layer/consents.ts'
 import { sha256 } from '../../../../protocol/index.ts'
 import { at, HOUR, NOW, policy } from '../../../protocol/fleet.ts'
 
-test('when two plans try to use the same operator consent concurrently, only the first succeeds', async () => {
+test('when two plans race to use one operator consent to update a protected host, the first gets it', async () => {
   const consents = await createConsents({
     name: 'db-1',
     policy: () => policy([], { groups: { db: { protected: true, genesisVoters: [] } } }),

@@ -28,7 +28,7 @@ test('when a host has room for one more layer, only one of two concurrent app in
   expect(() => reserve('a')).toThrow('maximum')
 })
 
-test('when a health report cannot list every layer, it omits pending apps and the agent, not running apps', () => {
+test("a full health report omits fleetd's own layer and apps being installed, and keeps running apps", () => {
   const apps = running(LIMITS.layers)
   expect(listedLayers([layer('agent', 'running'), layer('new', 'installing'), ...apps])).toEqual(apps)
 })

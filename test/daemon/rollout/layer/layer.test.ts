@@ -101,7 +101,7 @@ const BOUND: Intent = {
   ...{ minHealthy: 1_000, deadline: 10_000, failure: null },
 }
 
-test('with a legacy ledger, a layer waits while another layer on the same host holds the permit', async () => {
+test('when permits are per host (legacy ledger), a layer waits while another layer holds the permit', async () => {
   const { layer, asked, begin, hold } = host('legacy')
   const value = begin()
   hold()
@@ -133,7 +133,7 @@ test('a host with a single layer requests a permit, and drains once the permit i
 test.each([
   ['be drained', HOST],
   ['reboot', RESTART],
-])('a host does not start a new app after it has asked to %s', async (_, holder) => {
+])('a host that has asked to %s does not start a new app', async (_, holder) => {
   const { layer, turns } = host()
   turns.take(holder)
   const app = layer('app', null, undefined)

@@ -3,7 +3,7 @@ import { createMarkedSlot } from '../../../../daemon/rollout/layer/mark.ts'
 import type { Millis } from '../../../../protocol/index.ts'
 import type { SlotMark } from '../../../../rollout/index.ts'
 
-test('saves evidence from an image marked for reinstall only once, unless the marks change', async () => {
+test('saves evidence from a tainted slot once, and again only if the reasons for the taint change', async () => {
   let marks: SlotMark[] = []
   const kept: string[] = []
   const keep = createMarkedSlot({

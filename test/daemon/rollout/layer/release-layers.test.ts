@@ -5,7 +5,7 @@ import { labels } from '../../../rollout/ledger/formats.ts'
 import { group, placedOn } from '../../../rollout/ledger/group.ts'
 import { quiet } from '../../network/support.ts'
 
-test("a replica assignment overrides the release's host selector", async () => {
+test("a host that is assigned a replica creates the app's layer even if the release does not select it", async () => {
   const node = NODES[0]!
   const create = vi.fn(async () => undefined)
   const layers = createReleaseLayers({

@@ -64,7 +64,7 @@ test('unpacks again after the download if early unpacking failed', async () => {
   expect(stage).toHaveBeenCalledTimes(2)
 })
 
-test('a failed download cancels the unpacking in progress and is reported as the cause', async () => {
+test('a failed download cancels the unpacking of the image, and the download error is reported', async () => {
   const { stage, result, end } = await halfFetched([])
   end(new FleetError('no-space', 'the store is full'))
   expect(await result).toMatchObject({ type: 'stage-failed', reason: 'cannot fetch shop:v2: the store is full' })

@@ -21,7 +21,7 @@ test('detects a downgrade past an irreversible image, even if the rollout of tha
   for (const version of ['v2', 'v3', 'v5', 'v6']) expect((await draftFor(ledger, version)).goesBackPast).toBeUndefined()
 })
 
-test('lists the hosts that still need a --barrier image, even after it drops out of the rollout history', async () => {
+test('lists hosts that have yet to run a mandatory (--barrier) image as it expires from the history', async () => {
   const ledger = group()
   const devices = ['v1', 'v2', 'v3', null].map((version, at) => ({
     ...{ id: NODES[at], name: `on-${version}`, group: ledger.value.group, status: 'away', features: [] },

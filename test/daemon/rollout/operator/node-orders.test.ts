@@ -3,7 +3,7 @@ import { createNodeOrders } from '../../../../daemon/rollout/operator/node-order
 import { MARK_ORDER, type MarkOrder, type Millis, sign } from '../../../../protocol/index.ts'
 import { at, fleet, NOW, node } from '../../../protocol/fleet.ts'
 
-test('a node rejects old operator commands if it has lost its record of which ones it has run', async () => {
+test('a node that lost its list of executed orders rejects orders signed before the loss', async () => {
   const home = fleet()
   const self = node(home).id
   const files = new Map<string, Uint8Array>()

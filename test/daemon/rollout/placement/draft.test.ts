@@ -20,7 +20,7 @@ test('redeploying an undeployed app reuses its former host, unless the plan remo
   expect(await draftPlacement(view, ledger.app(), null)).toEqual({ change: { placement: null }, hosts: new Set(NODES) })
 })
 
-test('a pinned replica stays assigned to a former member until the plan names another host', async () => {
+test('a replica pinned to a host that has left the fleet moves only when a plan names another host', async () => {
   const [gone, other] = [NODES[0]!, NODES[1]!]
   const placement = { replicas: 1, tags: [], hosts: ['db1'], failover: null }
   const ledger = group().roll('v1', { ...placedOn(gone), placement })

@@ -50,7 +50,7 @@ test.each([
   ['replicas', replicas(3)],
   ['a placement without replicas', { ...replicas(1), replicas: null }],
   ['no placement', null],
-])('rejects a deploy with %s that needs too much memory, naming the host and its free memory', async (_, placement) => {
+])('rejects a deploy that lacks memory, naming the host and its free memory (with %s)', async (_, placement) => {
   await expect(deploy(withDatabase(placedOn(A)), 600, placement)).rejects.toThrow(
     'too little memory for app, which needs 600 MiB on each host: a has 1000 MiB, and 400 MiB left beside db;',
   )
@@ -98,7 +98,7 @@ test('an overcommitted host accepts a rollback or a release that needs no more m
 test.each([
   ['fails', { status: 'failed' }],
   ['is drained', { drained: 'maintenance' }],
-])('moves the replica of a host that %s only to a host with enough memory', (_, a) => {
+])('when a host %s, its replica moves only to a host with enough memory', (_, a) => {
   const ledger = withDatabase(placedOn(B)).roll('app-600', placedOn(A))
   const loaded = { layers: ['x', 'y'].map(layer => ({ layer, digest: null })) }
   const roomy = viewOf(ledger, { a, c: loaded })
@@ -121,7 +121,7 @@ test('moves one replica off an overcommitted host, never a replica with data', (
   expect(moves(pinned.roll('app-600', placedOn(A)))).toEqual([[B], undefined])
 })
 
-test('caches memory limits and retries a failed manifest fetch in the background', async () => {
+test("caches the memory limit from a release's manifest, and retries a failed fetch in the background", async () => {
   const { value } = withDatabase(EVERYWHERE)
   const release = { run: { resources: { memory: '600M', swap: 'of a later version' } } }
   let answer = (_manifest: object): void => undefined
@@ -141,7 +141,7 @@ test('caches memory limits and retries a failed manifest fetch in the background
   expect(manifest).toHaveBeenCalledTimes(2)
 })
 
-test('subtracts the memory limits of configured layers from the memory available to releases', () => {
+test('the memory available to apps excludes the memory limits of layers declared in fleetd.yaml', () => {
   const layers = { cache: { driver: 'process', resources: { memory: 64 * MIB } }, system: { driver: 'exec' } }
   expect(memoryForReleases({}) - memoryForReleases(layers as never)).toBe(64 * MIB)
 })

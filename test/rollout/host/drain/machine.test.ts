@@ -93,7 +93,7 @@ test('releases the permit after a timeout if the undrained host stays unhealthy'
   })
 })
 
-test('retries a busy drain hook, and cancels an unfinished drain if the hook fails', () => {
+test('retries a drain hook that reports "busy", and cancels an unfinished drain if the hook fails', () => {
   const { give, view, disk, later } = host()
   give(ORDER)
   give({ type: 'granted', permit: permit(7) })
@@ -123,7 +123,7 @@ test('does not set a timer in the past while a disk write is pending', () => {
   expect(step(NOW + 20_000, { type: 'persisted' })).toEqual([{ type: 'leave' }])
 })
 
-test('a host never uses a permit to drain once it has begun releasing it, even after a restart', () => {
+test('a host that restarts while releasing its permit keeps releasing it and does not start a new drain', () => {
   const { give, later, disk } = host({ act: 'release', token: 7, since: NOW, reason: '', by: '', failure: '' })
   expect(later(0)).toEqual(['release'])
   expect(give(ORDER)).toEqual([])
@@ -132,7 +132,7 @@ test('a host never uses a permit to drain once it has begun releasing it, even a
   expect(disk()!.act).toBe('release')
 })
 
-test('a host keeps its drain permit only as long as the drain needs it', () => {
+test('a host releases a permit that has no matching drain, and a drained host switches to a newer permit', () => {
   const forgotten = host()
   expect(forgotten.give(ledger(permit(7)))).toEqual(['release'])
   const out = host({ act: 'stay', token: 7, since: NOW, reason: '', by: '', failure: '' })

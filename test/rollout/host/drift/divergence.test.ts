@@ -124,13 +124,19 @@ describe('divergenceOf', () => {
     ])
   })
 
-  test.each(['rolling', 'paused', 'reversing'] as const)('allows the old or new image while a rollout is %s', phase => {
-    expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3, v1)).toEqual(['n2'])
-  })
+  test.each(['rolling', 'paused', 'reversing'] as const)(
+    'does not report hosts on the old or the new image as divergent while a rollout is %s',
+    phase => {
+      expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3, v1)).toEqual(['n2'])
+    },
+  )
 
-  test.each(['rolled-back', 'aborted'] as const)('reports hosts left on the image of a rollout that is %s', phase => {
-    expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3)).toEqual(['n1'])
-  })
+  test.each(['rolled-back', 'aborted'] as const)(
+    'reports a host as divergent if it still runs the new image after the rollout is %s',
+    phase => {
+      expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3)).toEqual(['n1'])
+    },
+  )
 
   test('does not report any host as out of date if the layer has never been rolled out', () => {
     const idle = appState(ledgerWith(), 'app')

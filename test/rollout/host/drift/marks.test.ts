@@ -12,7 +12,7 @@ const mark: fc.Arbitrary<SlotMark> = fc.record({
   due: fc.integer({ min: 0, max: 1_000 }).map(at),
 })
 
-test('keeps one reinstall mark per cause, with the latest details and the earliest timestamp', () => {
+test('merges taints with the same cause, keeping the latest details and the first timestamp', () => {
   fc.assert(
     fc.property(fc.array(mark, { maxLength: 20 }), given => {
       const marks = given.reduce<SlotMark[]>(withMark, [])
@@ -41,7 +41,7 @@ test('a hotfix postpones automatic reinstalls, but not those that an operator re
   )
 })
 
-test('adds up to 10% of per-node jitter to the age at which an image is reinstalled', () => {
+test('staggers age-based reinstalls across nodes, up to 10% before the maximum age', () => {
   const day = 86_400_000
   const ends = Array.from(
     { length: 200 },

@@ -94,7 +94,7 @@ test('runs a repair as soon as a host check fails, then retries with backoff up 
   expect(it.vitals()).toMatchObject({ state: 'broken', kept: 0, repairedAt: BEGIN + 92_000 })
 })
 
-test('stops after a successful repair, and resets the attempts once the check is stable', () => {
+test('stops repairing once a repair succeeds, and resets the attempt count when the check keeps passing', () => {
   const it = host({ repair: { takes: 1_000, helps: true } })
   it.seen('failing')
   it.pass(HOUR)
@@ -172,7 +172,7 @@ test('retries after a minute if it fails to mark the image for reinstallation', 
   expect(it.when('exhausted')).toEqual([0, PROMISE_TIMES_MS.mark / 1_000])
 })
 
-test('saved timestamps in the future delay neither repairs nor TTL expiry', () => {
+test('repairs and TTL expiry are not delayed if the clock is set back across a restart', () => {
   const ahead = host({ begin: BEGIN + 24 * HOUR, repair: { takes: 1_000, helps: false } })
   ahead.seen('failing')
   ahead.pass(5_000)
@@ -217,7 +217,7 @@ test('a TTL check fails when the TTL expires or a failure is reported', () => {
   expect(late.vitals().state).toBe('broken')
 })
 
-test('computes 24-hour uptime from observed time only, and never rounds up to 100%', () => {
+test("a promise's 24-hour uptime excludes time when the host was asleep, and never rounds up to 100%", () => {
   const it = host({ rules: { ...RULES, repair: undefined } })
   it.seen('passing')
   it.pass(9 * HOUR)

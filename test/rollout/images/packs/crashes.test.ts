@@ -155,7 +155,7 @@ test('never loses an acknowledged chunk or returns wrong data after I/O errors a
   )
 })
 
-test('the crash test detects a store that does not sync', async () => {
+test('positive control: the crash simulation detects data loss when fsync does nothing', async () => {
   const found = await fc.check(
     fc.asyncProperty(steps, fc.integer(), (script, seed) =>
       live(script, seededRandom(seed), lossyDisk({ syncs: false })),

@@ -45,7 +45,7 @@ test('reports the same disk usage before and after reopening', async () => {
   }
 })
 
-test("stores a valid chunk without trusting the sender's checksum", async () => {
+test('keeps a valid chunk that arrived with a wrong checksum, and corrects the checksum on compaction', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   const [moved, other, rotten] = CHUNKS.slice(0, 3).map(({ digest, bytes }) => verifyChunk(digest, bytes, 7)!) as [
     VerifiedChunk,
@@ -70,7 +70,7 @@ test("stores a valid chunk without trusting the sender's checksum", async () => 
   expect(await packs.read(rotten.digest)).toBe('damaged')
 })
 
-test('deletes chunks from disk only after the promise passed to remove() has resolved', async () => {
+test('keeps removed chunks on disk while the promise passed to remove() is pending', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs)
   let gone!: () => void
@@ -89,7 +89,7 @@ test('deletes chunks from disk only after the promise passed to remove() has res
   await Promise.race([removing, Promise.resolve()])
 })
 
-test('a deferred removal still deletes its chunks from disk', async () => {
+test('frees the disk space of removed chunks after the promise passed to remove() resolves', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs)
   const full = bytesOn(disk)
@@ -101,7 +101,7 @@ test('a deferred removal still deletes its chunks from disk', async () => {
   expect(bytesOn(disk)).toBeLessThan(full / 8)
 })
 
-test('skips only the record with a corrupt header, and ignores a record embedded in a chunk', async () => {
+test('a pack file scan skips records with corrupt headers, and chunk data that looks like a record', async () => {
   const forged = noise(300, 77)
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put([CHUNKS[0]!])
@@ -200,7 +200,7 @@ test("does not mistake chunk content for the pack's index table", async () => {
   for (const { digest, bytes } of [...CHUNKS.slice(0, 4), crafted]) expect(await again.read(digest)).toEqual(bytes)
 })
 
-test('does not mistake a torn write over the zero padding for the index table', async () => {
+test("keeps a pack file's chunks if a torn write makes its end look like an empty index table", async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put(CHUNKS.slice(0, 3), true)
   const [pack] = [...disk.files().values()] as [Buffer]
@@ -260,7 +260,7 @@ test('opens despite an unreadable sector, and keeps the other chunks', async () 
   expect(found.filter(each => each === 'right').length).toBeGreaterThanOrEqual(6)
 })
 
-test('a corrupt chunk in the active pack does not affect later chunks', async () => {
+test('after a crash, a corrupt chunk in an unfinished pack file does not affect the chunks after it', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs, CHUNKS.slice(0, 4))
   for (const bytes of disk.files().values()) bytes[bytes.indexOf(CHUNKS[1]!.bytes)]! ^= 1

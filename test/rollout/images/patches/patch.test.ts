@@ -42,7 +42,7 @@ async function patchOf(before: Uint8Array, after: Uint8Array, similarOnly = true
   return { windows, apply, receiver, pair, bytes: Buffer.concat(encoded).length }
 }
 
-test('produces a small patch for moved and edited content across several windows', async () => {
+test('produces a small patch for moved and edited content that spans two compression windows', async () => {
   const [first, second] = [noise(WINDOW_BYTES.targets, 1), noise(300 * KIB, 2)]
   const after = edited(Buffer.concat([second, first]))
   const patch = await patchOf(Buffer.concat([first, second]), after)
@@ -64,7 +64,7 @@ test('a patch includes repeated new content only once, even if the copies are fa
   expect((await patch.apply()).equals(after)).toBe(true)
 })
 
-test('skips patching content that shares nothing with the base image, unless a full patch is requested', async () => {
+test('produces no patch for content unrelated to the base image, unless a full patch is requested', async () => {
   const [before, after] = [text(128 * KIB, 4), text(128 * KIB, 5)]
   expect((await patchOf(before, after)).windows).toEqual([])
   const whole = await patchOf(before, after, false)
@@ -72,12 +72,15 @@ test('skips patching content that shares nothing with the base image, unless a f
   expect((await whole.apply()).equals(after)).toBe(true)
 })
 
-test.each([1, 255, 256, 65_791, 65_792])('accepts the zstd frame header for %i bytes of content', async size => {
-  const after = noise(size, 6)
-  expect((await (await patchOf(new Uint8Array(), after, false)).apply()).equals(after)).toBe(true)
-})
+test.each([1, 255, 256, 65_791, 65_792])(
+  'round-trips %i bytes, a boundary size for the zstd frame header, through a patch',
+  async size => {
+    const after = noise(size, 6)
+    expect((await (await patchOf(new Uint8Array(), after, false)).apply()).equals(after)).toBe(true)
+  },
+)
 
-test('treats a base that starts with the zstd dictionary magic as raw content', async () => {
+test('patches correctly when the base image starts with the magic number of a zstd dictionary', async () => {
   const before = Buffer.concat([Buffer.from('37a430ec', 'hex'), noise(32 * KIB, 7)])
   const after = Buffer.concat([before, Buffer.from('more')])
   expect((await (await patchOf(before, after)).apply()).equals(after)).toBe(true)
@@ -103,6 +106,9 @@ test('rejects an invalid block of a patch and stores none of its chunks', async 
   expect(receiver.size).toBe(2)
 })
 
-test.each([[[0, 2 ** 40]], [[0]], [[-1, 1]], [[0, 1.5]], ['runs']])('rejects the invalid chunk list %j', runs => {
-  expect(() => decodeWindow(encode([runs, [], new Uint8Array(9)]))).toThrow(/invalid image patch/)
-})
+test.each([[[0, 2 ** 40]], [[0]], [[-1, 1]], [[0, 1.5]], ['runs']])(
+  'rejects a patch with the invalid chunk list %j',
+  runs => {
+    expect(() => decodeWindow(encode([runs, [], new Uint8Array(9)]))).toThrow(/invalid image patch/)
+  },
+)

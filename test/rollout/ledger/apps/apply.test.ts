@@ -45,7 +45,7 @@ describe("two apps in one group's ledger", () => {
     expect([ledger.app().phase, ledger.app('db').phase]).toEqual(['paused', 'done'])
   })
 
-  test('an unhealthy host counts only against the budget of the failing app', () => {
+  test("a host on which one app is unhealthy counts only against that app's budget", () => {
     const unavailable = [{ node: c, zone: 'z', apps: ['db'] }]
     expect(['app', 'db'].map(app => refused(rolling().value, grant(a, { app, unavailable })))).toEqual([
       'allowed',
@@ -53,7 +53,7 @@ describe("two apps in one group's ledger", () => {
     ])
   })
 
-  test("the policy's limit on hosts that hold permits applies across all apps", () => {
+  test('the limit on how many hosts may hold permits at once is shared by all apps', () => {
     const { value } = rolling().act(grant(a, { app: 'app', cap: 1 }))
     expect([a, b].map(node => refused(value, grant(node, { app: 'db', cap: 1 })))).toEqual(['allowed', 'budget'])
     expect(refused(value, grant(b, { app: 'db', cap: 2 }))).toBe('allowed')
@@ -134,7 +134,7 @@ test('rejects a permit request that names no app, and advises an upgrade', () =>
   })
 })
 
-test('a host may reinstall layers that were never rolled out, but only one at a time', () => {
+test('grants only one reinstall permit at a time for layers that have never been rolled out', () => {
   const { value } = group()
     .roll('v1')
     .act(grant(a, { converge: 'base' }))
@@ -185,7 +185,7 @@ describe('placement', () => {
     })
   })
 
-  test("redeploying with an older fleetctl restores the app's placement", () => {
+  test('an undeployed app regains its placement when an older fleetctl deploys it again', () => {
     const ledger = group().roll('v1', placedOn(a)).roll('app:undeployed').roll('v1')
     expect(ledger.app()).toMatchObject({ placement: { replicas: 1 }, assignment: [a] })
   })

@@ -15,7 +15,7 @@ function deploy(ledger: Group, layer: string, tag: string): void {
 }
 const versions = (ledger: Group, layer: string): string[] => ledger.app(layer).history.map(({ version }) => version)
 
-test("an app's release stays in its history despite many restarts and deploys of other apps", () => {
+test("neither many restarts nor other apps' deploys push an app's previous release out of its history", () => {
   const ledger = group().roll('v1').roll('v2')
   for (let at = 0; at < 30; at++) deploy(ledger, 'db', `${at}`)
   expect(versions(ledger, 'app')).toEqual(['v1', 'v2'])
@@ -23,7 +23,7 @@ test("an app's release stays in its history despite many restarts and deploys of
   expect(versions(ledger, 'app')).toEqual(['v1', ...Array(15).fill('v2')])
 })
 
-test('remembers that an app was undeployed after its ledger entry is evicted', () => {
+test('still reports an app as undeployed after dropping its ledger entry to save space', () => {
   const ledger = group()
   for (let at = 0; at <= LIMITS.apps; at++) for (const tag of ['1', 'undeployed']) deploy(ledger, `app-${at}`, tag)
   expect(appsOf(ledger.value)).toHaveLength(9)

@@ -133,7 +133,7 @@ describe('pre-deploy commands', () => {
     expect(refused(ledger.value, claim(b, 2, PRE_DEPLOY))).toBe('unchanged')
   })
 
-  test('refuses a pre-deploy run if the host is not in the plan, the rollout is paused, or none is defined', () => {
+  test('refuses a run on a host outside the plan, during a pause, or if the plan has no pre-deploy command', () => {
     expect(refused(deploying().value, claim(outsider, 2, PRE_DEPLOY))).toBe('not-in-roster')
     expect(refused(deploying().order('pause').value, claim(a, 2, PRE_DEPLOY))).toBe('phase')
     expect(refused(group().roll('v1').start('v2').value, claim(a, 2, PRE_DEPLOY))).toBe('stale')

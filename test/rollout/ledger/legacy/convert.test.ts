@@ -16,7 +16,7 @@ function converted(ledger: Group): Group {
   return ledger
 }
 
-test('a paused rollout keeps its progress and its permit, and can be completed and undone', () => {
+test('a paused rollout keeps its progress and permit through a format conversion, and can finish and be undone', () => {
   const ledger = converted(group('legacy').roll('v1').start('v2').step(a).act(grant(b)).order('pause')).finish()
   expect(ledger.app('db').phase).toBe('done')
   expect(ledger.app()).toMatchObject({ phase: 'paused', permits: [{ node: b, token: 5, app: 'app' }] })

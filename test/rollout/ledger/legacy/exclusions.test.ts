@@ -65,7 +65,7 @@ test('retains every denylisted image and written-off host after ten years of dai
   expect(countOverflow(aged)).toEqual({ denied: DAYS - 64, fenced: DAYS - 256 })
 })
 
-test('lists no more denylisted images or written-off hosts than fleetd 0.1 allows; the rest go in `overflow`', () => {
+test('caps the lists of denylisted images and written-off hosts at the sizes that fleetd 0.1 accepts', () => {
   expect(aged.denied).toEqual(Array.from({ length: 64 }, (_, at) => image(`bad ${DAYS - 64 + at}`)))
   expect(aged.fenced).toEqual(Array.from({ length: 256 }, (_, at) => host(DAYS - 256 + at)))
   expect(failRollout(applied(empty, writeOff(host(0))), image('bad'))).not.toHaveProperty('overflow')

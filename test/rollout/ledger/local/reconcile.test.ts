@@ -120,7 +120,7 @@ test('a device that reconnects runs the rollouts it missed for two apps independ
   expect(world.own()).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
 })
 
-test("another app's newer plan does not block a resumed plan", () => {
+test("a device starts a plan that was paused and resumed, even after starting another app's newer plan", () => {
   const world = perApp()
   world.start(true, 'v1')
   world.order('pause')
@@ -172,7 +172,7 @@ test('a device keeps following a plan imported offline when other apps get new p
   expect(world.followed()).toEqual(['app'])
 })
 
-test("a layer that has no plan falls back to another layer's local ledger only while the device is offline", () => {
+test("a layer with no plan shares another layer's on-device ledger, but only while the device is offline", () => {
   const world = deviceAndGroup()
   world.start(true, 'v1', 'base')
   world.start(false, 'v1')
@@ -201,7 +201,7 @@ test.each([
   ['has no selector', true, undefined, []],
   ['selects it, but it is not intermittent', false, [], []],
 ])(
-  'an unlisted host starts a local plan only if it is intermittent and matches the selector (the plan %s)',
+  'a host outside the roster starts a local plan only if intermittent and selected (the plan %s)',
   (_, isIntermittent, select, began) => {
     const world = perApp()
     world.device.isIntermittent = isIntermittent
@@ -242,7 +242,7 @@ test('undo rolls back a device locally even if the plan does not list that devic
 test.each([
   ['rolled-back', ['v1', 'v2']],
   ['paused', ['v2']],
-])('a rollout that fails while the device is offline stays %s until it reconnects', (phase, versions) => {
+])("after an update fails offline, the device's rollout stays %s until the device reconnects", (phase, versions) => {
   const world = perApp()
   for (const version of versions) world.start(true, version, 'app', { maxFailed: 1 })
   connected(world)
@@ -256,7 +256,7 @@ test.each([
   expect(world.app().denied).toEqual([image('v2')])
 })
 
-test('an offline device that fails in the post-update analysis period rolls back, and retries once online', () => {
+test('an offline device that turns unhealthy just after an update rolls back, and retries once online', () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { analysis: 60_000 })
   connected(world)
@@ -268,7 +268,7 @@ test('an offline device that fails in the post-update analysis period rolls back
   expect(world.own().phase).toBe('rolling')
 })
 
-test.each(['undo', 'expiry'])('after the %s of a plan that failed offline, a device does not retry it', end => {
+test.each(['undo', 'expiry'])("a device does not retry an update that failed offline after the plan's %s", end => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version)
   connected(world)
@@ -301,7 +301,7 @@ test.each([
   expect(world.own().phase).toBe(phase)
 })
 
-test('an aborted undo does not leave a device stuck on its local ledger', () => {
+test("a device returns to the group's ledger after an undo is aborted and the next rollout is undone", () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { select: [] })
   connected(world)

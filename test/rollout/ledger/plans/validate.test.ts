@@ -64,7 +64,7 @@ describe('signed plan validation', () => {
   })
 })
 
-test('bases a percentage budget on the number of known members or of hosts in the plan, whichever is larger', () => {
+test('a percentage budget is relative to the member count or the roster size, whichever is larger', () => {
   expect(judge(plan({ maxUnavailable: 3 }), fresh, '50%')).toBeUndefined() // 50% of six members
   expect(judge(plan({ maxUnavailable: 4 }), fresh, '50%')).toBe('over-budget')
   // With no known members, the budget is 50% of the five hosts in the roster.

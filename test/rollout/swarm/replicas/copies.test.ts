@@ -17,7 +17,7 @@ const places: fc.Arbitrary<ZonedNode[]> = fc.uniqueArray(
 const count = fc.integer({ min: 1, max: 6 })
 const image = sha256(Buffer.from('image'))
 
-test('picks the requested number of replica holders, independent of member order', () => {
+test('picks the requested number of members to store an image, regardless of member order', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
       const holders = pickReplicaHolders(name, all, copies)
@@ -72,7 +72,7 @@ test('distributes the replicas of many images evenly across members', () => {
   expect(Math.max(...load.values())).toBeLessThan(400)
 })
 
-test('skips a member with a full store unless it already holds the image', () => {
+test('does not assign an image to a member whose store is full, unless the member already has the image', () => {
   const candidates = fc.array(fc.record({ full: fc.boolean(), has: fc.boolean() }), { minLength: 14, maxLength: 14 })
   fc.assert(
     fc.property(places, candidates, count, (all, states, copies) => {

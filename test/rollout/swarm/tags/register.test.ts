@@ -38,7 +38,7 @@ function filled(all: readonly Statement<Push>[], limits = NO_LIMITS): TagRegiste
   return register
 }
 
-test('reaches the same state when pushes are reordered or duplicated', () => {
+test('records the same image tags even if pushes arrive out of order or more than once', () => {
   fc.assert(
     fc.property(
       pushes.chain(all =>
@@ -51,7 +51,7 @@ test('reaches the same state when pushes are reordered or duplicated', () => {
   )
 })
 
-test('keeps the latest push of each reference, and finds it by every lookup key', () => {
+test('keeps the latest push of each image reference, and finds it by reference, ID, repository or image', () => {
   fc.assert(
     fc.property(pushes, all => {
       const register = filled(all)
@@ -77,7 +77,7 @@ test('keeps the latest push of each reference, and finds it by every lookup key'
   )
 })
 
-test('take() reports exactly which tag pushes it stored and which it evicted', () => {
+test('adding a tag push reports whether it was stored and which pushes were dropped to make room', () => {
   fc.assert(
     fc.property(pushes, fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 5 }), (all, most, ofNode) => {
       const register = createTagRegister({ pushes: most, ofNode })
@@ -107,7 +107,7 @@ test('limits the number of image pushes that it records, per node and in total',
   )
 })
 
-test('evicts records of deleted digests first, even if a tag record is older', () => {
+test('a full tag register drops records of deleted digests before older records of existing tags', () => {
   const record = (serial: number, reference: string, deleted = false) =>
     push(serial, { repository: 'shop', reference, node: 'a' as NodeId, at: millis(serial) }, deleted)
   const base = record(1, 'v1')

@@ -34,7 +34,7 @@ describe('health status', () => {
     expect(healthOf([])).toEqual({ health: 'passing', reason: 'the program is running' })
   })
 
-  it("a check's status is set by the threshold that it reached most recently, success or failure", () => {
+  it("a check's status changes only when consecutive successes or failures reach their threshold", () => {
     const threshold = fc.integer({ min: 1, max: 5 })
     fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 40 }), threshold, threshold, (results, failures, successes) => {

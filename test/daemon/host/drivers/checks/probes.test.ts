@@ -81,7 +81,7 @@ describe('an http check', () => {
 })
 
 describe('a tcp check', () => {
-  it('a TCP check passes if it can connect, and then closes the connection', async () => {
+  it('passes if it can connect, and then closes the connection', async () => {
     let closed: () => void
     const over = new Promise<void>(resolve => {
       closed = resolve
@@ -107,7 +107,7 @@ describe('a tcp check', () => {
     expect(await look({ tcp: `[::1]:${await freePort()}` })).toMatch(/^\[::1\]:\d+: /)
   })
 
-  it('a TCP check fails when it is cancelled', async () => {
+  it('fails when it is cancelled', async () => {
     const abort = new AbortController()
     abort.abort()
     const port = await listen(createTcpServer(socket => socket.resume().on('error', () => undefined)))

@@ -21,7 +21,7 @@ const as = (uid: number, engine = DOCKER) => accessFor(engine, { uid, gid: uid }
 
 afterEach(() => vi.restoreAllMocks())
 
-it('maps container ids across all subordinate id ranges of the userns-remap account', () => {
+it('maps container uids to host uids when userns-remap has several subordinate id ranges', () => {
   const ranges = remappedRanges('bob:5000:10\nann:1000:1\n# note\nann:100000:65535\n', 1000)
   expect([0, 1, 65_535, 65_536].map(id => hostId(ranges, id))).toEqual([1000, 100_000, 165_534, undefined])
   expect(hostId(remappedRanges('ann:100000:65535\nann:1000:1\n', 1000), 1)).toBe(100_000)
@@ -46,7 +46,7 @@ describe.skipIf(lacks('root'))('app data ownership', () => {
 
   const ownersOf = (...paths: string[]) => Promise.all(paths.map(async path => (await lstat(join(dir, path))).uid))
 
-  it("chowns root's files back to the container user without following links", async () => {
+  it('chowns app data, without following links, when the container user changes from root to non-root', async () => {
     await data.takeOver(as(7))
     await data.takeOver(as(0))
     await writeFiles(dir, { 'data/db/file': '', 'data/setuid': '', 'host/file': '', 'host/linked': '' })
@@ -78,7 +78,7 @@ describe.skipIf(lacks('root'))('app data ownership', () => {
     expect(await ownersOf('data/migrated')).toEqual([7])
   })
 
-  it("shifts each file's owner into the userns-remap range only once", async () => {
+  it('shifts file owners into the userns-remap range, and does not shift them again on the next start', async () => {
     await writeFiles(dir, { 'data/root': '', 'data/service': '' })
     await chown(join(dir, 'data/service'), 999, 999)
     for (const _ of ['first', 'second']) await data.takeOver(as(0, REMAPPED))

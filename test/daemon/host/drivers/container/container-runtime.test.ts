@@ -115,7 +115,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     }
   })
 
-  it('looks up `user` in the image', async () => {
+  it("resolves the `user` setting from the image's accounts, and rejects an unknown user", async () => {
     const runtime = runtimeOf()
     expect(await outputOf(runtime, instanceOf({ user: 'app:staff' }))).toMatch(/^uid=1234\(app\) gid=50/)
     await expect(runtime.activate(instanceOf({ user: 'www-data' }))).rejects.toThrow(/image has no user "www-data"/)
@@ -153,7 +153,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman',
     expect(existsSync(join(dir, 'container/env'))).toBe(false)
   })
 
-  it("reloads an image that was pruned from podman, and removes only this node's tag on unload", async () => {
+  it("reloads an image that was pruned from podman, and unloads it without removing another node's tag", async () => {
     const [mine, other] = [runtimeOf(), runtimeOf({ node: 'n2' })]
     const names = (): Promise<string> => run('podman', 'images', '--format={{.Repository}}:{{.Tag}}')
     await mine.load(image, slot, signal)
@@ -321,7 +321,7 @@ describe('container runtime with a fake docker', () => {
     expect((await stat(data)).mode & 0o7777).toBe(0o2770)
   })
 
-  it('a non-root daemon keeps a volume writable when the container stops running as root', async () => {
+  it('a non-root daemon keeps a volume writable when the container user changes from root to non-root', async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(process.geteuid!() || 1000)
     await commandOf(instanceOf({ volumes: ['db:/db'] }))
     await chown(join(data, 'volumes/db'), process.geteuid!(), process.getegid!())

@@ -51,10 +51,10 @@ test.each([
   ['does not exist yet', 'echo "Error: no container with name or ID shop found: no such container" >&2; exit 125'],
   ['cannot be stopped yet', 'echo "Error: shop is in state configured: container state improper" >&2; exit 125'],
   ['has not started yet', 'exit 0'],
-])('a stop lets `podman run` finish its cleanup if the container %s', async (_, firstStop) => {
+])('stopping an app during startup lets `podman run` clean up if the container %s', async (_, firstStop) => {
   expect(await stopWhileStarting(firstStop)).toBe('clean')
 })
 
-test('a stop sends a signal to `podman run` if the container engine is broken', async () => {
+test('stopping an app during startup signals `podman run` if the container engine is broken', async () => {
   expect(await stopWhileStarting('echo "Error: database is corrupt" >&2; exit 125')).toBe('signalled')
 })

@@ -54,7 +54,7 @@ describe("an image's HEALTHCHECK", () => {
     expect(verdicts({ StartPeriod: 500 * SECOND_NS }, second => second < 10)).toEqual({ passing: 0, failing: 90 })
   })
 
-  it('honours StartInterval', () => {
+  it('waits StartInterval between probes while the container is starting', () => {
     expect(verdicts({ StartInterval: 10 * SECOND_NS }, second => second > 1)).toEqual({ passing: 10 })
   })
 })

@@ -86,7 +86,7 @@ describe("a program's log", () => {
     closeSync(descriptor)
   })
 
-  it('rotates the log of an adopted program that writes to the file directly', async () => {
+  it('rotates the log when a program started by a previous daemon writes directly to the file', async () => {
     await run('from a run with a pipe\n')
     const file = openSync(path, 'a')
     const program = spawn('sleep', ['600'], { cwd: place.directory, stdio: ['ignore', file, file] })
@@ -96,7 +96,7 @@ describe("a program's log", () => {
     await eventually('the rotation', () => statSync(`${path}.1`).size > MAX_LOG_BYTES && statSync(path).size === 0)
   })
 
-  it('a reader receives each line or counts it as missed while the log rotates', async () => {
+  it('a reader gets correct line numbers while the log is being rotated', async () => {
     const descriptor = await log.open()
     const script = 'BEGIN { for (i = 1; i <= 20000; i++) printf "%-4999d\\n", i }'
     const program = spawn('awk', [script], { stdio: ['ignore', descriptor, 'ignore'] })

@@ -122,7 +122,7 @@ afterEach(async () => {
   await place.close()
 })
 
-test('boots a new system with extra kernel arguments only until it is made the default', async () => {
+test('adds fail-safe kernel arguments to a new OS, and removes them once it is the boot default', async () => {
   await tryOut('v1')
   expect(kernel.cmdline).toMatch(
     /ro quiet panic=1 systemd.mask=systemd-bless-boot.service init=\/bin\/sh -- -c ".*sleep 240;.*exec \/sbin\/init"$/,
@@ -141,13 +141,13 @@ test('after the boot loader falls back, reports the update as failed and the old
   expect(driver.system!.report()).toMatchObject({ token, state: 'failed', isUnproven: false })
 })
 
-test('state left over from a failed trial boot does not affect the trial boot of the next image', async () => {
+test('does not report a new OS image as failed because the previous update failed to boot', async () => {
   await panicWith('v1')
   await tryOut('v2')
   expect(driver.system!.report()).toEqual({ token, state: 'on-trial' })
 })
 
-test('a reboot does not roll back once the new system has been made the default', async () => {
+test('keeps the new OS across a reboot once it has been made the boot default', async () => {
   await tryOut('v1')
   await driver.system!.trial!.commit()
   expect(await boot()).toBe('v1')
@@ -172,7 +172,7 @@ test('after a boot loader fallback, the next update overwrites the failed slot, 
   expect(driver.current().digest).toBe(image('v1'))
 })
 
-test('refuses to stage an image while a new system is being verified, even if the state file is lost', async () => {
+test('refuses to overwrite the old OS while a new OS is being verified, even if the state file is lost', async () => {
   await tryOut('v1')
   await expect(stage('v2')).rejects.toThrow('the other slot holds the only known-good system')
   rmSync(join(place.directory, 'layer/machine.json'))
@@ -181,7 +181,7 @@ test('refuses to stage an image while a new system is being verified, even if th
   expect(disk.systemIn('a').name).toBe('installed')
 })
 
-test('refuses to stage an image while loader.conf pins a default entry', async () => {
+test('refuses to write a new OS image while loader.conf sets a default boot entry', async () => {
   await install('v1')
   writeFileSync(join(disk.esp, 'loader/loader.conf'), 'timeout 0\r\ndefault  fleetd-a.conf\r\n')
   await boot({ chosen: 'fleetd-a' })
@@ -222,14 +222,14 @@ test('can roll back to the original OS until its partition is overwritten', asyn
   await expect(stage('installed')).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('rewrites a modified system partition before reusing its image', async () => {
+test('writes the previous OS image again when returning to it, if its partition has been modified', async () => {
   await install('v1')
   await install('v2')
   writeFileSync(disk.path('b'), rootOf({ name: 'edited' }))
   await install('v1')
 })
 
-test('reinstalls a suspect system on the other partition, and returns to the suspect copy on rollback', async () => {
+test('reinstalls a tainted OS on the other partition, and returns to the tainted copy on rollback', async () => {
   await install('v1')
   await driver.mark(() => [{ why: 'manual', reason: 'suspect', by: '', at: 1, due: 0 }])
   await tryOut('v1')

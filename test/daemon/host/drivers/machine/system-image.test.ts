@@ -41,12 +41,12 @@ test.each([
   expect(() => partsOf(files)).toThrow(reason)
 })
 
-test('without EFI, accepts any kernel that is not known to be for another architecture', () => {
+test('on a host without EFI, accepts a kernel of unknown format but rejects one for another architecture', () => {
   expect(partsOf({ 'root.img': root, zImage: root }, false).kernel.path).toBe('zImage')
   expect(() => partsOf({ 'root.img': root, Image: withAt(0x38, 'ARMd') }, false)).toThrow('is for arm64')
 })
 
-test("the trial boot of a new OS keeps init and its arguments, and overrides the kernel's panic setting", () => {
+test('the kernel command line for testing a new OS runs the original init command and forces panic=1', () => {
   const line = trialOptions(wordsOf('root=/dev/sda2 panic=0 init=/lib/init a="b c" -- verbose'), 60).join(' ')
   expect(line).toMatch(/^root=\/dev\/sda2 a="b c" panic=1 \S+ init=\/bin\/sh -- -c "[^"]* & exec \/lib\/init verbose"$/)
 })

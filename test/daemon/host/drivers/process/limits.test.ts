@@ -39,7 +39,7 @@ test.skipIf(lacks('root'))('reports a missing cgroup controller only if a limit 
 })
 
 test.skipIf(lacks('root', { name: 'a cgroup2 file system', isMet: () => CGROUPS !== undefined }))(
-  "starts another user's program inside its cgroup, and kills it when the cgroup is removed",
+  'starts a program in a cgroup as another user, and kills the program when the cgroup is removed',
   async () => {
     const name = `fleetd-test-${process.pid}`
     const [group, cgroup] = [new LimitGroup(name, CGROUPS), join(CGROUPS!, name)]

@@ -56,19 +56,19 @@ test.each([
   ['runs in a script with a trap', `bash -c 'trap : TERM; perl server.pl; true'`],
   ['runs under a wrapper that passes no signal on', `exec perl -e 'system "perl server.pl; true"'`],
   ['has a helper that ignores the signal', `(trap '' TERM; exec sleep 600) & perl server.pl`],
-])('signals only the server and lets it shut down gracefully when it %s', async (_, line) => {
+])('sends the stop signal to a server but not its workers when the server %s', async (_, line) => {
   await (await start(line)).stop(GRACE_MS)
   expect(noted()).toEqual(['main TERM', 'done'])
   expect(runningIn(place.directory)).toEqual([])
 })
 
-test('signals a daemonized helper after the main process has exited', async () => {
+test('stopping a program sends SIGTERM to a helper process that has daemonized', async () => {
   const program = await start('(setsid perl server.pl &); exec sleep 600')
   await program.stop(GRACE_MS)
   expect(noted()).toEqual(['main TERM', 'done'])
 })
 
-test('killMode all signals the workers too', async () => {
+test('with killMode "all", sends the stop signal to both the main process and its workers', async () => {
   await (await start('perl server.pl', { signal: 'SIGQUIT', mode: 'all' })).stop(GRACE_MS)
   expect(noted().sort()).toEqual(['done', 'main QUIT', 'worker QUIT'])
 })
@@ -79,7 +79,7 @@ test("stops a removed layer's program with its recorded stop signal", async () =
   expect(noted()).toEqual(['main QUIT', 'done'])
 })
 
-test('stops an adopted program with its configured stopSignal', async () => {
+test('uses the configured stopSignal to stop a program that the previous daemon started', async () => {
   const command = `perl ${place.directory}/server.pl`
   const config = { driver: 'process', command, env: { NOTES: notes }, stopSignal: 'quit' }
   const first = driverOf(place.directory, config)

@@ -132,7 +132,7 @@ describe('supervisor state machine', () => {
     )
   })
 
-  it('the property test catches a supervisor that accepts events from an earlier run', () => {
+  it('the property test catches a supervisor that acts on stale events from before a program restart', () => {
     const gullible = (seed: number): Supervisor => {
       const machine = createSupervisor(seededRandom(seed))
       return {

@@ -71,7 +71,7 @@ describe.skipIf(lacks('root'))("ownership and permission changes in an app's dir
     expect(statSync(join(slot, 'own/hard')).uid).toBe(0)
   })
 
-  it('chowns links and files with non-UTF-8 names in FLEET_DATA', async () => {
+  it('chowns symlinks, hard links and a file with a non-UTF-8 name in FLEET_DATA', async () => {
     const latin1 = Buffer.from(join(slot, 'caf\u00e9'), 'latin1')
     writeFileSync(latin1, '')
     linkSync(join(slot, 'own/inner/file-0'), join(slot, 'own/hard'))

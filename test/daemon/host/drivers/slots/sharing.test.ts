@@ -34,21 +34,21 @@ async function install(name: string, sharing?: Sharing, meanwhile?: (donor: Dono
   await slots.use(image(name))
 }
 
-test('does not share writable files between installed images', async () => {
+test('with file sharing off, reuses files only by moving them out of the slot that is being replaced', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, async ({ directory }) => expect(existsSync(join(directory, 'file'))).toBe(true))
   expect(calls).toEqual(['write', 'write', 'move'])
   expect(readdirSync(join(place.directory, 'slots'))).toEqual(['a', 'b'])
 })
 
-test('deletes the evicted image first if the disk has no room to unpack the new one', async () => {
+test("retries unpacking without reusing an old image's files if the disk runs out of space", async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, () => Promise.reject(new FleetError('no-space', 'full')))
   expect(calls.slice(2)).toEqual(['move', 'write'])
   expect(slots.current().digest).toBe(image('v3'))
 })
 
-test('does not reuse files during a reinstall, or from an image that is marked for reinstall', async () => {
+test('does not reuse files from another slot if that slot is tainted or the image is being reinstalled', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await taint()
   await install('v2')
@@ -58,7 +58,7 @@ test('does not reuse files during a reinstall, or from an image that is marked f
   expect(calls.slice(2)).toEqual(['write', 'write', 'write'])
 })
 
-test('unpacks again without hard links if a hotfix starts during linking', async () => {
+test('unpacks an image again without hard links if the slot it links to is tainted during unpacking', async () => {
   await install('v1', SHARING)
   await install('v2', SHARING, taint)
   expect(calls).toEqual(['write', 'link', 'write'])
@@ -86,7 +86,7 @@ test('unshare() replaces the hard-linked files of the current image with copies'
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
 
-test('assumes that an image may have private files unless it was just unpacked and is all world-readable', async () => {
+test('treats an image as world-readable only if all its files are and it has not been activated yet', async () => {
   const fill = (name: string, mode: number): Promise<void> =>
     slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
   await fill('v1', 0o644)

@@ -59,7 +59,7 @@ describe('slots', () => {
     expect(slots.find(image('v1'))).toBe('a')
   })
 
-  it('reinstalls an image marked as modified into a different directory, and clears the mark', async () => {
+  it('reinstalls a tainted image into a different slot, and clears the taint on switching to that slot', async () => {
     const drift = { why: 'drift', reason: 'data (content)', by: '', at: 1 as Millis, due: 0 as Millis } as const
     const slots = await open()
     await install(slots, 'v1')
@@ -74,7 +74,7 @@ describe('slots', () => {
     expect(again.current().since).toBeGreaterThan(0)
   })
 
-  it('rolls back to an image copy marked for reinstall if it is the only copy, and keeps the mark', async () => {
+  it('rolls back to a tainted slot if it holds the only copy of the image, and keeps the taint', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await slots.mark(() => [{ why: 'manual', reason: 'x', by: '', at: 1 as Millis, due: 0 as Millis }])
@@ -84,7 +84,7 @@ describe('slots', () => {
     expect(slots.current()).toMatchObject({ slot: 'a', marks: [{ why: 'manual' }] })
   })
 
-  it('unpacks into a free directory first, then replaces the oldest image except the current or previous', async () => {
+  it('unpacks into a free slot, or else into the oldest slot that is neither current nor previous', async () => {
     const slots = await open(3)
     for (const name of ['v1', 'v2', 'v3', 'v4']) await install(slots, name)
     expect(layout(slots, 'v1', 'v2', 'v3', 'v4')).toEqual(['a kept v1', 'b kept v2', 'c previous v3', 'd current v4'])

@@ -47,11 +47,11 @@ test('ignores changes to variables that the run settings do not reference', asyn
   expect(await program.during(100, [NEW])).toBe('nothing')
 })
 
-test('does not move a program to the loopback address when the host loses all its addresses', async () => {
+test('does not restart a program when the host loses all its IP addresses', async () => {
   expect(await (await started([OLD])).during(1000, [])).toBe('nothing')
 })
 
-test('a restarted program falls back to loopback only in a long network outage', async () => {
+test('a program restarted in a network outage keeps its address, or gets loopback if the outage is long', async () => {
   const program = await started([OLD])
   await program.during(20, [])
   expect(await program.restart()).toBe(OLD)
@@ -80,7 +80,7 @@ test('restarts a program left running by the previous daemon if its IP address i
   expect(await program.during(35, [NEW])).toBe('restart')
 })
 
-test('requests a restart permit when a tag used by the program changes, but not when it is removed', async () => {
+test('requests a permit to restart a program when a tag it uses changes, but not when the tag is removed', async () => {
   const program = await started([OLD], 'serve $FLEET_TAG_PORT')
   delete program.tags.FLEET_TAG_PORT
   expect(await program.during(100, [OLD])).toBe('nothing')

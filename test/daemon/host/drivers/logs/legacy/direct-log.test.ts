@@ -35,7 +35,7 @@ describe('the log of a program started by an older fleetd version', () => {
     expect(textOf(path)).toBe('the first line after\n')
   })
 
-  it('indexes the log as it grows', async () => {
+  it('updates the index file as lines are appended to the log', async () => {
     appendFileSync(path, '')
     await indexAndRotate(path, quiet)
     const stop = watchDirectLog(path, quiet)
