@@ -132,7 +132,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   const lateFailure = (error: unknown): void => {
     log.error(
       { err: error },
-      "failed to store the record of a push to another node's registry; it will be synced again after a restart",
+      'failed to save a registry push record received from a peer; it will be synced again after a restart',
     )
   }
 
