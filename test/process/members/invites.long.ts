@@ -16,7 +16,7 @@ const issue = (daemon: Daemon, ...flags: string[]) => daemon.json<{ token: strin
 const invitesOf = async (daemon: Daemon) => (await daemon.json<{ invites: InviteView[] }>('invites', 'list')).invites
 const stateOf = async (daemon: Daemon, id: string) => (await invitesOf(daemon)).find(each => each.id === id)?.state
 
-async function isToldWhy(daemon: Daemon, token: string, why: RegExp): Promise<void> {
+async function expectJoinError(daemon: Daemon, token: string, why: RegExp): Promise<void> {
   expect((await daemon.ctl('join', token)).stderr).toMatch(why)
   expect(daemon.log()).toMatch(why)
   expect(await findings(daemon, 'fleet')).toMatch(why)
@@ -36,9 +36,9 @@ test('rejects used, revoked and expired invites with a reason, even after a rest
 
   const c = await box.start({ name: 'c' })
   await expiryOf(brief)
-  await isToldWhy(c, brief, /invite (has )?expired.*this host's clock/s)
-  await isToldWhy(c, once.token, /single-use, and a different host has already used it/)
-  await isToldWhy(c, leaked.token, /revoked this node's invite/)
+  await expectJoinError(c, brief, /invite (has )?expired.*this host's clock/s)
+  await expectJoinError(c, once.token, /single-use, and a different host has already used it/)
+  await expectJoinError(c, leaked.token, /revoked this node's invite/)
   await c.json('join', await invite(a))
 
   // Host `b` has been down since before `a` restarted, so `a` can list it only by ID, not by name.
@@ -51,13 +51,13 @@ test('rejects used, revoked and expired invites with a reason, even after a rest
   expect((await a.ctl('invites', 'revoke', 'web')).code).toBe(2)
 }, 240_000)
 
-test("a host whose invite is rejected because a member's clock is wrong is told about the clock skew", async () => {
+test('the join error reports clock skew if a member with a wrong clock rejects the invite', async () => {
   const box = await newSandbox()
   const a = await box.start({ name: 'a', init: true })
   const token = await invite(a)
   const ahead = 'data:text/javascript,const{now}=Date;Date.now=()=>now()+3*36e5'
   await a.restart({ within: [process.execPath, '--import', ahead] })
-  await isToldWhy(await box.start({ name: 'b' }), token, /clocks is wrong \(the member's is 3 hours ahead\)/)
+  await expectJoinError(await box.start({ name: 'b' }), token, /clocks is wrong \(the member's is 3 hours ahead\)/)
 }, 120_000)
 
 test('doctor reports a single-use invite that two partitioned members both accepted', async () => {
