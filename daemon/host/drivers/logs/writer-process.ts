@@ -5,12 +5,21 @@ import { identify, isAlive, type ProcessIdentity } from '../../../base/state/ind
 import { pause, timeLimit } from '../../../base/time-limit.ts'
 import { spawnHelper } from '../process/helper.ts'
 import { findByEnvironment } from '../process/process-group.ts'
+import { leadsTo, userOf } from '../process/process-table.ts'
 
 /** The environment variable by which a restarted daemon finds the log writer, without needing a record on disk. */
 const PIPE_VARIABLE = 'FLEET_LOG_PIPE'
 
 /** Limits the wait for the log writer to exit, because a stray child of the program can keep the pipe open. */
 const DRAIN = { pollMs: 2, timeoutMs: 2_000 }
+
+/** Finds a pipe's log writer. Checks its user and input too, because any process can set PIPE_VARIABLE. */
+const findWriter = (pipe: string): Promise<ProcessIdentity | undefined> =>
+  findByEnvironment(
+    PIPE_VARIABLE,
+    pipe,
+    async pid => (await userOf(pid)) === process.getuid?.() && leadsTo(pid, 'fd/0', pipe),
+  )
 
 /** Keeps exactly one log writer reading a pipe. The writer outlives the daemon, and exits at end of input. */
 export class WriterProcess {
@@ -66,10 +75,8 @@ export class WriterProcess {
     try {
       if (await this.isRunning()) return
       const pipe = realpathSync(this.pipe)
-      // The first time, look for a writer left by an earlier daemon. Match the uid too, because any user can start a
-      // process with PIPE_VARIABLE set.
-      const mayBeLeft = this.process === undefined
-      this.process = mayBeLeft ? await findByEnvironment(PIPE_VARIABLE, pipe, process.getuid?.()) : undefined
+      // The first time, look for a writer left by an earlier daemon.
+      this.process = this.process === undefined ? await findWriter(pipe) : undefined
       this.process ??= await this.start(pipe, isNewRun)
     } catch (error) {
       this.log.error({ err: error }, "cannot start the process that writes the program's log")

@@ -1,5 +1,5 @@
 import type { ProcessIdentity } from '../../../base/state/index.ts'
-import { hasVariable, listProcesses, processInfo, sendSignal, userOf } from './process-table.ts'
+import { hasVariable, listProcesses, processInfo, sendSignal } from './process-table.ts'
 
 /**
  * Signals the process group of `leader`, even if the leader has exited. Does nothing if the leader's pid has been
@@ -10,17 +10,17 @@ export async function signalGroup(leader: ProcessIdentity, signal: NodeJS.Signal
   if (holder === undefined || holder.startTime === leader.startTime) sendSignal(-leader.pid, signal)
 }
 
-/** Finds the oldest process group leader with `name=value` in its environment. `uid` limits the search to one user. */
+/** Finds the oldest process group leader with `name=value` in its environment. `accepts` narrows the search. */
 export async function findByEnvironment(
   name: string,
   value: string,
-  uid?: number,
+  accepts?: (pid: number) => Promise<boolean>,
 ): Promise<ProcessIdentity | undefined> {
   let oldest: ProcessIdentity | undefined
   for (const pid of listProcesses()) {
     const info = processInfo(pid)
     if (info === undefined || info.hasEnded || info.group !== pid || !(await hasVariable(pid, name, value))) continue
-    if (uid !== undefined && (await userOf(pid)) !== uid) continue
+    if (accepts !== undefined && !(await accepts(pid))) continue
     if (oldest === undefined || Number(info.startTime) < Number(oldest.startTime))
       oldest = { pid, startTime: info.startTime }
   }

@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
+import { readFile, stat } from 'node:fs/promises'
 import type { ProcessIdentity } from '../../../base/state/index.ts'
 
 /** Fields of /proc/PID/stat, proc(5). */
@@ -16,18 +16,18 @@ export const listProcesses = (): number[] => readdirSync('/proc').map(Number).fi
 
 /** Reads /proc/PID/stat. The kernel answers from memory, so a synchronous read is ten times as fast as an async one. */
 export function processInfo(pid: number): ProcessInfo | undefined {
-  let stat: string
+  let line: string
   try {
-    stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
+    line = readFileSync(`/proc/${pid}/stat`, 'utf8')
   } catch {
     return undefined
   }
   // The name may hold spaces and parentheses itself.
-  const nameEnd = stat.lastIndexOf(')')
-  const fields = stat.slice(nameEnd + 2).split(' ')
+  const nameEnd = line.lastIndexOf(')')
+  const fields = line.slice(nameEnd + 2).split(' ')
   return {
     pid,
-    name: stat.slice(stat.indexOf('(') + 1, nameEnd),
+    name: line.slice(line.indexOf('(') + 1, nameEnd),
     hasEnded: (fields[0] === 'Z' || fields[0] === 'X') && Number(fields[17]) <= 1,
     parent: Number(fields[1]),
     group: Number(fields[2]),
@@ -49,6 +49,20 @@ export const userOf = async (pid: number): Promise<number> =>
 
 export const hasVariable = async (pid: number, name: string, value: string): Promise<boolean> =>
   `\0${await procFile(pid, 'environ')}`.includes(`\0${name}=${value}\0`)
+
+/**
+ * Whether a link in /proc/PID, such as `fd/1`, leads to the file that the daemon sees at `path`. The link's text is no
+ * proof, because a process in another mount namespace can have a different file at the same path.
+ */
+export async function leadsTo(pid: number, link: string, path: string): Promise<boolean> {
+  try {
+    const theirs = await stat(`/proc/${pid}/${link}`, { bigint: true })
+    const ours = await stat(path, { bigint: true })
+    return theirs.dev === ours.dev && theirs.ino === ours.ino
+  } catch {
+    return false
+  }
+}
 
 /**
  * Signals a process, or a process group if `target` is negative. Returns false if the target no longer exists or

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { O_PATH } from '../../../../rollout/index.ts'
 import { LOG_FILE } from '../logs/log-view.ts'
 import { INHERITED_FLAG, PIPE_FILE } from '../logs/program-log.ts'
-import { hasVariable, procFile } from './process-table.ts'
+import { hasVariable, leadsTo, procFile } from './process-table.ts'
 
 /** The environment variable that identifies one run of a program. */
 export const RUN_VARIABLE = 'FLEET_RUN'
@@ -58,7 +58,9 @@ export async function isMarked(
 export async function hasInheritedOutput(pid: number, directory: string): Promise<boolean> {
   const real = await realpath(directory).catch(() => directory)
   for (const fd of [1, 2]) {
-    if (![join(real, PIPE_FILE), join(real, LOG_FILE)].includes(await targetOf(pid, fd))) continue
+    const target = await targetOf(pid, fd)
+    if (![join(real, PIPE_FILE), join(real, LOG_FILE)].includes(target)) continue
+    if (!(await leadsTo(pid, `fd/${fd}`, target))) continue
     // Ignore O_PATH descriptors, which any process can open without permission to the file.
     const flags = /^flags:\s*(\d+)/m.exec(await procFile(pid, `fdinfo/${fd}`))?.[1] ?? '0'
     if ((Number.parseInt(flags, 8) & (INHERITED_FLAG | O_PATH)) === INHERITED_FLAG) return true

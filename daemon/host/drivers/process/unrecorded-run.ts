@@ -5,7 +5,7 @@ import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { sha256 } from '../../../../protocol/index.ts'
 import type { ProcessIdentity } from '../../../base/state/index.ts'
-import { listProcesses, processInfo, procFile, userOf } from './process-table.ts'
+import { leadsTo, listProcesses, processInfo, procFile, userOf } from './process-table.ts'
 import { hasInheritedOutput, RUN_VARIABLE } from './run-markers.ts'
 
 const prefixOf = (directory: string): string => `${sha256(Buffer.from(directory)).slice(0, 16)}-`
@@ -30,8 +30,11 @@ export async function findUnrecordedRun(
   for (const { pid, startTime } of leaders) {
     const place = await readlink(`/proc/${pid}/cwd`).catch(() => '')
     if (!place.startsWith(slots)) continue
+    const names = place.slice(slots.length).split('/')
+    // Compare the slots directory, because the working directory itself may have been deleted.
+    if (!(await leadsTo(pid, `cwd${'/..'.repeat(names.length)}`, slots))) continue
     if (uid !== undefined && (await userOf(pid)) !== uid && !(await hasInheritedOutput(pid, directory))) continue
-    const cwd = join(directory, 'slots', place.slice(slots.length).split('/')[0]!)
+    const cwd = join(directory, 'slots', names[0]!)
     const variables = (await procFile(pid, 'environ')).split('\0')
     const variable = variables.find(each => each.startsWith(`${RUN_VARIABLE}=${prefixOf(directory)}`))
     if (variable !== undefined && variable !== `${RUN_VARIABLE}=${recorded}`)
