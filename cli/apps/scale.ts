@@ -9,7 +9,7 @@ import { hostsThatStop, isPlacedAs, placementLine, placementOf, placementToSend 
 import { listed, preflight } from './preflight.ts'
 import { isUnderWay, paceOf, rollOut } from './roll-out.ts'
 
-/** Rolls out the app's current release with a new replica count. Replicas that remain are not restarted. */
+/** Rolls out the app's current release with a new replica count. Replicas that remain restart only if tainted. */
 export async function scale(
   context: Context,
   name: string,
