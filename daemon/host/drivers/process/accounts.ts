@@ -30,8 +30,10 @@ export async function findAccount(text: string): Promise<Account> {
   return { name, uid, gid }
 }
 
+/** Groups that control a container or VM manager, which can mount the host's disks. */
+const MANAGER_GROUPS = ['docker', 'podman', 'lxd', 'incus-admin', 'libvirt', 'microk8s', 'snap_microk8s']
 /** Groups whose members can make themselves root. */
-const PRIVILEGED_GROUPS = ['root', 'sudo', 'wheel', 'admin', 'docker', 'lxd', 'disk', 'shadow']
+const PRIVILEGED_GROUPS = ['root', 'sudo', 'wheel', 'admin', 'disk', 'shadow', ...MANAGER_GROUPS]
 
 /**
  * Resolves the account that a release runs as. Throws `refused` unless `user` appears verbatim in `allowed`, the
