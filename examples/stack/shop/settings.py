@@ -8,6 +8,7 @@ INSTALLED_APPS = ["orders"]
 ROOT_URLCONF = "orders.views"
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 USE_TZ = True
+TIME_ZONE = "UTC"
 # The ingress passes on only its own domain.
 ALLOWED_HOSTS = ["*"]
 # This app signs nothing. One with sessions takes its key from a secret.
