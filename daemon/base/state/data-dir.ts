@@ -72,11 +72,12 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
     await mkdir(dirname(path), { recursive: true, mode: 0o711 })
     await mkdir(path, { recursive: true, mode: 0o700 })
     const { mode } = await stat(path)
-    // Do not warn about search (x) permission, which programs that run as another user need (./sharing.ts).
+    // A root daemon runs programs as other users, who need search (x) permission (./sharing.ts).
+    const advised = process.geteuid?.() === 0 ? '711' : '700'
     if ((mode & 0o066) !== 0)
       log?.warn(
         { path, mode: (mode & 0o777).toString(8) },
-        `other users have access to ${path}; run: chmod 700 ${path}`,
+        `other users have access to ${path}; run: chmod ${advised} ${path}`,
       )
   } catch (error) {
     const found = diskError(error, path)

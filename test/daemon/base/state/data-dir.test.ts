@@ -384,14 +384,15 @@ describe('damaged or missing files', () => {
     })
   })
 
-  it('warns when other users can access the directory', async () => {
+  it('warns when other users can read the directory, and advises a mode that lets apps reach their data', async () => {
     const warnings: unknown[] = []
     const log = { warn: (...args: unknown[]) => warnings.push(args[1]) } as never
     await (await openDataDir(path, log)).close()
     expect(warnings).toEqual([])
     chmodSync(path, 0o755)
     await (await openDataDir(path, log)).close()
-    expect(warnings).toEqual([`other users have access to ${path}; run: chmod 700 ${path}`])
+    const mode = process.geteuid!() === 0 ? 711 : 700
+    expect(warnings).toEqual([`other users have access to ${path}; run: chmod ${mode} ${path}`])
   })
 })
 
