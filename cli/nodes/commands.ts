@@ -9,6 +9,7 @@ const REASON: Flag = {
   parse: reason,
   required: true,
 }
+const GROUP: Flag = { flags: '--group <group>', help: "an unlisted node's group (default: this daemon's)" }
 const DETACH: Flag = { flags: '--detach', help: 'do not wait for the operation to finish' }
 
 export const NODE: Group = {
@@ -61,6 +62,7 @@ export const NODE: Group = {
           parse: reason,
           required: true,
         },
+        GROUP,
       ],
       example: `fleetctl node write-off gamma --reason "disk died"
     only for a node that is certainly down; if it returns, it gets no updates or traffic until it is readmitted`,
@@ -69,7 +71,7 @@ export const NODE: Group = {
     {
       usage: 'readmit <node>',
       summary: 'Undo "node write-off" for a lost node that has come back',
-      flags: [{ flags: REASON.flags, help: 'a note for the audit log', parse: reason }],
+      flags: [{ flags: REASON.flags, help: 'a note for the audit log', parse: reason }, GROUP],
       example: `fleetctl node readmit gamma
     gamma catches up with its group, and receives traffic again`,
       load: async () => (await import('./index.ts')).readmit,

@@ -8,7 +8,7 @@ import { oneLine } from '../rollouts/follow.ts'
 import { giveOrder } from '../rollouts/order.ts'
 import { findNode } from './find.ts'
 import { sendNodeOrder } from './orders.ts'
-import { findTargetNode } from './target-node.ts'
+import { findTargetNode, groupOfTarget } from './target-node.ts'
 
 /** How often to poll the node, and how long it may stay unreachable. It may restart while carrying out the command. */
 const POLL_MS = 500
@@ -148,10 +148,11 @@ export async function consent(
 export async function writeOff(
   context: Context,
   node: string,
-  { reason }: { readonly reason: string },
+  { reason, group: given }: { readonly reason: string; readonly group?: string },
 ): Promise<undefined> {
   const member = await findTargetNode(context, node)
-  const status = await giveOrder(context, { group: member.group, verb: 'write-off', node: member.id, reason })
+  const group = await groupOfTarget(context, member, given)
+  const status = await giveOrder(context, { group, verb: 'write-off', node: member.id, reason })
   context.show(status, () => `${member.name} is written off${status.generation === 0 ? '' : `; ${oneLine(status)}`}`)
   return
 }
@@ -159,13 +160,14 @@ export async function writeOff(
 export async function readmit(
   context: Context,
   node: string,
-  { reason = '' }: { readonly reason?: string },
+  { reason = '', group: given }: { readonly reason?: string; readonly group?: string },
 ): Promise<undefined> {
   const member = await findTargetNode(context, node)
-  const status = await giveOrder(context, { group: member.group, verb: 'readmit', node: member.id, reason })
+  const group = await groupOfTarget(context, member, given)
+  const status = await giveOrder(context, { group, verb: 'readmit', node: member.id, reason })
   context.show(
     status,
-    () => `${member.name} is admitted to group ${member.group}, and will catch up on missed rollouts automatically`,
+    () => `${member.name} is admitted to group ${group}, and will catch up on missed rollouts automatically`,
   )
   return
 }

@@ -1,5 +1,5 @@
-import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { FleetError } from '../../../protocol/index.ts'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { FleetError, generateKeyPair, nodeIdOf } from '../../../protocol/index.ts'
 import type { Fake } from '../../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from '../support.ts'
 
@@ -50,4 +50,24 @@ test('node consent submits a signed order that allows one host to be updated unt
   const [order] = fake.marks
   expect(order).toMatchObject({ act: 'consent', node: fake.members[1]!.id, reason: 'asked the ward' })
   expect(order!.until - Date.now()).toBeGreaterThan(3_600_000)
+})
+
+describe.each(['write-off', 'readmit'])('node %s', verb => {
+  const unlisted = nodeIdOf(generateKeyPair().publicKey)
+  const run = (...args: string[]) => ctl.run(['node', verb, ...args, '--reason', 'disk died'])
+
+  test('takes the group of an unlisted node from --group', async () => {
+    expect(await run(unlisted, '--group', 'db')).toMatchObject({ code: 0, stderr: '' })
+    expect(fake.orders).toMatchObject([{ verb, node: unlisted, group: 'db' }])
+  })
+
+  test("warns when it assumes the daemon's group", async () => {
+    expect(await run(unlisted)).toMatchObject({ code: 0, stderr: expect.stringMatching(/assuming group web.*--group/) })
+    expect(fake.orders).toMatchObject([{ verb, node: unlisted, group: 'web' }])
+  })
+
+  test("rejects a --group that is not the node's", async () => {
+    expect(await run('beta', '--group', 'db')).toMatchObject({ code: 6, stderr: expect.stringMatching(/in group web/) })
+    expect(fake.orders).toEqual([])
+  })
 })
