@@ -14,6 +14,7 @@ import { askLauncherForTime, stopLauncher } from './launcher.ts'
 import { createReload } from './reload.ts'
 import { extendStopTimeout, notify, notifyReady } from './sd-notify.ts'
 import { withSerfTokenFile } from './serf-token.ts'
+import { warnOfMissingSocket } from './unit-socket.ts'
 
 declare const __VERSION__: string | undefined
 const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION__
@@ -152,6 +153,7 @@ async function main(): Promise<void> {
     shutDown,
   })
   if (loaded.replays) fleetd.replayEvents()
+  warnOfMissingSocket(fleetd.servers.api(), log)
   const { network } = fleetd.node
   log.info({ id: network.self, addresses: network.addresses(), api: fleetd.servers.api() }, 'fleetd ready')
   void notifyReady(log)
