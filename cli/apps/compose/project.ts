@@ -57,7 +57,8 @@ export async function findComposeFiles(
     if (main !== undefined) throw error
   })
   const listed = variables?.get('COMPOSE_FILE')?.value
-  if (listed) return listed.split(delimiter).map(file => pathFrom(directory, file))
+  const separator = variables?.get('COMPOSE_PATH_SEPARATOR')?.value || delimiter
+  if (listed) return listed.split(separator).map(file => pathFrom(directory, file))
   const found = main === undefined ? [] : [main, ...OVERRIDES.filter(name => names.includes(name)).slice(0, 1)]
   return found.map(name => join(directory, name))
 }

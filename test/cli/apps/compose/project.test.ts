@@ -46,6 +46,14 @@ test('reads the files listed in COMPOSE_FILE', async () => {
   expect(await runOf(web('user: root'), { files })).toEqual({ user: 'app' })
 })
 
+test.each([
+  [',', 'compose.yaml,prod.yaml'],
+  ['', 'compose.yaml:prod.yaml'],
+])('splits COMPOSE_FILE when COMPOSE_PATH_SEPARATOR is "%s"', async (separator, list) => {
+  const files = { '.env': `COMPOSE_PATH_SEPARATOR=${separator}\nCOMPOSE_FILE=${list}`, 'prod.yaml': web('user: app') }
+  expect(await runOf(web('user: root'), { files })).toEqual({ user: 'app' })
+})
+
 test('explicit keys override keys merged with "<<", and earlier YAML anchors override later ones', async () => {
   const anchors =
     'x-a: &a { user: a, stop_signal: INT }\nx-b: &b { user: b, stop_signal: HUP, stop_grace_period: 3s }\n'
