@@ -223,13 +223,16 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
   }
 
   /**
-   * Publishes the promise's status if it has changed. The reason is updated only when the state changes, because a
-   * check's output may differ on every run.
+   * Publishes the promise's status if it has changed. With a check, the reason is updated only when the state changes,
+   * because the check's output may differ on every run.
    */
   const publish = (at: Millis, effects: PromiseEffect[]): void => {
-    const next = describe(state() === published.state ? published.reason : why())
+    const next = describe(rules.ttl === undefined && state() === published.state ? published.reason : why())
     const moved =
-      next.state !== published.state || next.brokenAt !== published.brokenAt || next.repairedAt !== published.repairedAt
+      next.state !== published.state ||
+      next.reason !== published.reason ||
+      next.brokenAt !== published.brokenAt ||
+      next.repairedAt !== published.repairedAt
     if (
       !moved &&
       (next.kept === published.kept || (published.kept !== undefined && at - publishedAt < PROMISE_TIMES_MS.share))

@@ -188,6 +188,18 @@ test('repairs and TTL expiry are not delayed if the clock is set back across a r
   expect(late.vitals().state).toBe('broken')
 })
 
+test('publishes each new reported problem once, even if the promise is already broken', () => {
+  const it = host({ rules: { ttl: HOUR, repair: undefined, replace: false } })
+  it.step({ type: 'reported', problem: null })
+  it.pass(HOUR)
+  const before = it.when('changed').length
+  for (const problem of ['diskfull', 'diskfull', 'no tape']) {
+    it.step({ type: 'reported', problem })
+    expect(it.vitals()).toMatchObject({ state: 'broken', reason: problem })
+  }
+  expect(it.when('changed')).toHaveLength(before + 2)
+})
+
 test('a TTL check fails when the TTL expires or a failure is reported', () => {
   const rules = { ttl: HOUR, repair: undefined, replace: false }
   const it = host({ rules })
