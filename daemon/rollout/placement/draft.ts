@@ -130,7 +130,7 @@ function assertNotStranded({ value, members }: PlacementView, { layer }: App, as
   if (gone === undefined) return
   throw new FleetError(
     'refused',
-    `${layer} is assigned to a host that is no longer a member; to start it elsewhere without that host's data, run "fleetctl node write-off ${gone} --reason ..." on a host of group ${value.group}, and try again`,
+    `${layer} is assigned to a host that is no longer a member; to start it elsewhere without that host's data, run "fleetctl node write-off ${gone} --group ${value.group} --reason ...", and try again`,
   )
 }
 
