@@ -8,7 +8,17 @@ import {
   type Random,
   type Statement,
 } from '../../protocol/index.ts'
-import { type AppState, hasBit, isOver, type LedgerAction, soakOf, stalled } from '../../rollout/index.ts'
+import {
+  type AppState,
+  hasBit,
+  isOver,
+  isSoaking,
+  type LedgerAction,
+  soakBlockers,
+  soakOf,
+  soakStallsAt,
+  stalled,
+} from '../../rollout/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import { failingLayers } from '../cluster/members/member-index.ts'
 import type { GroupLedgers } from '../ledger/index.ts'
@@ -39,6 +49,8 @@ interface Soak {
   /** The ledger's `soakUntil`: when the wait before the rollout's next stage ends. */
   readonly until: Millis
   readonly ends: number
+  /** When this node last saw that an updated host was down after the soak's time was up. */
+  blockedAt?: number
 }
 interface LastProgress {
   /**
@@ -50,13 +62,17 @@ interface LastProgress {
   /** The wall-clock time at `since`. */
   readonly from: Millis
 }
+interface Tracked {
+  readonly soak: Soak
+  readonly lastProgress: LastProgress
+}
 
 const isSameStep = (a: AppState, b: AppState): boolean =>
   a.progressAt === b.progressAt && a.phase === b.phase && a.soakUntil === b.soakUntil
 
 export function createRolloutTimers(init: {
   readonly groups: Pick<GroupLedgers, 'propose'>
-  readonly members: Pick<MemberDirectory, 'find'>
+  readonly members: Pick<MemberDirectory, 'find' | 'down'>
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -93,7 +109,7 @@ export function createRolloutTimers(init: {
    * all hosts are switched off overnight. If a soak is already running when the daemon starts, its remaining time comes
    * from the wall clock, so that a restart does not reset the soak.
    */
-  const track = (value: AppState, plan: Plan): { soak: Soak; lastProgress: LastProgress } => {
+  const track = (value: AppState, plan: Plan): Tracked => {
     const { soakUntil, progressAt } = value
     const at = performance.now()
     const whole = soakOf(value, plan)
@@ -117,22 +133,39 @@ export function createRolloutTimers(init: {
       return !permits.some(permit => permit.node === node)
     })
 
+  /** Returns the action that is due after a soak's time is up, or undefined to keep waiting. */
+  const afterSoak = (value: AppState, plan: Plan, tracked: Tracked): LedgerAction | undefined => {
+    const { generation } = value
+    const { until, ends, blockedAt } = tracked.soak
+    const at = performance.now()
+    if (soakBlockers(value, plan, members.down(value.group)).length > 0) {
+      tracked.soak.blockedAt = at
+      const idleMs = at - Math.max(ends, tracked.lastProgress.since)
+      if (value.phase === 'paused' || idleMs < plan.deadline + plan.progressDeadline) return undefined
+      const reason = 'the soak cannot end while an updated host is down'
+      return { type: 'stall', generation, reason, now: soakStallsAt(value, plan) }
+    }
+    // Give a host that has returned time to run its checks.
+    const due = blockedAt === undefined ? ends : blockedAt + plan.minHealthy
+    if (at < due || (at < due + plan.deadline + RETRY_MS && mayStillFail(value, plan))) return undefined
+    // Send the ledger's own `soakUntil`, so that a node with a stale value cannot end a later soak.
+    return { type: 'soaked', generation, now: until }
+  }
+
   /**
-   * Proposes to end the soak once its time is up. The proposal may fail for lack of a quorum, so it is retried until
-   * the ledger changes.
+   * Proposes to end the soak once its time is up, or to pause it if it is blocked. The proposal may fail for lack of a
+   * quorum, so it is retried until the ledger changes.
    */
-  const endSoak = (value: AppState, plan: Plan, current: Soak): void => {
-    const wait = Math.max(0, current.ends - performance.now()) + random.int(JITTER_PER_NODE_MS * plan.roster.length + 1)
+  const endSoak = (plan: Plan, tracked: Tracked): void => {
+    const { ends } = tracked.soak
+    const wait = Math.max(0, ends - performance.now()) + random.int(JITTER_PER_NODE_MS * plan.roster.length + 1)
     timer = setTimeout(
       () => {
-        if (performance.now() < current.ends) return endSoak(value, plan, current)
-        if (performance.now() < current.ends + plan.deadline + RETRY_MS && mayStillFail(value, plan)) {
-          timer = setTimeout(() => endSoak(value, plan, current), RECHECK_MS)
-          return
-        }
-        // Send the ledger's own `soakUntil`, so that a node with a stale value cannot end a later soak.
-        void propose(value.group, { type: 'soaked', generation: value.generation, now: current.until })
-        timer = setTimeout(() => endSoak(value, plan, current), RETRY_MS)
+        if (performance.now() < ends) return endSoak(plan, tracked)
+        const { value } = last!
+        const action = afterSoak(value, plan, tracked)
+        timer = setTimeout(() => endSoak(plan, tracked), action === undefined ? RECHECK_MS : RETRY_MS)
+        if (action !== undefined) void propose(value.group, action)
       },
       Math.min(wait, MAX_DELAY_MS),
     )
@@ -142,7 +175,7 @@ export function createRolloutTimers(init: {
    * Pauses the rollout if it makes no progress for too long. This needs a timer, as a stalled ledger sends no updates.
    */
   const awaitStall = (value: AppState, plan: Plan, current: LastProgress): void => {
-    if (isOver(value.phase) || value.phase === 'paused' || value.phase === 'soaking') return
+    if (isOver(value.phase) || value.phase === 'paused') return
     const stalledFor = (): number => performance.now() - current.since
     const timeoutMs = plan.deadline + plan.progressDeadline
     const left = timeoutMs - stalledFor()
@@ -162,13 +195,13 @@ export function createRolloutTimers(init: {
   return {
     observe(value, plan) {
       // Keep the running timer if this rollout has not changed, as with a repeated value or a write for another app.
-      if (last !== undefined && last.plan === plan?.id && isSameStep(last.value, value)) return
+      const isUnchanged = last !== undefined && last.plan === plan?.id && isSameStep(last.value, value)
+      last = plan && { value, plan: plan.id }
+      if (isUnchanged) return
       clearTimeout(timer)
-      last = undefined
       if (plan === undefined || stopping.signal.aborted) return
-      last = { value, plan: plan.id }
       const tracked = track(value, plan.body)
-      if (value.phase === 'soaking') endSoak(value, plan.body, tracked.soak)
+      if (isSoaking(value)) endSoak(plan.body, tracked)
       else awaitStall(value, plan.body, tracked.lastProgress)
     },
     stop() {

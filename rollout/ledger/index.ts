@@ -63,6 +63,7 @@ export { type Absences, dueForReclaim, trackAbsences } from './reclaim.ts'
 export { draftRecovery, dropsPlacement, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'
 export { rosterIndex } from './roster.ts'
+export { isSoaking, soakBlockers, soakStallsAt } from './soak.ts'
 export {
   activePhase,
   countSettled,

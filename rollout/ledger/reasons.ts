@@ -16,7 +16,7 @@ export function describeReason({ code, node, detail, result }: Reason, nameOf: N
   if (result !== undefined && node !== undefined) return `preDeploy on ${nameOf(node)} ${describeResult(result)}`
   if (code === 'soaking') return 'the hosts that were updated must stay healthy'
   if (code === 'hosts-lost')
-    return 'more hosts than the budget were lost during or after their update; the image may be deployed again, since the cause is unknown'
+    return 'too many hosts were lost during or after their update; the image may be deployed again, since the cause is unknown'
   if (code === 'no-host') return "none of the rollout's hosts became healthy with the new image"
   return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
 }

@@ -21,6 +21,7 @@ import {
   overAppBudget,
   type Permit,
   rosterIndex,
+  soakBlockers,
   type UnavailableMember,
   zoneIn,
 } from '../../../rollout/index.ts'
@@ -66,7 +67,11 @@ const holdersOf = ({ permits }: AppState): Set<NodeId> => new Set(permits.map(({
 /** Returns the hosts that block an active or paused rollout. Undefined if any host can make progress. */
 export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   const { value, plan, members } = scope
-  if (isOver(value.phase) || activePhase(value) === 'soaking' || value.local) return undefined
+  if (isOver(value.phase) || value.local) return undefined
+  if (activePhase(value) === 'soaking') {
+    const lost = soakBlockers(value, plan, members.down(value.group))
+    return describe('the new image may have taken hosts down', lost, value, members)
+  }
   if (value.permits.some(permit => isBusy(members, permit))) return undefined
   const waiting = awaited(value, plan)
   const holders = holdersOf(value)

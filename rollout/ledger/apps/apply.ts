@@ -11,6 +11,7 @@ import {
 import { fence, isFenced } from '../exclusions.ts'
 import { isRefusal, refuse } from '../refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
+import { isSoakStalled } from '../soak.ts'
 import { isOver } from '../stages.ts'
 import { stalled } from '../stall.ts'
 import { coversHost } from '../state.ts'
@@ -172,10 +173,10 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
     case 'skip':
       return skip(unstalled(app, plan), plan, action.nodes)
     case 'soaked':
-      return endSoak(app, plan)
+      return endSoak(unstalled(app, plan), plan)
     case 'stall':
       // Recheck that the rollout is still stalled, since a partition may have delayed this proposal.
-      return stalled(before, plan, action.now) === undefined
+      return stalled(before, plan, action.now) === undefined && !isSoakStalled(before, plan, action.now)
         ? refuse('unchanged', 'the rollout is not stalled, so it was not paused automatically')
         : pause(app, { code: 'stalled', detail: action.reason })
     case 'pause':

@@ -167,7 +167,7 @@ export function writtenOff(
 /**
  * Updates a rollout after reclaiming `permits` from a dead node. The image may have killed the node, so the rollout
  * gives up once more than K (`maxUnavailable`) hosts have died. Since at most K hosts update at once, a bad image kills
- * at most 2 * K hosts.
+ * at most 2 * K hosts. It also gives up if no updated host is left to complete a soak.
  */
 export function reclaimed(app: AppState, plan: Plan, permits: readonly Permit[], node: NodeId): AppState {
   const index = plan.roster.indexOf(node)
@@ -177,7 +177,9 @@ export function reclaimed(app: AppState, plan: Plan, permits: readonly Permit[],
   const counts = hadImage && !app.local && isForward(activePhase(app)) && !earlier.includes(fingerprintOf(node))
   if (!counts) return advance(unstalled(app, plan), plan)
   const lost = [...earlier, fingerprintOf(node)].slice(-LIMITS.roster)
-  return lost.length > plan.maxUnavailable
+  const survives = (host: NodeId, at: number): boolean => hasBit(app.ok, at) && !lost.includes(fingerprintOf(host))
+  const isSoakLost = activePhase(app) === 'soaking' && !plan.roster.some(survives)
+  return lost.length > plan.maxUnavailable || isSoakLost
     ? giveUp({ ...app, lost }, plan, { code: 'hosts-lost', detail: '' })
     : advance(unstalled({ ...app, lost }, plan), plan)
 }

@@ -24,7 +24,7 @@ const soaking = (at: number): LedgerValue =>
   withRollout(rolling(at), { phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) })
 
 /** Creates the rollout timers of a host whose clock is `ahead` milliseconds fast. */
-function host(ahead = 0, layers: object[] = []) {
+function host(ahead = 0, layers: object[] = [], down: typeof NODES = []) {
   const asked: LedgerAction[] = []
   const upkeep = createRolloutTimers({
     groups: {
@@ -34,6 +34,7 @@ function host(ahead = 0, layers: object[] = []) {
       },
     },
     members: {
+      down: () => down.map(node => ({ node, zone: '' })),
       find: node => (node === NODES[0] ? ({ name: 'web-1', status: 'alive', layers } as never) : undefined),
     },
     now: () => millis(Date.now() + ahead),
@@ -146,4 +147,54 @@ test('does not count fleet downtime towards the progress deadline', async () => 
 test('failing health checks extend the soak period, but by no more than the health deadline', async () => {
   const value = withRollout(soaking(Date.now()), { ok: Uint8Array.of(1) })
   await asksAfter(body.soak + body.deadline, host(0, [{ layer: 'app', health: 'failing' }]), value)
+})
+
+const canaryUpdated = (): LedgerValue => withRollout(soaking(Date.now()), { ok: Uint8Array.of(1) })
+
+test('a soak does not end while the canary is down: the rollout pauses, and goes on when it returns', async () => {
+  const down = [NODES[0]!]
+  const { asked, observe, stop } = host(0, [], down)
+  const value = canaryUpdated()
+  observe(value)
+  await vi.advanceTimersByTimeAsync(body.soak + 14 * MINUTE)
+  expect(asked).toEqual([])
+  await vi.advanceTimersByTimeAsync(2 * MINUTE)
+  const paused = applied(value, asked.splice(0)[0]!)
+  expect(appState(paused, 'app')).toMatchObject({ phase: 'paused', reason: { code: 'stalled' } })
+
+  observe(paused)
+  await vi.advanceTimersByTimeAsync(HOUR)
+  expect(asked).toEqual([])
+  down.pop()
+  await vi.advanceTimersByTimeAsync(body.minHealthy + 5_000)
+  expect(appState(applied(paused, asked[0]!), 'app')).toMatchObject({ phase: 'rolling', wave: 1 })
+  stop()
+})
+
+test('a canary that returns unhealthy after the soak time has the health deadline to report its failure', async () => {
+  const down = [NODES[0]!]
+  const { asked, observe, stop } = host(0, [{ layer: 'app', health: 'failing' }], down)
+  observe(canaryUpdated())
+  await vi.advanceTimersByTimeAsync(body.soak + 10 * MINUTE)
+  down.pop()
+  await vi.advanceTimersByTimeAsync(body.deadline)
+  expect(asked).toEqual([])
+  stop()
+})
+
+test.each([
+  ['was not updated', 1, {}],
+  ['was written off', 0, { writtenOff: Uint8Array.of(1) }],
+  ['is coordinated locally', 0, { local: true }],
+])('a host that is down does not extend the soak if it %s', async (_case, index, change) => {
+  await asksAfter(body.soak, host(0, [], [NODES[index]!]), withRollout(canaryUpdated(), change))
+})
+
+test("the ledger neither stalls a soak early nor ends it during an operator's pause", () => {
+  const value = canaryUpdated()
+  const now = millis(Date.now() + body.soak + 14 * MINUTE)
+  const { generation } = body
+  expect(takes(value, { type: 'stall', generation, reason: 'stuck', now })).toBe(false)
+  const paused = withRollout(value, { phase: 'paused', resumeTo: 'soaking' })
+  expect(takes(paused, { type: 'soaked', generation, now })).toBe(false)
 })

@@ -57,6 +57,14 @@ test("a surviving host removes a new app if too many hosts die during the app's 
   expect(machine.view().stage).toBe('removing')
 })
 
+test('rolls back without denying the image once all canaries are lost during the soak', () => {
+  const canaries = { roster: NODES, strategy: 'canary', canary: 2, soak: 600_000, maxUnavailable: 2 }
+  const ledger = group().roll('v1').start('v2', canaries).step(a).step(b)
+  expect(ledger.act(reclaim(ledger, a)).app().phase).toBe('soaking')
+  ledger.act(reclaim(ledger, b))
+  expect(ledger.app()).toMatchObject({ phase: 'reversing', reason: { code: 'hosts-lost' }, denied: [] })
+})
+
 test('does not count lost hosts that never ran the image as failures', () => {
   const ledger = holding()
   expect(ledger.act(reclaim(ledger, b)).act(reclaim(ledger, c)).app().phase).toBe('rolling')

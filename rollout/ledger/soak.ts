@@ -1,0 +1,32 @@
+// A host reports its own failure, so one that the new image has killed reports nothing. A soak therefore does not end
+// while an updated host is down.
+import { type Millis, millis, type NodeId, type Plan } from '../../protocol/index.ts'
+import { hasBit } from './bits.ts'
+import { rosterIndex } from './roster.ts'
+import { activePhase } from './stages.ts'
+import { isPausedByStall } from './stall.ts'
+import { type AppState, isHostPermit, type UnavailableMember } from './value.ts'
+
+/** Whether a rollout is in a soak that can end without an operator's order. */
+export const isSoaking = (app: AppState): boolean => (isPausedByStall(app) ? activePhase(app) : app.phase) === 'soaking'
+
+/**
+ * Returns the members of `down` that keep a soak from ending. A host that is drained or has a permit to reboot is down
+ * on purpose. Locally coordinated hosts never wait for each other, and a legacy ledger cannot record a stalled soak.
+ */
+export function soakBlockers(app: AppState, plan: Plan, down: readonly UnavailableMember[]): NodeId[] {
+  if (app.local || !app.hasOwnBudget) return []
+  const blocks = (node: NodeId): boolean => {
+    const index = rosterIndex(plan, node)
+    if (index < 0 || !hasBit(app.ok, index) || hasBit(app.failed, index) || hasBit(app.writtenOff, index)) return false
+    return !app.permits.some(permit => permit.node === node && isHostPermit(permit))
+  }
+  return down.map(({ node }) => node).filter(blocks)
+}
+
+/** The ledger time from which a soak that has not ended counts as stalled. */
+export const soakStallsAt = ({ soakUntil, progressAt }: AppState, plan: Plan): Millis =>
+  millis(Math.min(Math.max(soakUntil, progressAt) + plan.deadline + plan.progressDeadline, Number.MAX_SAFE_INTEGER))
+
+export const isSoakStalled = (app: AppState, plan: Plan, now: Millis): boolean =>
+  app.phase === 'soaking' && !app.local && now >= soakStallsAt(app, plan)
