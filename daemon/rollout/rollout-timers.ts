@@ -31,6 +31,8 @@ const MAX_DELAY_MS = 60 * 60_000
  */
 const RETRY_MS = 30_000
 const RECHECK_MS = 1_000
+/** How long a soak waits for an unknown host, because a voter that has just started does not know all members yet. */
+const MEMBER_SYNC_MS = 15_000
 /** The maximum jitter grows by this much for each roster node, so that the nodes do not all propose at once. */
 const JITTER_PER_NODE_MS = 20
 
@@ -123,14 +125,17 @@ export function createRolloutTimers(init: {
   }
 
   /**
-   * Whether an updated host is failing but has not recorded the failure in the ledger yet. This can happen because a
-   * host that was cut off waits up to the plan's `deadline` to recover before it reports a failure.
+   * Whether an updated host may be about to fail, `lateMs` after the soak was due to end. A host that was cut off waits
+   * up to the plan's `deadline` to recover before it records a failure in the ledger.
    */
-  const mayStillFail = ({ layer, ok, failed, permits }: AppState, { roster }: Plan): boolean =>
-    roster.some((node, index) => {
-      const member = hasBit(ok, index) && !hasBit(failed, index) ? members.find(node) : undefined
-      if (member === undefined || !isReachable(member) || !failingLayers(member).includes(layer)) return false
-      return !permits.some(permit => permit.node === node)
+  const mayStillFail = ({ layer, ok, failed, permits }: AppState, plan: Plan, lateMs: number): boolean =>
+    lateMs < plan.deadline + RETRY_MS &&
+    plan.roster.some((node, index) => {
+      if (!hasBit(ok, index) || hasBit(failed, index) || permits.some(permit => permit.node === node)) return false
+      const member = members.find(node)
+      if (member === undefined) return lateMs < MEMBER_SYNC_MS
+      if (member.status === 'suspect' && member.class !== 'intermittent') return true
+      return isReachable(member) && failingLayers(member).includes(layer)
     })
 
   /** Returns the action that is due after a soak's time is up, or undefined to keep waiting. */
@@ -138,7 +143,7 @@ export function createRolloutTimers(init: {
     const { generation } = value
     const { until, ends, blockedAt } = tracked.soak
     const at = performance.now()
-    if (soakBlockers(value, plan, members.down(value.group)).length > 0) {
+    if (soakBlockers(value, plan, members).length > 0) {
       tracked.soak.blockedAt = at
       const idleMs = at - Math.max(ends, tracked.lastProgress.since)
       if (value.phase === 'paused' || idleMs < plan.deadline + plan.progressDeadline) return undefined
@@ -147,7 +152,7 @@ export function createRolloutTimers(init: {
     }
     // Give a host that has returned time to run its checks.
     const due = blockedAt === undefined ? ends : blockedAt + plan.minHealthy
-    if (at < due || (at < due + plan.deadline + RETRY_MS && mayStillFail(value, plan))) return undefined
+    if (at < due || mayStillFail(value, plan, at - due)) return undefined
     // Send the ledger's own `soakUntil`, so that a node with a stale value cannot end a later soak.
     return { type: 'soaked', generation, now: until }
   }

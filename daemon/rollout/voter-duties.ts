@@ -1,6 +1,14 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
 import { budgetOf } from '../../protocol/index.ts'
-import { type AppState, isOver, type LedgerValue, type Presence, rolloutsIn, skippable } from '../../rollout/index.ts'
+import {
+  type AppState,
+  isOver,
+  isSoaking,
+  type LedgerValue,
+  type Presence,
+  rolloutsIn,
+  skippable,
+} from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import { whenNotBusy } from '../base/round-budget.ts'
 import { timeLimit } from '../base/time-limit.ts'
@@ -54,12 +62,12 @@ export function createVoterDuties(
   /**
    * Replaces a rollout's last progress time with the group's, so that it does not count as stalled while it waits for
    * other rollouts that are advancing. This applies to system images, and to all apps if the policy caps the group's
-   * budget.
+   * budget. A soak waits for no other rollout.
    */
   function withSharedProgress(app: AppState, { group, progressAt }: LedgerValue): AppState {
     const isSystem = members.isSystem(group, app.layer)
     const isCapped = budgetOf(node.trust.demand().policy, group, 1) !== undefined
-    return isSystem || isCapped ? { ...app, progressAt } : app
+    return (isSystem || isCapped) && !isSoaking(app) ? { ...app, progressAt } : app
   }
 
   function runTimers(group: string, rollouts: readonly AppState[]): void {

@@ -70,6 +70,7 @@ export const preDeployGate = (value: AppState, plan: Plan): Gate | undefined =>
 export function stageGate(value: AppState, plan: Plan, index: number, failing: boolean): Gate | undefined {
   if (value.phase === 'soaking')
     return gate(`${describePhase(value, plan)}, until ${new Date(value.soakUntil).toISOString()}`)
+  if (activePhase(value) === 'soaking') return gate('waiting for the updated hosts to stay healthy')
   if (failing || index < stageEnd(value, plan)) return undefined
   if (plan.canary > 0)
     return gate(`waiting for ${plan.canary === 1 ? 'the canary' : `${plan.canary} canaries`} to be healthy`)

@@ -17,7 +17,7 @@ test.each([
     const flags = '--strategy canary --soak 15s --max-unavailable 3 --order-by place --progress-deadline 1s'
     const command = shop.first.ctl(
       ...['rollout', 'start', ...GROUP, '--layer', 'app', '--image', 'shop:v2'],
-      ...['--min-healthy', '100ms', '--deadline', '15s', '--timeout', '90s', ...flags.split(' ')],
+      ...['--min-healthy', '100ms', '--deadline', '15s', '--timeout', '4m', ...flags.split(' ')],
     )
     await shop.reaches('soaking')
     shop.daemons[3]!.kill('SIGKILL')
@@ -30,5 +30,5 @@ test.each([
     await remedy()
     expect((await shop.reaches('done')).ok).toBeGreaterThanOrEqual(ok)
   },
-  180_000,
+  360_000,
 )

@@ -68,10 +68,8 @@ const holdersOf = ({ permits }: AppState): Set<NodeId> => new Set(permits.map(({
 export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   const { value, plan, members } = scope
   if (isOver(value.phase) || value.local) return undefined
-  if (activePhase(value) === 'soaking') {
-    const lost = soakBlockers(value, plan, members.down(value.group))
-    return describe('the new image may have taken hosts down', lost, value, members)
-  }
+  if (activePhase(value) === 'soaking')
+    return describe('the new image may have taken hosts down', soakBlockers(value, plan, members), value, members)
   if (value.permits.some(permit => isBusy(members, permit))) return undefined
   const waiting = awaited(value, plan)
   const holders = holdersOf(value)

@@ -24,7 +24,7 @@ const soaking = (at: number): LedgerValue =>
   withRollout(rolling(at), { phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) })
 
 /** Creates the rollout timers of a host whose clock is `ahead` milliseconds fast. */
-function host(ahead = 0, layers: object[] = [], down: typeof NODES = []) {
+function host(ahead = 0, layers: object[] = [], down: typeof NODES = [], member: object | null = {}) {
   const asked: LedgerAction[] = []
   const upkeep = createRolloutTimers({
     groups: {
@@ -35,7 +35,7 @@ function host(ahead = 0, layers: object[] = [], down: typeof NODES = []) {
     },
     members: {
       down: () => down.map(node => ({ node, zone: '' })),
-      find: node => (node === NODES[0] ? ({ name: 'web-1', status: 'alive', layers } as never) : undefined),
+      find: node => (member === null ? undefined : ({ id: node, status: 'alive', layers, ...member } as never)),
     },
     now: () => millis(Date.now() + ahead),
     random: seededRandom(1),
@@ -149,11 +149,12 @@ test('failing health checks extend the soak period, but by no more than the heal
   await asksAfter(body.soak + body.deadline, host(0, [{ layer: 'app', health: 'failing' }]), value)
 })
 
+const UPDATED = { layer: 'app', digest: body.image }
 const canaryUpdated = (): LedgerValue => withRollout(soaking(Date.now()), { ok: Uint8Array.of(1) })
 
 test('a soak does not end while the canary is down: the rollout pauses, and goes on when it returns', async () => {
   const down = [NODES[0]!]
-  const { asked, observe, stop } = host(0, [], down)
+  const { asked, observe, stop } = host(0, [UPDATED], down)
   const value = canaryUpdated()
   observe(value)
   await vi.advanceTimersByTimeAsync(body.soak + 14 * MINUTE)
@@ -173,7 +174,7 @@ test('a soak does not end while the canary is down: the rollout pauses, and goes
 
 test('a canary that returns unhealthy after the soak time has the health deadline to report its failure', async () => {
   const down = [NODES[0]!]
-  const { asked, observe, stop } = host(0, [{ layer: 'app', health: 'failing' }], down)
+  const { asked, observe, stop } = host(0, [{ ...UPDATED, health: 'failing' }], down)
   observe(canaryUpdated())
   await vi.advanceTimersByTimeAsync(body.soak + 10 * MINUTE)
   down.pop()
@@ -183,11 +184,27 @@ test('a canary that returns unhealthy after the soak time has the health deadlin
 })
 
 test.each([
-  ['was not updated', 1, {}],
+  ['has not had its turn', 1, {}],
   ['was written off', 0, { writtenOff: Uint8Array.of(1) }],
   ['is coordinated locally', 0, { local: true }],
 ])('a host that is down does not extend the soak if it %s', async (_case, index, change) => {
-  await asksAfter(body.soak, host(0, [], [NODES[index]!]), withRollout(canaryUpdated(), change))
+  await asksAfter(body.soak, host(0, [UPDATED], [NODES[index]!]), withRollout(canaryUpdated(), change))
+})
+
+test('a canary that went down before its update does not extend the soak of the host that took its place', async () => {
+  await asksAfter(body.soak, host(0, [{ layer: 'app', digest: body.previous }], [NODES[0]!]), canaryUpdated())
+})
+
+test.each([
+  ['is suspect', MINUTE, [], { status: 'suspect' }],
+  ['is not in the member list yet', 10_000, [], null],
+  ['was replaced by an instance that is down', 10 * MINUTE, [NODES[3]!], { replaces: { node: NODES[0] } }],
+])('a soak does not end on time if the canary %s', async (_case, delay, down, member) => {
+  const { asked, observe, stop } = host(0, [UPDATED], down, member)
+  observe(canaryUpdated())
+  await vi.advanceTimersByTimeAsync(body.soak + delay)
+  expect(asked).toEqual([])
+  stop()
 })
 
 test("the ledger neither stalls a soak early nor ends it during an operator's pause", () => {
