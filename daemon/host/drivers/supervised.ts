@@ -31,6 +31,7 @@ import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmedi
 const PROVEN_AFTER_MS = 10_000
 const SECRETS_TIMEOUT_MS = 10_000
 const VARIABLES_POLL_MS = 2_000
+const RESOLVE_RETRY_MS = 15_000
 /** A marker file that exists during a removal, so that a restarted daemon neither adopts nor restarts the program. */
 const REMOVAL_FILE = 'removing'
 
@@ -65,6 +66,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   /** The settings and environment that the current run was started with. */
   private started: Started | undefined
   private outdated: string | undefined
+  private resolveAgainAt = 0
   private following: NodeJS.Timeout | undefined
   private proving: NodeJS.Timeout | undefined
 
@@ -96,12 +98,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       await this.program.endLeftover(stopTimeout)
       return this.context.changed()
     }
-    // Resolve the settings now. A program still running from before the daemon restarted skips the normal start, but
-    // its health checks still need their environment.
-    const recorded = await this.program.leftoverVariables()
-    await this.resolve(recorded).catch(error =>
-      this.init.log.error({ err: error }, "cannot prepare the program's environment from its run settings"),
-    )
+    await this.resolveAdopted()
     await this.program.adoptOrStart({ ...spec, uid: this.started?.shell.account?.uid }, stopTimeout)
   }
 
@@ -288,9 +285,29 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     return this.program.output(bytes, this.init.host.secrets.redact)
   }
 
+  /** Prepares the environment for the checks and hooks of an adopted program, which skips the normal start. */
+  private async resolveAdopted(): Promise<void> {
+    const recorded = await this.program.leftoverVariables()
+    await this.resolve(recorded).catch(error =>
+      this.init.log.error({ err: error }, "cannot prepare the program's environment from its run settings; will retry"),
+    )
+    this.resolveAgainAt = performance.now() + RESOLVE_RETRY_MS
+  }
+
+  /** Repeats a failed `resolveAdopted`. A lost secret, for example, arrives only after the host has rejoined. */
+  private async retryResolve(): Promise<void> {
+    const isUnchecked = this.started === undefined && this.program.state().state === 'running'
+    if (!isUnchecked || performance.now() < this.resolveAgainAt) return
+    await this.resolveAdopted()
+    this.context.changed()
+  }
+
   private async pollVariables(): Promise<void> {
     await this.context
-      .inTurn(() => this.followVariables())
+      .inTurn(async () => {
+        await this.retryResolve()
+        await this.followVariables()
+      })
       .catch(error => this.init.log.warn({ err: error }, "cannot check for or apply changes to the host's variables"))
     this.following?.refresh()
   }
