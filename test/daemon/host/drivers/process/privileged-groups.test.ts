@@ -1,6 +1,7 @@
+import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, it, vi } from 'vitest'
+import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { releaseAccount } from '../../../../../daemon/host/drivers/process/accounts.ts'
 import { lab } from '../support.ts'
 
@@ -9,16 +10,16 @@ const GROUPS = [...PRIVILEGED, 'shop-uploads']
 const gidOf = (group: string) => 64_100 + GROUPS.indexOf(group)
 const place = lab()
 
-beforeAll(() => {
+const fakeGetent = (script: string) =>
+  writeFileSync(join(place.directory, 'getent'), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
+
+beforeEach(() => {
   const entries = GROUPS.map(group => `${group}:x:${gidOf(group)}:`).join('\n')
-  const getent = `#!/bin/sh\necho '${entries}' | grep -E "(^|:)$2:"\n`
-  writeFileSync(join(place.directory, 'getent'), getent, { mode: 0o755 })
+  fakeGetent(`echo '${entries}' | grep -E "(^|:)$2:" || exit 2`)
   vi.stubEnv('PATH', `${place.directory}:${process.env.PATH}`)
 })
-afterAll(async () => {
-  vi.unstubAllEnvs()
-  await place.close()
-})
+afterEach(() => vi.unstubAllEnvs())
+afterAll(() => place.close())
 
 it.each(PRIVILEGED)('refuses a release in the group %s, by name or id, unless releaseUsers allows it', async group => {
   for (const user of [`60001:${group}`, `60001:${gidOf(group)}`]) {
@@ -29,4 +30,24 @@ it.each(PRIVILEGED)('refuses a release in the group %s, by name or id, unless re
 
 it('allows a release in an ordinary group', async () => {
   expect(await releaseAccount('60001:shop-uploads', undefined)).toMatchObject({ gid: gidOf('shop-uploads') })
+})
+
+it('allows a release in a group id that has no name', async () => {
+  expect(await releaseAccount('60001', undefined)).toMatchObject({ uid: 60_001, gid: 60_001 })
+})
+
+it.each([
+  ['exits with an error', 'exit 1'],
+  ['is killed', 'kill $$'],
+])('refuses a release if the group lookup %s', async (_, script) => {
+  fakeGetent(script)
+  await expect(releaseAccount('60001:64200', undefined)).rejects.toThrow('"getent group 64200" failed')
+})
+
+it('reads groups from /etc/group on a host without getent', async () => {
+  const disk = execFileSync('/usr/bin/getent', ['group', 'disk'], { encoding: 'utf8' }).split(':')[2]
+  vi.stubEnv('PATH', join(place.directory, 'missing'))
+  await expect(releaseAccount(`60001:${disk}`, undefined)).rejects.toThrow('it is privileged')
+  await expect(releaseAccount('60001:disk', undefined)).rejects.toThrow('it is privileged')
+  expect(await releaseAccount('60001', undefined)).toMatchObject({ gid: 60_001 })
 })
