@@ -160,8 +160,8 @@ const LOAD: Check = {
       : [
           {
             severity: 'warning',
-            what: `this daemon is slow to answer its neighbours (health score ${healthScore} of 8; 0 is best)`,
-            mend: 'Find what is overloading this host; fleetd answers probes late when it has to wait for the CPU.',
+            what: `this daemon is slow, or its probes are being lost (health score ${healthScore} of 8; 0 is best)`,
+            mend: "Check this host's load and network; fleetd answers probes late when it has to wait for the CPU.",
             on: info.name,
             run: 'top -o %CPU',
           },

@@ -180,6 +180,7 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
       )
         actions.sendHeartbeat(observer)
     const subjects = topology.subjects()
+    if (subjects.length === 0 && topology.attachments().length === 0) awareness.idleRound()
     silences.beginRound(subjects)
     const heard = subjects.filter(subject => fresh(now, subject) && traffic.linked(subject))
     for (const subject of heard) tcpProbes.learnBaseline(now, subject)

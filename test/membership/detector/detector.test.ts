@@ -515,3 +515,18 @@ test('reports a connection as dead if nothing arrives on it even though the peer
   detector.tcpProbed(millis(world.now), SUBJECT, 'open')
   expect(of('deadLink')).toEqual([])
 })
+
+test.each([
+  ['recovers after a stall if the node has no peer to probe', { subjects: [] }, 0],
+  ['stays high while a monitored member does not answer', { subjects: [SUBJECT] }, 8],
+  [
+    'stays high while the host that a device is attached to does not answer',
+    { subjects: [], attachments: [SUBJECT] },
+    8,
+  ],
+])('the health score %s', (_what, peers, score) => {
+  Object.assign(world, peers)
+  awareness.loopDelay(2_000)
+  pass(10 * profile.probeInterval)
+  expect(awareness.score).toBe(score)
+})
