@@ -96,7 +96,8 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
             ? host.of(layer).propose(action, signal)
             : {
                 type: 'no-quorum',
-                reason: "cannot change the locally coordinated rollout: the group's voters now coordinate this layer",
+                reason:
+                  "cannot change the rollout on this host, because control of its layer has moved to the group's voters",
               },
       },
       ...{ members, now: latest, random, log },

@@ -7,8 +7,8 @@ import type { Attempts, Intent, Outcome, ReplaceIntent, SwitchReport } from './t
 // system, so even its first install needs a permit. Every attempt takes all apps down, so attempts are counted on disk.
 
 /**
- * The maximum number of times that a host boots one image of a plan, when it rolls back or catches up outside a
- * rollout.
+ * The maximum number of boot attempts per image and plan. It applies when a host rolls back, or installs an update that
+ * it missed.
  */
 const MAX_ATTEMPTS = 3
 

@@ -91,7 +91,7 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
    */
   let trial: number | undefined
   let cameAt: Millis = millis(0)
-  /** When the newest flow-control credit whose bytes have all arrived was granted. */
+  /** The time of the most recent flow-control grant for which all bytes have arrived. */
   let latest: Millis = millis(0)
   /** Like `latest`, but counts only grants whose bytes arrived within the target delay. */
   let latestInTime: Millis = millis(0)
