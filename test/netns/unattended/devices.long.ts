@@ -36,7 +36,8 @@ async function ships(rollout: object) {
   function release(version: string, pace = rollout): string[] {
     const run = {
       command: ['busybox', 'httpd', '-f', '-p', '8080'],
-      checks: [{ http: 'http://127.0.0.1:8080/version', interval: '1s' }],
+      // Fourteen daemons share the processors, so an answer can take longer than the interval.
+      checks: [{ http: 'http://127.0.0.1:8080/version', interval: '1s', timeout: '10s' }],
     }
     const directory = writeFiles(join(box.dir, version), {
       'src/version': version,
