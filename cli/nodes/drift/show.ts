@@ -34,7 +34,7 @@ function driftLines(name: string, { layer, version, image, compared, marks, sinc
   const runs = `${what}: ${version ?? image.slice(0, 12)}${age}${limit}`
   const unscanned = marks.some(({ why }) => why === 'hotfix')
     ? '  not scanned during a hotfix'
-    : '  not scanned yet; run: fleetctl drift --scan'
+    : '  not scanned; unless this is a machine or instance layer, run: fleetctl drift --scan'
   const seen =
     compared === null
       ? unscanned

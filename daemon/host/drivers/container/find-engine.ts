@@ -67,7 +67,9 @@ export async function probeEngine(name: Engine['name']): Promise<Engine> {
   const engine = await describe(name, answer.toString()).catch(() => undefined)
   if (engine === undefined)
     throw new Error(
-      name === 'docker' ? 'the docker daemon does not answer' : 'cannot parse the output of "podman info"',
+      name === 'docker'
+        ? "the docker daemon does not answer, or fleetd's user is not in the docker group"
+        : 'cannot parse the output of "podman info"',
     )
   if (isOlderThan(engine, OLDEST[name])) throw new Error(`${name} ${engine.version} is too old`)
   return engine
