@@ -70,6 +70,8 @@ export interface ConfirmationOptions {
    * had peers before it went out of service.
    */
   readonly needsPeer?: boolean
+  /** Whether a peer is an intermittent device. It stays listed as alive for a while after it goes offline. */
+  readonly isDevice?: (peer: NodeId) => boolean
   readonly hasQuorum: () => Promise<boolean>
   /** The layer that was updated. Peers that can confirm a single layer's health ignore this node's other layers. */
   readonly layer?: { readonly status: ReportedHealth; featuresOf(peer: NodeId): readonly string[] } | undefined
@@ -85,21 +87,19 @@ function questionFor(peer: NodeId, layer: ConfirmationOptions['layer']): [string
 }
 
 /**
- * Asks neighbours whether they see a node alive and not failing. Two must confirm, or all if there are fewer. With no
- * neighbours, a quorum of the group's voters must answer instead, so that an image that cuts its host off from the
- * network is not confirmed.
+ * Asks neighbours whether they see a node alive and not failing. Two must confirm, or all if there are fewer. A device
+ * that does not answer is not counted. If no neighbour counts, a quorum of the group's voters must answer instead, so
+ * that an image that cuts its host off from the network is not confirmed.
  */
 export async function askForConfirmation(
   network: Network,
   node: NodeId,
   neighbours: readonly NodeId[],
   signal: AbortSignal,
-  { alone, needsPeer, hasQuorum, layer }: ConfirmationOptions,
+  { alone, needsPeer, isDevice, hasQuorum, layer }: ConfirmationOptions,
 ): Promise<{ enough: boolean; reason: string }> {
   const question = node === network.self ? new Uint8Array() : encode(node)
   const asked = neighbours.filter(peer => peer !== node).slice(0, CONFIRMATIONS * 2)
-  if (asked.length === 0 && !alone && !(await hasQuorum()))
-    return { enough: false, reason: "this host has no live peers and cannot reach a quorum of its group's voters" }
   const ask = async (peer: NodeId): Promise<boolean> => {
     const [service, body] = questionFor(peer, layer) ?? [SERVICE, question]
     return (
@@ -110,9 +110,11 @@ export async function askForConfirmation(
   const early = await unlessAborted(Promise.all(first), timeLimit(HEDGE_MS, signal)).catch(() => undefined)
   const spare = early?.every(Boolean) === true ? [] : asked.slice(CONFIRMATIONS)
   const answers = await Promise.allSettled([...first, ...spare.map(ask)])
+  const counted = answers.filter(({ status }, at) => status === 'fulfilled' || !(alone || isDevice?.(asked[at]!)))
+  if (counted.length === 0 && !alone && !(await hasQuorum()))
+    return { enough: false, reason: "this host has no live peers and cannot reach a quorum of its group's voters" }
   if (needsPeer === true && !answers.some(({ status }) => status === 'fulfilled'))
     return { enough: false, reason: 'this host cannot reach any peer, although it had peers before the update' }
-  const counted = alone ? answers.filter(({ status }) => status === 'fulfilled') : answers
   const needed = Math.min(CONFIRMATIONS, counted.length)
   const confirmed = answers.filter(answer => answer.status === 'fulfilled' && answer.value).length
   return {

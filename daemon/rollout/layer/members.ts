@@ -48,13 +48,16 @@ export function createLayerMembers(
   layer: string,
 ): LayerMembers {
   const featuresOf = (peer: NodeId): readonly string[] => directory.find(peer)?.features ?? []
+  const isDevice = (peer: NodeId): boolean => directory.find(peer)?.class === 'intermittent'
+  // Only the first few neighbours are asked, so devices come last: they may be offline although listed as alive.
+  const peersToAsk = (): NodeId[] => directory.alivePeers().sort((a, b) => Number(isDevice(a)) - Number(isDevice(b)))
   // A daemon that has just started may still be connecting, so it does not count as cut off yet. This does not apply
   // under a local plan (one that needs no voters), since devices that run such plans often start without a network.
   const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
   const isInContact = async (signal: AbortSignal, needsPeer = false): Promise<boolean> => {
     const all = known(labels().group)?.voters ?? []
     if (all.filter(voter => directory.find(voter)?.status === 'alive').length < majorityOf(all.length)) return false
-    const neighbours = directory.alivePeers()
+    const neighbours = peersToAsk()
     return neighbours.length === 0 ? !needsPeer : reachesAny(network, neighbours, signal)
   }
   return {
@@ -69,8 +72,9 @@ export function createLayerMembers(
     },
     hasPeers: () => directory.alivePeers().length > 0,
     confirm: (node, health, signal, needsPeer = false) =>
-      askForConfirmation(network, node, directory.alivePeers(), signal, {
+      askForConfirmation(network, node, peersToAsk(), signal, {
         needsPeer,
+        isDevice,
         alone: host.localKeyOf(layer) !== undefined,
         layer: node === network.self ? { status: { layer, health }, featuresOf } : undefined,
         hasQuorum: async () =>

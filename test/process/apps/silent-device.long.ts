@@ -1,0 +1,18 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { sandbox } from '../../support/daemons.ts'
+import { expectExit, webFleet } from '../deploy/fleet.ts'
+import { deployOf, startsOf } from './support.ts'
+
+test('a deploy succeeds right after a device of another group stops answering', { timeout: 240_000 }, async () => {
+  const box = await sandbox()
+  onTestFinished(() => box.close())
+  const hosts = [{}, { group: 'staging' }, { group: 'ships', class: 'intermittent' }]
+  const [web, , ship] = await webFleet(box, 3, index => ({ ...hosts[index], flags: ['--profile', 'lan'] }))
+  const deploy = (version: string) => web.ctl(...deployOf(box, 'shop', version, { rollout: { deadline: '20s' } }))
+  expectExit(await deploy('v1'), 0)
+
+  ship.kill('SIGSTOP')
+  const result = await deploy('v2').finally(() => ship.kill('SIGCONT'))
+  expectExit(result, 0)
+  expect(startsOf(web, 'shop').map(({ version }) => version)).toEqual(['v1', 'v2'])
+})
