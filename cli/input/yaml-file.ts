@@ -23,7 +23,7 @@ export interface Finding {
   readonly text: string
   /** True if the problem is a missing required key. */
   readonly isMissing?: boolean
-  /** The path of the rejected value before `locate` mapped it. Not set for an invalid or unknown key. */
+  /** The rejected value's path in the validated object, not in the file. Not set for an invalid or unknown key. */
   readonly valuePath?: readonly PropertyKey[] | undefined
 }
 

@@ -28,7 +28,7 @@ export interface ProposerHost {
    * unreachable.
    */
   readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
-  /** Called once for each phase. */
+  /** Called once for each round of requests to the voters, such as prepare or accept. */
   readonly onRound?: (type: VoterRequest['type']) => void
   /** Whether this node may propose directly to these voters, instead of forwarding its action to one of them. */
   readonly mayWrite: (voters: readonly NodeId[]) => boolean

@@ -76,7 +76,7 @@ test.each([
   ['a web server that serves its files', program({ ...SERVICE, ...checkOf(8080) }), holder('nginx'), false],
   ['a database that it needs', program({ checks: [{ tcp: '5432' }] }), holder('postgres', { app: 'db' }), false],
   ['a host agent', program(checkOf(8080)), holder('agent'), false],
-])('decides whether the wrong process answered a check when the listener is %s', (_, user, found, expected) => {
+])('rejects a health check only if an unrelated process answered it: %s', (_, user, found, expected) => {
   const finding = { holder: found, own: 'nothing' } as const
   expect(isMistaken({ ...user, isProven: false }, user.run.checks[0]!, finding)).toBe(expected)
 })
