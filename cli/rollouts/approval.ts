@@ -67,11 +67,13 @@ export async function submitPlan(context: Context, plan: Statement<Plan>): Promi
   } catch (error) {
     const { code, message, detail } = toFleetError(error)
     if (context.signal.aborted || (code !== 'timeout' && detail.proposed !== true)) throw error
-    const unknown = `${message}; the rollout may have started`
-    printWarnings(context, [plain(`${unknown}; retrying the same plan for about ${RESUBMIT_FOR_MS / 1000} s`)])
+    printWarnings(context, [
+      `the voters have not confirmed the rollout, although it may have started; retrying for about ${RESUBMIT_FOR_MS / 1000} s`,
+    ])
     const status = await resubmit(context, plan)
     if (status !== undefined) return status
     const flags = flagsFor({ group: plan.body.group, app: plan.body.layer })
+    const unknown = `${message}; the rollout may have started`
     throw new FleetError(code, `${unknown}; check with: fleetctl rollout status ${flags}`, { cause: error, detail })
   }
 }

@@ -108,7 +108,7 @@ export const TRUST: readonly Spec[] = [
   },
   {
     usage: 'invite',
-    summary: 'Print a token that lets a new host join',
+    summary: 'Print a token that lets a new host join (see also: invites)',
     flags: [
       { flags: '--ttl <time>', help: 'how long the token is valid (default: 24h)', parse: duration },
       { flags: '--once', help: 'admit one host only' },
