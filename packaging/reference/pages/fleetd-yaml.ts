@@ -10,7 +10,8 @@ const SOURCES: readonly string[] = [
   `\
 Every setting but \`layers\`, \`services\` and \`promises\` is also a flag and an environment variable. A flag wins over a
 variable, a variable over a file, and a later file over an earlier one. Lists and maps are not merged. For several items,
-repeat the flag, or separate them with commas in the variable (event handlers with newlines).`,
+repeat the flag, or separate them with commas in the variable (event handlers with newlines). The daemon refuses to
+override \`dataDir\`, because the directory holds the node's identity.`,
   table(
     ['Flag', 'Variable', 'Description'],
     [
