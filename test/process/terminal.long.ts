@@ -186,6 +186,19 @@ const lost = (piped: string, lines: readonly string[]): string[] =>
  */
 const COLUMN_NAME = /^(kept by|last broken|extra hosts|[a-z]+) /
 
+/**
+ * Runs a command in a pipe and in a terminal. Tries again if a second piped run shows that the fleet changed meanwhile,
+ * as it does when a warning about load clears.
+ */
+async function inPipeAndTerminal(args: readonly string[], columns: number) {
+  for (let attempt = 1; ; attempt++) {
+    const piped = await inPipe(args)
+    const shown = await inTerminal(args, columns)
+    const isUnchanged = lost(piped.stdout, [(await inPipe(args)).stdout]).length === 0
+    if (isUnchanged || attempt === 5) return { piped, shown }
+  }
+}
+
 function at(value: unknown, path: string): unknown {
   return path
     .split(/[.[\]]+/)
@@ -203,8 +216,7 @@ describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, v
   })
 
   test.each([80, 200])('fits a terminal of %i columns without dropping content', async columns => {
-    const piped = await inPipe(args())
-    const shown = await inTerminal(args(), columns)
+    const { piped, shown } = await inPipeAndTerminal(args(), columns)
     const said = shown.lines.join('\n')
     expect(shown.code, said).toBe(code)
     expect(tooWide(shown.lines, columns), said).toEqual([])
