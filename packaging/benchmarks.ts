@@ -147,7 +147,7 @@ const SECTIONS: readonly Section[] = [
       'This project’s node_modules, until it runs on a second host. After a change, rsync uses `--link-dest`. The ' +
       'small app is a Node server with 1 MiB of data. A daemon’s processor time includes its children that have ended. ' +
       'The first deploy is limited by the two cores that `fleetctl` and both daemons share. Each of the three hashes the ' +
-      'tree, and this processor has no SHA instructions.',
+      'tree.',
     files: { deploy: '' },
     split: /^(?<column>[^:]*): (?<row>.*)$/,
   },
