@@ -36,8 +36,9 @@ const SECTIONS: readonly Section[] = [
     title: 'Membership beside release 0.2',
     command: 'members',
     method:
-      'Both fleets run on loopback with the `lan` profile, and take turns. The medians of event delivery, over 100 ' +
-      'events, differ by less than two runs do.',
+      'Both fleets run on loopback with the `lan` profile, and take turns. The 40 daemons and the clients that poll them ' +
+      'share two cores, so the times to join and to detect can differ fourfold between runs. The medians of event ' +
+      'delivery, over 100 events, differ by less than two runs do.',
     files: { members: '' },
     split: BY_CONTENDER,
   },
