@@ -26,9 +26,12 @@ const BY_CONTENDER = /^(?<size>.*): (?<column>\w+), (?<row>.*)$/
 const SECTIONS: readonly Section[] = [
   {
     title: 'Membership beside Serf',
-    command: 'serf',
+    command: 'serf --count 20',
     method:
-      'Each agent has its own network namespace, and both kinds use the `lan` profile. The loss test drops 20 % of packets and pauses a tenth of the members for 2 to 10 s at a time.',
+      'The 50-host columns come from `serf --count 50 --loss-seconds 180`. Each agent has its own network namespace, and ' +
+      'both kinds use the `lan` profile. The loss test drops 20 % of packets and pauses a tenth of the members for 2 to ' +
+      '10 s at a time. A false failure is one member marking a live one as failed. That test keeps both cores busy with ' +
+      '50 daemons, and fleetd does not always stay at 0: over 300 s, `serf --count 50 --only fleetd` counts about 25.',
     files: { 'serf-20': '20', 'serf-50': '50' },
     split: /^(?<row>.*), (?<column>fleetd|serf|serf \/ fleetd)$/,
   },
