@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { cp, mkdir, mkdtemp, rename, rm, symlink } from 'node:fs/promises'
+import { mkdir, mkdtemp, rename, rm, symlink } from 'node:fs/promises'
 import { createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
@@ -28,6 +28,8 @@ function releaseAt(version: string, commit: string): OldRelease {
 
 export const V0_1: OldRelease = releaseAt('0.1', '36cb64e9d40ee1c0e9040ba31695034d7f129636')
 export const V0_2: OldRelease = releaseAt('0.2', 'b4a3b74ff3e665f077238a871ea65544b690fc83')
+export const V0_3: OldRelease = releaseAt('0.3', 'b574fc80930087cf6f3cf46398a5f65d7c006500')
+export const RELEASES: readonly OldRelease[] = [V0_1, V0_2, V0_3]
 
 // The OLD_* constants refer to 0.1, the last release without `fleetctl deploy`.
 export const OLD_COMMIT: string = V0_1.commit
@@ -41,7 +43,11 @@ export const BUILD_TIMEOUT_MS = 300_000
 
 const LOCK_POLL_MS = 100
 
-const run = promisify(execFile)
+/** The time limit for each command of a build. It is below BUILD_TIMEOUT_MS, so that the error names the command. */
+const COMMAND_TIMEOUT_MS = 240_000
+
+const run = (program: string, args: string[], cwd?: string): Promise<unknown> =>
+  promisify(execFile)(program, args, { cwd, timeout: COMMAND_TIMEOUT_MS, killSignal: 'SIGKILL' })
 
 /** Builds a release from git history. Reuses a cached build if its installed dependencies still match its lock file. */
 export async function buildRelease(release: OldRelease): Promise<void> {
@@ -77,7 +83,7 @@ async function build({ commit, root }: OldRelease): Promise<void> {
     const tree = join(scratch, 'tree')
     await extractCommit(ROOT, commit, tree)
     await provideDependencies(tree)
-    await run(process.execPath, ['build.mjs'], { cwd: tree })
+    await run(process.execPath, ['build.mjs'], tree)
     await moveToCache(tree, root)
   } finally {
     await rm(scratch, { recursive: true, force: true })
@@ -85,7 +91,7 @@ async function build({ commit, root }: OldRelease): Promise<void> {
 }
 
 export async function extractCommit(repository: string, commit: string, tree: string): Promise<void> {
-  await run('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: repository }).catch((cause: unknown) => {
+  await run('git', ['cat-file', '-e', `${commit}^{commit}`], repository).catch((cause: unknown) => {
     throw new Error(
       `cannot build the old release: git does not find commit ${commit.slice(0, 7)} in ${repository}; ` +
         'the compatibility tests need a clone with its history, so in a shallow one run "git fetch --unshallow"',
@@ -93,7 +99,7 @@ export async function extractCommit(repository: string, commit: string, tree: st
     )
   })
   await mkdir(tree)
-  await run('git', ['archive', '--output', `${tree}.tar`, commit], { cwd: repository })
+  await run('git', ['archive', '--output', `${tree}.tar`, commit], repository)
   await run('tar', ['-xf', `${tree}.tar`, '-C', tree])
 }
 
@@ -106,16 +112,18 @@ async function provideDependencies(tree: string): Promise<void> {
   if (isInstalled(tree)) return
   // Remove the symlink first, or `npm ci` would follow it and empty this checkout's node_modules.
   await rm(modules)
-  await run('npm', ['ci', '--include=dev', '--no-audit', '--no-fund', '--prefer-offline'], { cwd: tree })
+  await run('npm', ['ci', '--include=dev', '--no-audit', '--no-fund', '--prefer-offline'], tree)
 }
 
 /**
- * Copies a build into the cache and renames it into place, so an interrupted copy is never mistaken for a full build.
+ * Moves a build into the cache and renames it into place. A move between file systems is a copy, and an interrupted one
+ * must not be mistaken for a full build.
  */
 async function moveToCache(tree: string, root: string): Promise<void> {
   await mkdir(dirname(root), { recursive: true })
   const partial = await mkdtemp(`${root}.partial-`)
-  await cp(tree, partial, { recursive: true, verbatimSymlinks: true })
+  // Not fs.cp, which can stall partway through a large tree on Node 20.
+  await run('mv', ['--no-target-directory', tree, partial])
   await rm(root, { recursive: true, force: true })
   await rename(partial, root)
 }
