@@ -79,7 +79,7 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
         'wait for the host to finish rebooting or, only if it is permanently gone',
         writeOff,
       )
-    return found('down', problem, 'bring the host back or, if you are certain that it is down', writeOff)
+    return found('down', problem, 'bring the host back or, only if you are certain that it will stay down', writeOff)
   }
   if (host.isWrittenOff === true) {
     const problem = 'was written off, and gets no updates or traffic'
@@ -150,11 +150,17 @@ export function quorumLoss(lost: GroupVoters): string {
 }
 
 /** Returns the remedy for a lost quorum. The advice is in full sentences, the last of which introduces the command. */
-export function quorumRemedy({ voters, recover, mayBePartitioned, offline, quorumRevoked }: GroupVoters): Remedy {
+export function quorumRemedy(lost: GroupVoters): Remedy {
+  const { group, voters, recover, mayBePartitioned, offline, quorumRevoked, awaitsDisk } = lost
   if (offline === true)
     return {
       advice: 'This device catches up when it reconnects. To see what it is running:',
       command: 'fleetctl status',
+    }
+  if (awaitsDisk === true)
+    return {
+      advice: 'Free some space on that disk, or make it writable. The voter then resumes by itself. To check:',
+      command: `fleetctl ledger show ${group}`,
     }
   if (mayBePartitioned === true)
     return {

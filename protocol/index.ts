@@ -62,4 +62,5 @@ export { assertHostTags, basicTagsOf, extendedTagsOf } from './statements/tags.t
 export * from './system.ts'
 export * from './token.ts'
 export * from './token-file.ts'
+export * from './upgrade-path.ts'
 export * from './window.ts'

@@ -93,6 +93,11 @@ export const LIMITS = {
   windows: 8,
   zones: 256,
   lineage: 16,
+  /** The maximum numbers of milestones in one plan, and of the images that it lists as following them. */
+  milestones: 32,
+  milestoneFollowers: 512,
+  /** How many characters of an image's digest a milestone lists. */
+  digestPrefix: 12,
   /** The maximum size of a query's payload, and of one node's response. */
   queryPayload: 64 * 1024,
   queryResponse: 64 * 1024,

@@ -64,6 +64,9 @@ export const FEATURES = [
   'app-ledger',
   'jobs',
   'deltas',
+  'app-data',
+  'milestones',
+  'retains-targets',
 ] as const
 export type Feature = (typeof FEATURES)[number]
 

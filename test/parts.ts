@@ -22,8 +22,8 @@ const PARTS: Readonly<Record<string, RegExp>> = {
 }
 
 /**
- * The .long.ts files that CI runs, in start order. The first builds the Debian image and the old release for later
- * files to reuse. The next two files need neither build, so they can run alongside the first.
+ * The .long.ts files that CI runs, in start order. The first builds the Debian image for later files to reuse. The
+ * next two do not need it, so they can run alongside the first.
  */
 const LONG_IN_CI = [
   'packaging/deb-upgrade',

@@ -2,8 +2,10 @@
 import {
   type AppView,
   FleetError,
+  grantsOf,
   type Manifest,
   type Plan,
+  type PublicKey,
   type Release,
   releaseSchema,
   toFleetError,
@@ -12,11 +14,13 @@ import type { Context } from '../context.ts'
 import type { Measured } from '../images/build/index.ts'
 import { checked } from '../input/checked.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
+import { assertMayDeploy, readAuthority } from '../trust/authority.ts'
+import { describeKey } from '../trust/keys/store.ts'
 import type { Signer } from '../trust/signer.ts'
 import type { DeployFile } from './file.ts'
 import { findApp, settledTarget } from './group.ts'
 import { placementLine } from './placement.ts'
-import { type Host, warn } from './preflight.ts'
+import { type Host, listed, warn } from './preflight.ts'
 import { digestOf, labelOf, manifestOf, releaseManifest } from './release.ts'
 import { secretVersions } from './secrets/list.ts'
 
@@ -40,19 +44,51 @@ export interface Deployment {
 }
 
 export async function releaseOf(context: Context, file: DeployFile, group: string): Promise<Release> {
-  const secrets = await secretVersions(context, group, file.run.secrets).catch(async (error: unknown) => {
-    const kept = toFleetError(error).code === 'unavailable' ? await secretsInUse(context, file, group) : undefined
-    if (kept === undefined) throw error
-    warn(context, `no host of group ${group} answers, so this deploy reuses the secret versions of the current release`)
-    return kept
-  })
+  const { versions: secrets, unreachable } = await secretVersions(context, group, file.run.secrets).catch(
+    async (error: unknown) => {
+      const kept = toFleetError(error).code === 'unavailable' ? await secretsInUse(context, file, group) : undefined
+      if (kept === undefined) throw error
+      warn(
+        context,
+        `no host of group ${group} answers, so this deploy reuses the secret versions of the current release`,
+      )
+      return { versions: kept, unreachable: [] }
+    },
+  )
   const missing = file.run.secrets.filter(name => secrets[name] === undefined)
-  if (missing.length > 0)
-    throw new FleetError(
-      'not-found',
-      `${file.placeOf('run', 'secrets')}: group ${group} has no secret ${missing.join(', ')}; set it with "fleetctl secret set ${missing[0]} --group ${group}"`,
-    )
+  if (missing.length > 0) {
+    await assertSecretsVisible(context, file, group)
+    const set = `set it with "fleetctl secret set ${missing[0]} --group ${group}"`
+    const problem =
+      unreachable.length === 0
+        ? `group ${group} has no secret ${missing.join(', ')}; ${set}`
+        : `no reachable host of group ${group} has the secret ${missing.join(', ')}, but ${listed(unreachable)} did not answer; bring those hosts back or, only if it was never set or is lost, ${set}`
+    throw new FleetError('not-found', `${file.placeOf('run', 'secrets')}: ${problem}`)
+  }
   return checked(releaseSchema, { layer: file.layer, run: file.written, secrets, select: file.rollout.select ?? {} })
+}
+
+/**
+ * Throws `refused` if the user is a deployer that may not use the file's secrets. The daemon hides those from the
+ * deployer, so they look as if they were not set.
+ */
+async function assertSecretsVisible(context: Context, { name, layer, run }: DeployFile, group: string): Promise<void> {
+  const key = await deployerKeyOf(context)
+  if (key !== undefined)
+    assertMayDeploy(
+      await readAuthority(context),
+      key,
+      { app: name, layer, group, secrets: run.secrets },
+      context.keyFile,
+    )
+}
+
+/** Returns the user's public key if it signs releases as a deployer. It needs no passphrase, so a dry run can ask too. */
+export async function deployerKeyOf(context: Context): Promise<PublicKey | undefined> {
+  const key = (await describeKey(context).catch(() => undefined))?.publicKey
+  if (key === undefined) return undefined
+  const { policy } = await readAuthority(context)
+  return grantsOf(policy, [key]).length > 0 && !policy.publishers.includes(key) ? key : undefined
 }
 
 /**

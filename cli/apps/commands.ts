@@ -34,9 +34,18 @@ const PACE: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
     parse: duration,
   },
 ])
+const EXPORT: Flag = {
+  flags: '--export <file>',
+  help: 'also write the release and its rollout plan to a bundle file that offline devices can import',
+}
 const FORCE: Flag = {
   flags: '--force',
   help: 'allow a release whose rollout failed before, and ignore hook failures of the release being replaced',
+  heading: ROLLOUT_OPTIONS,
+}
+const ALLOW_DATA_LOSS: Flag = {
+  flags: '--allow-data-loss',
+  help: 'let the app start on hosts that lack its data',
   heading: ROLLOUT_OPTIONS,
 }
 
@@ -53,16 +62,14 @@ export const APPS: readonly Spec[] = [
         parse: version,
       },
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
-      {
-        flags: '--export <file>',
-        help: 'also write the release and its rollout plan to a bundle file that offline devices can import',
-      },
+      EXPORT,
       {
         flags: '--init',
         help: 'create deploy files in the directory, based on its Compose file or Dockerfile if it has one',
       },
       { flags: '--schema', help: 'only write the JSON Schema that editors use to validate deploy.yaml' },
       FORCE,
+      ALLOW_DATA_LOSS,
       ...ROLLOUT,
     ],
     example: `fleetctl deploy ./shop --version v2
@@ -93,6 +100,7 @@ export const APPS: readonly Spec[] = [
       ENV,
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
       ...PACE,
+      ALLOW_DATA_LOSS,
       ...ROLLOUT,
     ],
     example: `fleetctl scale worker 3
@@ -106,8 +114,10 @@ export const APPS: readonly Spec[] = [
       GROUP,
       ENV,
       { flags: '--node <node>', help: 'restart the app only on this host' },
+      EXPORT,
       ...PACE,
       FORCE,
+      ALLOW_DATA_LOSS,
       ...ROLLOUT,
     ],
     example: `fleetctl restart shop
@@ -125,6 +135,7 @@ export const APPS: readonly Spec[] = [
         help: 'roll back to this version instead of the previous release',
         parse: storedVersion,
       },
+      EXPORT,
       ...PACE,
       FORCE,
       ...ROLLOUT,
@@ -140,6 +151,7 @@ export const APPS: readonly Spec[] = [
       GROUP,
       ENV,
       { flags: '--purge', help: "also delete the app's data directory (FLEET_DATA)" },
+      EXPORT,
       FORCE,
       ...ROLLOUT,
     ],

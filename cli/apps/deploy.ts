@@ -7,9 +7,18 @@ import { requireQuorum } from '../rollouts/quorum-watch.ts'
 import type { RolloutStartOptions as PlanOptions } from '../rollouts/start.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
 import { signerOf } from '../trust/signer.ts'
-import { type Candidate, candidateOf, type Deployment, placementLines, releaseOf, summaryOf } from './candidate.ts'
+import {
+  type Candidate,
+  candidateOf,
+  type Deployment,
+  deployerKeyOf,
+  placementLines,
+  releaseOf,
+  summaryOf,
+} from './candidate.ts'
 import { groupFor } from './destination.ts'
 import { areDevicesWithSomeOffline, rolloutToSupersede } from './devices.ts'
+import { droppedVolumes } from './dropped-volumes.ts'
 import { showPlan } from './dry-run.ts'
 import { assertExportable, assertPreDeployCanRun, exportRelease, paceForExport } from './export.ts'
 import { type DeployFile, readDeployFile } from './file.ts'
@@ -31,7 +40,8 @@ import { withSource } from './source.ts'
 import { warnIfUnchecked } from './unchecked.ts'
 import { assertVersionFree, namesakesOf } from './versions.ts'
 
-interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason'> {
+interface Options
+  extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason' | 'allowDataLoss'> {
   readonly version?: string
   readonly env?: string
   readonly init?: true
@@ -67,10 +77,10 @@ export async function deploy(context: Context, place: string | undefined, option
   await requireQuorum(context, group)
   if (file.preDeploy !== undefined) await requireCurrentDaemon(context, 'preDeploy')
   const release = await releaseOf(context, file, group)
-  const placement = await placementToSend(
-    context,
-    file.placement === undefined ? null : placementOf(file.placement, release),
-  )
+  const defaultFailover = file.placement && file.placement.failover === undefined
+  // An undeployed app's data counts too.
+  const stored = defaultFailover ? await findApp(context, layer, group, true) : undefined
+  const placement = await placementToSend(context, file.placement ? placementOf(file.placement, release, stored) : null)
 
   const prepared = await withSource(context, file, { group, uploadsEarly: signer !== undefined }, async measured => {
     const built = await candidateOf(context, { name, version, group, release, placement, measured })
@@ -79,9 +89,17 @@ export async function deploy(context: Context, place: string | undefined, option
     const done = await withoutRollout(context, candidate, options)
     if (done === undefined) assertVersionFree(candidate, namesakes)
     await warnOfLeftRunning(context, candidate)
+    for (const warning of droppedVolumes(candidate.running?.release, release)) warn(context, warning)
     await warnOfSharedServices(context, group, Object.keys(file.run.services))
     if (done !== undefined && (done !== 0 || output === undefined)) return done
-    const hosts = await preflight(context, { group, layer, placement }, candidate.manifest)
+    const scope = {
+      group,
+      layer,
+      placement,
+      allowDataLoss: flags.allowDataLoss,
+      deployer: await deployerKeyOf(context),
+    }
+    const hosts = await preflight(context, scope, candidate.manifest)
     if (hosts.length === 0)
       throw new FleetError(
         'refused',
@@ -95,11 +113,12 @@ export async function deploy(context: Context, place: string | undefined, option
     return { signer, candidate, hosts, pace, isDeployed: done === 0 }
   })
   if (typeof prepared === 'number') return prepared
-  const code = prepared.isDeployed ? 0 : await start(context, prepared).catch(throwWithRolloutKeys)
-  return code === 0 && output !== undefined ? exportRelease(context, prepared, output) : code
+  const code = prepared.isDeployed ? 0 : await start(context, prepared, defaultFailover).catch(throwWithRolloutKeys)
+  if (code !== 0 || output === undefined) return code
+  return exportRelease(context, { ...prepared, group, layer, manifest: prepared.candidate.manifest }, output)
 }
 
-async function start(context: Context, deployment: Deployment): Promise<number> {
+async function start(context: Context, deployment: Deployment, defaultFailover?: boolean): Promise<number> {
   const { signer, candidate, hosts, pace } = deployment
   const { app, group, manifest, release, placement } = candidate
   // With `coordination: local`, each device updates independently. Count offline devices too, because they may receive
@@ -124,6 +143,7 @@ async function start(context: Context, deployment: Deployment): Promise<number> 
     hosts: isLocal ? undefined : rosterOf(hosts),
     supersedes: await rolloutToSupersede(context, app, hosts),
     placement,
+    defaultFailover,
     onFailure: 'stop',
     options: (await makesItsOwnCopy(context, deployment)) ? { ...pace, copy: false } : pace,
   })

@@ -1,5 +1,5 @@
 // Helpers for deploying to devices (hosts of class `intermittent`), where a rollout may wait weeks for offline hosts.
-import { type AppView, type Plan, toFleetError } from '../../protocol/index.ts'
+import { type AppHost, type AppView, type Plan, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { hasEnded, readRollout } from '../rollouts/find.ts'
 import { giveOrder } from '../rollouts/order.ts'
@@ -8,6 +8,8 @@ import type { Host } from './preflight.ts'
 import { announce } from './report.ts'
 
 export const areDevices = (hosts: readonly Host[]): boolean => hosts.every(({ intermittent }) => intermittent)
+
+export const isOffline = ({ reachable, lastSeen }: AppHost): boolean => !reachable || lastSeen !== undefined
 
 export const areDevicesWithSomeOffline = (hosts: readonly Host[]): boolean =>
   areDevices(hosts) && hosts.some(({ leftOut }) => leftOut === 'down' || leftOut === 'out-of-range')
@@ -21,7 +23,8 @@ export async function rolloutToSupersede(
   app: AppView | undefined,
   hosts: readonly Host[],
 ): Promise<number | undefined> {
-  if (app?.rollout == null || !areDevicesWithSomeOffline(hosts)) return undefined
+  if (app?.rollout == null || !areDevices(hosts)) return undefined
+  if (!areDevicesWithSomeOffline(hosts) && !app.hosts.some(isOffline)) return undefined
   const status = await readRollout(context, app)
   const { phase, cause, generation } = status
   // A rollout with `coordination: local` needs no abort, because the ledger marks it as done when the next rollout

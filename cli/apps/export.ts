@@ -1,22 +1,18 @@
-// `deploy --export` writes a bundle of the release and a plan, which an offline device can follow without the voters.
-import { access, constants, stat } from 'node:fs/promises'
+// Prepares and starts the local plan that `--export` writes to a bundle.
 import { dirname, relative, resolve } from 'node:path'
-import { type AppView, type Digest, FleetError } from '../../protocol/index.ts'
+import { type AppView, type Digest, FleetError, type Manifest } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { imageExport } from '../images/bundles.ts'
-import { stamp } from '../output/text.ts'
+import { assertCanExport, cannotExport, writeBundle } from '../rollouts/export.ts'
 import { DEVICE_EXPIRY_MS } from '../rollouts/plan/compose.ts'
-import type { RolloutStartOptions } from '../rollouts/start.ts'
-import { assertOperator } from '../trust/authority.ts'
+import type { PlanScope, RolloutStartOptions } from '../rollouts/start.ts'
 import type { Signer } from '../trust/signer.ts'
 import type { Deployment } from './candidate.ts'
-import { areDevices, rolloutToSupersede } from './devices.ts'
+import { areDevices, isOffline, rolloutToSupersede } from './devices.ts'
 import type { DeployFile } from './file.ts'
 import { findApp } from './group.ts'
 import { requireCurrentDaemon } from './legacy/old-daemon.ts'
 import { type Host, listed, takingPart, warn } from './preflight.ts'
 import { digestOf } from './release.ts'
-import { announce } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
 
 /** The settings that only the group's voters can enforce. */
@@ -28,26 +24,18 @@ const SHARED = ['strategy', 'canary', 'waves', 'soak', 'maxUnavailable', 'maxPer
  */
 export async function assertExportable(
   context: Context,
-  { authority, key }: Signer,
+  signer: Signer,
   file: DeployFile,
   output: string,
-  { sign }: RolloutStartOptions,
+  options: RolloutStartOptions,
 ): Promise<void> {
-  const refuse = (why: string): never => {
-    throw new FleetError('bad-input', `cannot export to ${output}: ${why}`)
-  }
   await requireCurrentDaemon(context, '--export')
-  assertOperator(authority, key.publicKey, context.keyFile)
-  if (sign !== undefined)
-    refuse('--export cannot be used with --sign; get the plan approved first, then deploy again with --export')
+  await assertCanExport(context, signer, output, options)
   if (file.placement !== undefined)
-    refuse(
+    throw cannotExport(
+      output,
       `${file.path} has a placement, but replicas cannot be assigned to offline devices; remove "placement" and choose the devices with rollout.select`,
     )
-  if (output === '' || output === '-') refuse('name a file')
-  if ((await stat(output).catch(() => undefined))?.isDirectory() || output.endsWith('/'))
-    refuse('it is a directory; name a file')
-  await access(dirname(output), constants.W_OK).catch((error: Error) => refuse(error.message))
   if (!relative(resolve(dirname(file.path), file.source), resolve(output)).startsWith('..'))
     warn(
       context,
@@ -109,18 +97,26 @@ function expiryOf(app: AppView | undefined, image: Digest): number | undefined {
   return isOpen && rollout.expires !== undefined && rollout.expires > Date.now() ? rollout.expires : undefined
 }
 
+/** A release that has been rolled out, or is being rolled out. */
+export interface Exported extends Omit<Deployment, 'candidate'>, Pick<PlanScope, 'purpose'> {
+  readonly group: string
+  readonly layer: string
+  readonly manifest: Manifest
+  /** When the release's plan expires, if the caller has just started it with `coordination: local`. */
+  readonly expires?: number | undefined
+}
+
 /**
  * Writes the release and its plan to a bundle file. First starts a plan with `coordination: local` if the release has
  * none in progress. Returns the exit code.
  */
-export async function exportRelease(context: Context, deployment: Deployment, output: string): Promise<number> {
-  const { group, manifest, release } = deployment.candidate
+export async function exportRelease(context: Context, exported: Exported, output: string): Promise<number> {
+  const { group, layer, manifest } = exported
   const image = digestOf(manifest)
-  const app = await findApp(context, release.layer, group)
-  const expires = expiryOf(app, image) ?? (await startLocalPlan(context, deployment, app))
-  await imageExport(context, image, { output, withPlan: true })
-  announce(context, `a device must import the bundle by ${stamp(expires)}`)
-  const secrets = Object.keys(release.secrets)
+  const app = await findApp(context, layer, group)
+  const expires = exported.expires ?? expiryOf(app, image) ?? (await startLocalPlan(context, exported, app))
+  await writeBundle(context, image, output, expires)
+  const secrets = Object.keys(manifest.release?.secrets ?? {})
   if (secrets.length > 0)
     warn(
       context,
@@ -132,7 +128,7 @@ export async function exportRelease(context: Context, deployment: Deployment, ou
 /** Starts a locally coordinated plan for the release, and returns the plan's expiry time. */
 async function startLocalPlan(
   context: Context,
-  { signer, candidate: { group, manifest, release }, hosts, pace }: Deployment,
+  { signer, group, layer, manifest, hosts, pace, purpose }: Exported,
   app: AppView | undefined,
 ): Promise<number> {
   const image = digestOf(manifest)
@@ -143,18 +139,29 @@ async function startLocalPlan(
   if (pace.coordination !== 'local' && isUnderWay(app?.rollout ?? null) && waiting.length > 0)
     throw new FleetError(
       'conflict',
-      `no bundle was written: a rollout is in progress, and exporting now would update ${listed(waiting.map(({ name }) => name))} without the max-unavailable limit; deploy with --export again once the rollout has updated them`,
+      `no bundle was written: a rollout is in progress, and exporting now would update ${listed(waiting.map(({ name }) => name))} without the max-unavailable limit; run the command with --export again once the rollout has updated them`,
     )
   const devices = hosts.filter(({ intermittent }) => intermittent).map(({ node }) => node)
   const isMixed = devices.length > 0 && !areDevices(hosts)
+  // The devices that are online have just been restarted.
+  const offline = purpose === 'restart' ? (app?.hosts.filter(isOffline) ?? []) : []
+  const missed = devices.filter(device => offline.some(({ node }) => node === device))
   // If the release has already completed a rollout, lift the failure limit. Otherwise one failing device could put a
   // working release on the group's deny list.
   const limit = app?.target?.digest === image ? { maxFailed: hosts.length + 1 } : {}
-  const options = { ...localPace(pace), ...limit, detach: true, copy: false } as const
+  const isRemoval = manifest.release?.undeploy !== undefined
+  const options = {
+    ...localPace(pace),
+    ...limit,
+    ...(isRemoval && { minHealthy: 0 }),
+    detach: true,
+    copy: false,
+  } as const
   const expires = Date.now() + options.expires!
   await rollOut(context, signer, {
-    ...{ action: 'local plan', group, layer: release.layer, image, options, onFailure: 'stop' },
-    ...(isMixed && { hosts: devices, rosterOnly: true }),
+    ...{ action: 'local plan', group, layer, image, options, onFailure: 'stop' },
+    ...(purpose && { purpose, forceIfDenied: true }),
+    ...((isMixed || purpose === 'restart') && { hosts: missed.length > 0 ? missed : devices, rosterOnly: true }),
     supersedes: await rolloutToSupersede(context, app, hosts),
   })
   return expires

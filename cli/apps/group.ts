@@ -62,5 +62,8 @@ export const groupOfApp = async (context: Context, app: string, given: string | 
  * Returns the release that the app's next plan will replace. A locally coordinated rollout that is still waiting for
  * devices is treated as complete, because the ledger completes such a rollout when the next plan starts.
  */
-export const settledTarget = ({ rollout, target }: AppView): AppView['target'] =>
-  rollout?.local === true && ['rolling', 'soaking'].includes(rollout.phase) ? rollout.image : target
+export const settledTarget = (app: AppView): AppView['target'] => (endsByItself(app) ? app.rollout!.image : app.target)
+
+/** Whether the app's rollout is locally coordinated and still running, so that the next plan need not wait for it. */
+export const endsByItself = ({ rollout }: AppView): boolean =>
+  rollout?.local === true && ['rolling', 'soaking'].includes(rollout.phase)

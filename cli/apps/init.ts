@@ -77,7 +77,7 @@ run:
   env:
     PORT: 8080
   # secrets: [DATABASE_URL]   # set with "fleetctl secret set DATABASE_URL"
-  # user: www-data            # under a root daemon; the default is nobody
+  user: auto                  # under a root daemon, a user that no other app has
   # writable: [tmp]           # scratch space, emptied by each release
   checks:
     - http: http://127.0.0.1:8080/

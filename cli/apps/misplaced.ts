@@ -1,6 +1,6 @@
 // Describes apps that run on too many or too few hosts. `status` imports this file, so it loads with every command.
 
-import type { AppView, Release } from '../../protocol/index.ts'
+import type { AppView, GroupVoters, Release } from '../../protocol/index.ts'
 import { LIMITS } from '../../protocol/limits.ts'
 import type { Context } from '../context.ts'
 import { plural, size, span } from '../output/text.ts'
@@ -23,7 +23,11 @@ export async function leftRunning(
   return names.length === 0 ? undefined : `${app} still runs on ${listed(names)}, which rollout.select does not match`
 }
 
-export function missingReplicas(view: AppView): string | undefined {
+/** Whether a group's voters can move replicas, going by the daemon's report on them. */
+export const ledgerStateOf = (voters: readonly GroupVoters[], { group }: AppView): 'quorum' | 'no-quorum' =>
+  voters.some(each => each.group === group && (each.recover !== null || each.cutOff === true)) ? 'no-quorum' : 'quorum'
+
+export function missingReplicas(view: AppView, ledger: 'quorum' | 'no-quorum' = 'quorum'): string | undefined {
   const { app, group, placement, assigned, hosts, memory, atLayerLimit } = view
   const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
@@ -31,13 +35,15 @@ export function missingReplicas(view: AppView): string | undefined {
   const shortfall = `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}`
   const isUnassigned = assigned !== undefined && assigned < placement.replicas
   const needsHost = isUnassigned || placement.failover !== null
+  const hasHostDown = hosts.some(({ reachable }) => !reachable)
+  const hasAllHosts = !hasHostDown && hosts.length >= placement.replicas
+  if (needsHost && !hasAllHosts && ledger === 'no-quorum') return `${shortfall}; no replica can move without a quorum`
   if (needsHost && memory !== undefined && memory.full.length > 0)
     return `${shortfall}; no other host has the ${size(memory.needed)} of memory that a replica needs: ${leftOn(memory.full)}`
   if (needsHost && atLayerLimit !== undefined)
     return `${shortfall}; these hosts already have the maximum of ${LIMITS.layers} layers: ${listed(atLayerLimit)}`
   if (isUnassigned) return `${shortfall}; too few available hosts match its placement`
-  const hasHostDown = hosts.some(({ reachable }) => !reachable)
-  if (!hasHostDown && hosts.length >= placement.replicas) return shortfall
+  if (hasAllHosts) return shortfall
   if (placement.failover === null)
     return `${shortfall}; failover is set to never, so replicas are not moved automatically`
   return hasHostDown

@@ -1,22 +1,30 @@
-import { type AppView, type Digest, FleetError, type Manifest, UNDEPLOY_VERSIONS } from '../../protocol/index.ts'
+import {
+  type AppHost,
+  type AppView,
+  type Digest,
+  FleetError,
+  type Manifest,
+  UNDEPLOY_VERSIONS,
+} from '../../protocol/index.ts'
 import { openTree, Warnings } from '../../protocol/tree/index.ts'
 import type { Context } from '../context.ts'
 import { measure } from '../images/build/index.ts'
 import { warnOfIgnored } from '../input/flag-warnings.ts'
 import { findNode } from '../nodes/find.ts'
 import { plural, short } from '../output/text.ts'
+import type { ExportOptions } from '../rollouts/export.ts'
 import { readRollout } from '../rollouts/find.ts'
 import { goBack, type Image, type Prepared } from '../rollouts/go-back.ts'
 import { requireQuorum } from '../rollouts/quorum-watch.ts'
-import type { RolloutStartOptions } from '../rollouts/start.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
-import { type Signer, signerOf } from '../trust/signer.ts'
-import { rolloutToSupersede } from './devices.ts'
-import { findApp, requireApp, settledTarget } from './group.ts'
+import { type Signer, signerOf, signsAlone } from '../trust/signer.ts'
+import { isOffline, rolloutToSupersede } from './devices.ts'
+import { endsByItself, findApp, requireApp, settledTarget } from './group.ts'
+import { carryOut, checkExport, isLocal } from './operation.ts'
 import { preflight, rosterOf, takingPart } from './preflight.ts'
 import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { announce, appReport } from './report.ts'
-import { isUnderWay, paceOf, rollOut, withQuickPace } from './roll-out.ts'
+import { isUnderWay, rollOut, withQuickPace } from './roll-out.ts'
 
 // The restart, rollback and undeploy commands. Each runs as a rollout, and so respects the app's max-unavailable limit.
 
@@ -43,7 +51,7 @@ export async function requireManifest(
 export async function restart(
   context: Context,
   name: string,
-  { node, ...flags }: RolloutStartOptions & { readonly node?: string },
+  { node, ...flags }: ExportOptions & { readonly node?: string },
 ): Promise<number> {
   const app = await requireApp(context, name, flags.group)
   const { group } = app
@@ -54,55 +62,70 @@ export async function restart(
       `no rollout of ${name} has completed in group ${group}; run "fleetctl deploy" first`,
     )
   const only = node === undefined ? undefined : await findNode(context, node)
-  const running = app.hosts.filter(host => host.digest === target.digest && host.node === (only?.id ?? host.node))
+  const operation = { app, signer: await signerFor(context, app), flags }
+  await checkExport(context, operation)
+  // An offline device may have imported the target since it last reported, so a plan that it follows by itself lists it.
+  const mayRun = (host: AppHost): boolean =>
+    host.digest === target.digest ||
+    ((isLocal(operation) || flags.export !== undefined) && isOffline(host) && host.standing?.state !== 'unselected')
+  const running = app.hosts.filter(host => mayRun(host) && host.node === (only?.id ?? host.node))
   if (running.length === 0)
     throw new FleetError(
       'refused',
       `nothing to restart: ${only?.name ?? 'no host'} ${only ? 'does not run' : 'runs'} ${target.version}; see "fleetctl status ${name}"`,
     )
-  const signer = await signerFor(context, app)
   const manifest = await requireManifest(context, target)
-  await preflight(context, { group, layer: name, restart: true, only: only?.id }, manifest)
-  announce(
-    context,
-    `restarting ${labelOf(manifest)} on ${only?.name ?? `${plural(running.length, 'host')} of group ${group}`}`,
-  )
-  const hosts = running.map(host => host.node)
-  return rollOut(context, signer, {
-    group,
-    layer: name,
-    image: target.digest,
-    action: 'restart',
-    purpose: 'restart',
-    rosterOnly: true,
-    appSize: app.hosts.length,
-    forceIfDenied: true,
-    hosts,
-    options: paceOf(app, flags),
+  const scope = { group, layer: name, restart: true, only: only?.id, allowDataLoss: flags.allowDataLoss }
+  const asked = await preflight(context, scope, manifest)
+  const hosts = asked.filter(({ node }) => running.some(host => host.node === node))
+  return carryOut(context, { ...operation, manifest, hosts, purpose: 'restart' }, options => {
+    announce(
+      context,
+      `restarting ${labelOf(manifest)} on ${only?.name ?? `${plural(running.length, 'host')} of group ${group}`}`,
+    )
+    return rollOut(context, operation.signer, {
+      group,
+      layer: name,
+      image: target.digest,
+      action: 'restart',
+      purpose: 'restart',
+      rosterOnly: true,
+      appSize: app.hosts.length,
+      forceIfDenied: true,
+      hosts: running
+        .filter(host => options.coordination === 'local' || host.digest === target.digest)
+        .map(host => host.node),
+      options,
+    })
   })
 }
 
 export async function rollback(
   context: Context,
   name: string,
-  { to, ...flags }: RolloutStartOptions & { readonly to?: string },
+  { to, ...flags }: ExportOptions & { readonly to?: string },
 ): Promise<number> {
   const app = await requireApp(context, name, flags.group)
   const { group, rollout, target } = app
   const signer = await signerFor(context, app)
-  const isUndo = to === undefined && isUnderWay(rollout) && target !== null
-  const status = isUndo ? await readRollout(context, app) : undefined
-  const repeat = status?.repeat == null ? undefined : status
-  const options = { ...flags, report: appReport(context, name, 'rollback') }
-  if (isUndo && repeat === undefined) {
+  const operation = { app, signer, flags }
+  await checkExport(context, operation)
+  const report = appReport(context, name, 'rollback')
+  // An undo order reaches a device only through the voters, whereas a local plan reaches it by any route.
+  const wantsLocalPlan = isLocal(operation) && flags.sign === undefined && signsAlone(signer)
+  const isActive = to === undefined && isUnderWay(rollout) && target !== null && !(wantsLocalPlan && endsByItself(app))
+  const active = isActive ? await readRollout(context, app) : undefined
+  if (isActive && active!.repeat == null && active!.irreversible === undefined && flags.export === undefined) {
     const planFlags = ['maxUnavailable', 'minHealthy', 'deadline', 'force'] as const
     warnOfIgnored(context, flags, planFlags, 'when undoing a rollout that is still in progress')
     const back = rollout.image.digest === target.digest ? '' : `, back to ${target.version}`
     if (flags.sign === undefined) announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
-    return goBack(context, signer, { group, app: name, generation: rollout.generation }, options)
+    return goBack(context, signer, { group, app: name, generation: rollout.generation }, { ...flags, report })
   }
   const image = to === undefined ? previousOf(app) : releaseNamed(app, to)
-  if (image.digest === target?.digest && app.hosts.every(host => !host.reachable || host.digest === image.digest)) {
+  const from = (isActive ? rollout.image : settledTarget(app)) ?? image
+  const isInPlace = app.hosts.every(host => !host.reachable || host.digest === image.digest)
+  if (image.digest === from.digest && isInPlace && flags.export === undefined) {
     context.show(
       { app: name, group, image, changed: false },
       () => `${image.version} already runs in group ${group}; nothing to do`,
@@ -110,25 +133,28 @@ export async function rollback(
     return 0
   }
   const manifest = await requireManifest(context, image)
-  const prepare = async (): Promise<Prepared> => {
-    const hosts = await preflight(context, { group, layer: name }, manifest)
-    announce(
-      context,
-      `rolling back to ${labelOf(manifest)} on ${plural(takingPart(hosts).length, 'host')} of group ${group}`,
-    )
-    return { ...withQuickPace(paceOf(app, flags)), hosts: rosterOf(hosts) }
-  }
-  return goBack(context, signer, { group, app: name, from: target ?? image, to: image, repeat, prepare }, options)
+  const hosts = await preflight(context, { group, layer: name }, manifest)
+  return carryOut(context, { ...operation, manifest, hosts, purpose: 'rollback' }, pace => {
+    const isForAll = pace.coordination === 'local'
+    const prepare = (): Prepared => {
+      const count = (isForAll ? hosts : takingPart(hosts)).length
+      announce(context, `rolling back to ${labelOf(manifest)} on ${plural(count, 'host')} of group ${group}`)
+      return { ...withQuickPace(pace), hosts: isForAll ? undefined : rosterOf(hosts) }
+    }
+    const way = { group, app: name, from, to: image, replaces: active, prepare }
+    return goBack(context, signer, way, { ...pace, report })
+  })
 }
 
 /**
- * Picks the release to roll back to, normally the one before the current target. If some hosts still run the image of
- * an aborted rollout, picks the current target instead.
+ * Picks the release to roll back to, normally the one before the current target. If a rollout of another image is
+ * unfinished, or was aborted after some hosts had been updated, picks the current target instead.
  */
 function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): Image {
   const isMixed =
-    rollout?.phase === 'aborted' &&
-    hosts.some(({ digest }) => digest === rollout.image.digest && digest !== target?.digest)
+    rollout !== null &&
+    rollout.image.digest !== target?.digest &&
+    (rollout.phase === 'aborted' ? hosts.some(({ digest }) => digest === rollout.image.digest) : isUnderWay(rollout))
   const image = isMixed && target !== null ? target : earlier[0]
   if (image !== undefined) return image
   throw new FleetError(
@@ -158,13 +184,15 @@ function releaseNamed({ app, group, target, earlier }: AppView, text: string): I
 export async function undeploy(
   context: Context,
   name: string,
-  { purge, ...flags }: RolloutStartOptions & { readonly purge?: true },
+  { purge, ...flags }: ExportOptions & { readonly purge?: true },
 ): Promise<number> {
   // With --purge, also look for undeployed apps, because their data can still be deleted.
   const app =
     (await findApp(context, name, flags.group, purge === true)) ?? (await requireApp(context, name, flags.group))
   const { group } = app
   const signer = await signerFor(context, app)
+  const operation = { app, signer, flags }
+  await checkExport(context, operation)
   const empty = openTree([], new Warnings())
   const measured = await measure(context, { kind: 'tree', ...empty, close: async () => undefined })
   const release = {
@@ -183,17 +211,23 @@ export async function undeploy(
   const chosen = holders.some(isUp) ? holders : [...holders, ...asked.filter(isUp).slice(0, 1)]
   const hosts = rosterOf(chosen) ?? chosen.map(({ node }) => node)
   const image = await publish(context, signer, measured, manifest)
-  announce(
-    context,
-    `removing ${name} from ${plural(hosts.length, 'host')} of group ${group}; its data ${purge === true ? 'is deleted' : 'stays'}`,
-  )
-  return rollOut(context, signer, {
-    group,
-    layer: name,
-    action: 'removal',
-    image,
-    hosts,
-    supersedes: await rolloutToSupersede(context, app, chosen),
-    options: { ...paceOf(app, flags), minHealthy: 0 },
+  // An offline device may have imported the app since it last reported.
+  const involved = asked.filter(host => host.intermittent === true || host.hasLayer)
+  const reached = involved.length > 0 ? involved : chosen
+  return carryOut(context, { ...operation, manifest, hosts: reached }, async pace => {
+    const roster = pace.coordination === 'local' ? reached.map(({ node }) => node) : hosts
+    announce(
+      context,
+      `removing ${name} from ${plural(roster.length, 'host')} of group ${group}; its data ${purge === true ? 'is deleted' : 'stays'}`,
+    )
+    return rollOut(context, signer, {
+      group,
+      layer: name,
+      action: 'removal',
+      image,
+      hosts: roster,
+      supersedes: await rolloutToSupersede(context, app, chosen),
+      options: { ...pace, minHealthy: 0 },
+    })
   })
 }

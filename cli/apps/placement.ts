@@ -45,8 +45,9 @@ const keepsData = ({ run }: Release): boolean =>
   (Array.isArray(run.volumes) && run.volumes.length > 0) || JSON.stringify(run).includes('FLEET_DATA')
 
 /** Builds a placement with defaults applied. Lists are sorted, so that reordering them does not count as a change. */
-export function placementOf(section: z.output<typeof placementSection>, release: Release): Placement {
-  const { replicas = null, tags = {}, hosts = [], failover = keepsData(release) ? null : DEFAULT_FAILOVER_MS } = section
+export function placementOf(section: z.output<typeof placementSection>, release: Release, app?: AppView): Placement {
+  const hasData = keepsData(release) || (app?.data !== undefined && app.data.hidden !== true)
+  const { replicas = null, tags = {}, hosts = [], failover = hasData ? null : DEFAULT_FAILOVER_MS } = section
   return { replicas, tags: Object.entries(tags).sort(), hosts: [...new Set(hosts)].sort(), failover }
 }
 

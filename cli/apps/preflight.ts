@@ -1,10 +1,20 @@
 import { FleetError } from '../../protocol/errors.ts'
-import type { CheckedHost, Manifest, NodeId, Plan } from '../../protocol/index.ts'
+import type { CheckedHost, Manifest, NodeId, PublicKey } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
+import { type PlacementRequest, placementQuery } from '../rollouts/placement-query.ts'
 
 const MAX_NAMES = 20
+
+interface PreflightScope extends PlacementRequest {
+  readonly group: string
+  readonly layer: string
+  readonly restart?: boolean
+  readonly only?: NodeId | undefined
+  /** The deployer key that will sign the release, if any. */
+  readonly deployer?: PublicKey | undefined
+}
 
 export type Host = Omit<CheckedHost, 'problem' | 'notes'>
 
@@ -14,19 +24,13 @@ export type Host = Omit<CheckedHost, 'problem' | 'notes'>
  */
 export async function preflight(
   context: Context,
-  {
-    group,
-    layer,
-    restart = false,
-    only,
-    placement,
-  }: { group: string; layer: string; restart?: boolean; only?: NodeId | undefined; placement?: Plan['placement'] },
+  { group, layer, restart = false, only, deployer, ...placed }: PreflightScope,
   { kind, release }: Pick<Manifest, 'kind' | 'release'>,
 ): Promise<readonly Host[]> {
   const body = { layer, kind, restart, ...(release === undefined ? {} : { release }) }
   const answer = await context.client.stream(
     'POST /v1/rollouts/:group/preflight',
-    { params: { group }, query: { placement: JSON.stringify(placement) }, body },
+    { params: { group }, query: { ...placementQuery(placed), deployer }, body },
     () => undefined,
   )
   const hosts = answer.hosts.filter(({ node }) => node === (only ?? node))

@@ -62,11 +62,12 @@ export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<
 
 /**
  * Returns rollout options for commands that read no deploy file: the budget, order and timings of the app's last
- * deploy, overridden by any flags.
+ * deploy, overridden by any flags. With `isLocal`, each host updates by itself, so only the timings apply.
  */
 export function paceOf(
   { pace, hosts }: Pick<AppView, 'pace'> & { readonly hosts: readonly unknown[] },
   flags: RolloutStartOptions,
+  isLocal = false,
 ): RolloutStartOptions {
   if (pace === null) return flags
   const maxUnavailable = Math.max(1, Math.min(pace.maxUnavailable, hosts.length - 1))
@@ -74,6 +75,7 @@ export function paceOf(
     flags.minHealthy === undefined && flags.deadline === undefined
       ? { minHealthy: pace.minHealthy, deadline: pace.deadline }
       : {}
+  if (isLocal) return { coordination: 'local', ...times, ...flags }
   const zones = pace.maxPerZone === undefined ? {} : { maxPerZone: pace.maxPerZone }
   const order = pace.orderBy === undefined ? {} : { orderBy: pace.orderBy }
   return { maxUnavailable, ...zones, ...order, ...times, ...flags }

@@ -28,7 +28,11 @@ export async function scale(
     throw refusal('the app has no deployed release; see "fleetctl deploy --help"')
   if (Object.keys(release.select).length > 0)
     throw refusal(`its release selects hosts with rollout.select; ${USE_PLACEMENT}`)
-  const wanted = { ...(app.placement ?? placementOf({}, release)), replicas }
+  if (app.pace?.coordination === 'local')
+    throw refusal(
+      'it uses local coordination, where each host updates by itself and no replicas are assigned; choose its hosts with rollout.select, or first deploy it with rollout.coordination set to group',
+    )
+  const wanted = { ...(app.placement ?? placementOf({}, release, app)), replicas }
   const placement = await placementToSend(context, wanted)
   const summary = { app: name, group, image: target, placement }
   const amount = plural(replicas, 'replica')
@@ -37,7 +41,11 @@ export async function scale(
     return 0
   }
   const signer = dryRun === true ? undefined : await signerFor(context, app)
-  const hosts = await preflight(context, { group, layer: name, placement }, manifest)
+  const hosts = await preflight(
+    context,
+    { group, layer: name, placement, allowDataLoss: flags.allowDataLoss },
+    manifest,
+  )
   const names = hosts.map(host => host.name)
   const stopping = hostsThatStop(app, hosts)
   context.show({ ...summary, changed: true, hosts: names, stopping }, () =>
@@ -59,6 +67,7 @@ export async function scale(
     layer: name,
     image: target.digest,
     placement,
+    ...(app.placement === undefined && { defaultFailover: true }),
     forceIfDenied: true,
     options,
   })

@@ -1,11 +1,11 @@
-import type { AppHost, AppView } from '../../protocol/api/index.ts'
+import type { AppHost, AppView, GroupVoters } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { tableFor } from '../output/table.ts'
 import { plain, plural } from '../output/text.ts'
 import { lostQuorums, quorumOrRebootError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
 import { reasonsOf } from '../rollouts/reasons.ts'
 import { noHostsNote, readApps, requireApp } from './group.ts'
-import { leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from './misplaced.ts'
+import { ledgerStateOf, leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from './misplaced.ts'
 import { byText } from './preflight.ts'
 import { STATUS_COLUMNS } from './status-table.ts'
 
@@ -23,7 +23,9 @@ export async function status(
     if (unreadable !== undefined) throw await quorumOrRebootError(context, unreadable)
     await requireApp(context, app, group)
   }
-  const misplaced = context.json ? [] : await Promise.all(answer.apps.map(each => placementProblem(context, each)))
+  const misplaced = context.json
+    ? []
+    : await Promise.all(answer.apps.map(each => placementProblem(context, each, lost)))
   const noHosts = context.json || answer.apps.length > 0 ? undefined : await noHostsNote(context, group)
   await showAfterQuorumLoss(context, lost, answer, () => {
     const { apps, unknown } = answer
@@ -37,7 +39,9 @@ export async function status(
       return unreadable.join('\n') || noHosts || 'nothing is deployed; start with "fleetctl deploy --init"'
     const details = [
       ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
-      ...[...misplaced, ...apps.map(overcommittedHosts)].filter(text => text !== undefined),
+      ...[...misplaced, ...apps.flatMap(each => [each.data?.problem, overcommittedHosts(each)])].filter(
+        text => text !== undefined,
+      ),
       ...unreadable,
     ]
     return [tableFor(context, STATUS_COLUMNS, apps), ...(details.length === 0 ? [] : ['', ...details.map(plain)])].join(
@@ -47,8 +51,12 @@ export async function status(
   return
 }
 
-async function placementProblem(context: Context, app: AppView): Promise<string | undefined> {
-  if (app.placement !== undefined || app.target === null) return missingReplicas(app)
+async function placementProblem(
+  context: Context,
+  app: AppView,
+  lost: readonly GroupVoters[],
+): Promise<string | undefined> {
+  if (app.placement !== undefined || app.target === null) return missingReplicas(app, ledgerStateOf(lost, app))
   const params = { digest: app.target.digest }
   // The rest of the status is worth showing even if no reachable member has the manifest.
   const manifest = await context.client.call('GET /v1/manifests/:digest', { params }).catch(() => undefined)

@@ -6,6 +6,7 @@ import type { Call, DownloadName, PlainName, Problem, Result, StreamName, Update
 import { type ErrorCode, FleetError } from '../../protocol/errors.ts'
 import { splitHostPort } from '../../protocol/input/address.ts'
 import { plainFingerprint, readToken } from './credentials.ts'
+import { DUAL_STACK } from './dual-stack.ts'
 import { eventsOf } from './server-events.ts'
 import type { SshOptions, Tunnel } from './ssh/index.ts'
 import type { TlsTarget } from './tls.ts'
@@ -113,7 +114,9 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
     ))
   const dial = async (stop: AbortSignal): Promise<Duplex> => {
     if (where === SSH) return (await loadTunnel()).connect(stop)
-    const socket = isTls(where) ? await (await import('./tls.ts')).connectTls(where, stop) : connect(where)
+    const socket = isTls(where)
+      ? await (await import('./tls.ts')).connectTls(where, stop)
+      : connect({ ...where, ...DUAL_STACK })
     // Without keep-alive, a stream from a host that vanished would hang forever.
     return socket.setKeepAlive(true, KEEP_ALIVE_MS)
   }
@@ -337,7 +340,9 @@ function unreachable(error: Error, address: string): Error {
   }
   const plain = !['unix:', HTTPS, SSH].some(scheme => address.startsWith(scheme))
   const hint = plain && code === 'ECONNRESET' ? `; if the daemon uses TLS, use --api ${HTTPS}${address}` : ''
-  return new FleetError('unavailable', `the daemon at ${address} cannot be reached: ${error.message}${hint}`, {
+  // The error for a name with several addresses has no message of its own.
+  const why = error instanceof AggregateError ? error.errors.map(each => each.message).join(', ') : error.message
+  return new FleetError('unavailable', `the daemon at ${address} cannot be reached: ${why}${hint}`, {
     cause: error,
   })
 }

@@ -3,6 +3,7 @@ import { isIP } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import { FleetError } from '../../protocol/errors.ts'
 import { plainFingerprint } from './credentials.ts'
+import { DUAL_STACK } from './dual-stack.ts'
 
 export interface TlsTarget {
   readonly host: string
@@ -27,6 +28,7 @@ export async function connectTls(
   const socket = connect({
     host,
     port,
+    ...DUAL_STACK,
     // RFC 6066, section 3: the server name must not be an IP address.
     ...(isIP(host) === 0 ? { servername: host } : {}),
     minVersion: 'TLSv1.3',

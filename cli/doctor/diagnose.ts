@@ -8,7 +8,7 @@ import { NETWORK } from './network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
 import { TARGETS } from './targets.ts'
-import { type Check, type Facts, type Finding, offlineReport } from './types.ts'
+import { type Check, type Facts, type Finding, OFFLINE, offlineReport } from './types.ts'
 
 const CHECKS: readonly Check[] = [
   ...NETWORK,
@@ -28,8 +28,10 @@ export interface CheckResult {
   readonly check: string
   readonly findings: readonly Finding[]
   readonly pending?: readonly string[]
-  /** The summary of a check that passed. Empty if the check has findings or pending conditions. */
+  /** The summary of a check that passed. Empty if it was skipped, or has findings or pending conditions. */
   readonly good: string
+  /** Why the check could not run, or not in full. */
+  readonly skipped?: string
 }
 
 /** Runs all checks. If the daemon belongs to no fleet, only the fleet, disk and damage checks run. */
@@ -37,10 +39,16 @@ export function diagnose(facts: Facts): CheckResult[] {
   const checks =
     facts.info.fleet === null ? [NETWORK[0]!, ...HOST.filter(({ name }) => name === 'disk'), DAMAGE] : CHECKS
   return checks.map(({ name, inspect, pending: pendingOf, good, needsNetwork }) => {
-    if (needsNetwork && offlineReport(facts)) return { check: name, findings: [], good: 'not checked while offline' }
+    if (needsNetwork && offlineReport(facts)) return { check: name, findings: [], good: '', ...OFFLINE }
     const findings = inspect(facts)
     const pending = pendingOf?.(facts) ?? []
-    return { check: name, findings, pending, good: findings.length + pending.length === 0 ? good(facts) : '' }
+    const summary = findings.length + pending.length === 0 ? good(facts) : ''
+    return {
+      check: name,
+      findings,
+      pending,
+      ...(typeof summary === 'string' ? { good: summary } : { good: '', ...summary }),
+    }
   })
 }
 

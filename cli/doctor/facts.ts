@@ -39,13 +39,14 @@ export async function gather(context: Context): Promise<Facts> {
     }
   }
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
+  const voterReport = gatherVoters(client)
   // Each of these may wait for hosts that do not answer, so they run side by side.
   const [listed, checkup, releases, targets, voters, fetches, invites, sharedUsers, ...ledgers] = await Promise.all([
     client.call('GET /v1/rollouts'),
     client.call('GET /v1/checkup'),
-    gatherReleases(context, members),
+    gatherReleases(context, members, voterReport),
     gatherTargets(client),
-    gatherVoters(client),
+    voterReport,
     gatherFetches(client, members),
     gatherInvites(client),
     gatherSharedUsers(client),

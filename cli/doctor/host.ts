@@ -88,7 +88,7 @@ const CLOCKS: Check = {
   },
   good(facts) {
     const all = clocks(facts)
-    if (all.length === 0) return 'no other member to compare clocks with'
+    if (all.length === 0) return { skipped: 'no other member to compare clocks with' }
     const most = Math.max(...all.map(({ ahead }) => Math.abs(ahead)))
     return `within ${most < 1_000 ? 'a second' : span(most)} of ${plural(all.length, 'other member')}`
   },
@@ -201,8 +201,8 @@ const HEALTH: Check = {
     ]
   },
   good: ({ members }) => {
-    const passing = members.filter(({ health }) => health === 'passing').length
-    return passing === 0 ? 'no member has checks' : `checks pass on ${plural(passing, 'member')}`
+    const passing = members.filter(member => member.health === 'passing' && isReachable(member)).length
+    return passing === 0 ? 'no live member has checks' : `checks pass on ${plural(passing, 'member')}`
   },
 }
 

@@ -43,8 +43,9 @@ function show(context: Context, all: readonly CheckResult[]): void {
   const findings = bySeverity(all)
   const good = all.filter(({ good }) => good !== '').map(({ check, good }) => ({ check, text: good }))
   const pending = all.flatMap(({ check, pending = [] }) => pending.map(text => ({ check, text })))
+  const skipped = all.flatMap(({ check, skipped: text }) => (text === undefined ? [] : [{ check, text }]))
   const problems = findings.filter(({ severity }) => severity === 'problem').length
-  context.show({ problems, warnings: findings.length - problems, findings, good, pending }, () => {
+  context.show({ problems, warnings: findings.length - problems, findings, good, pending, skipped }, () => {
     const { paint, width } = context
     const labelled = (tint: Tint, word: string, text: string): string =>
       block(`${paint(tint, word.padEnd(7))}  `, plain(text), width)
@@ -55,6 +56,7 @@ function show(context: Context, all: readonly CheckResult[]): void {
         block(INDENT, paint('bold', `${unbroken(`on ${plain(on)}:`)} ${unbroken(plain(run))}`), width),
       ]),
       ...pending.map(({ check, text }) => labelled('cyan', 'pending', `${check}: ${text}`)),
+      ...skipped.map(({ check, text }) => labelled('dim', 'skipped', `${check}: ${text}`)),
       ...good.map(({ check, text }) => labelled('green', 'ok', `${check}: ${text}`)),
       problems === 0 && findings.length === 0
         ? pending.length === 0

@@ -6,6 +6,9 @@ import { plural, short } from '../output/text.ts'
 import { hostLabel, ignoringInviteLimits } from '../trust/invites/list.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
+/** Only the operator knows which host to revoke, so these findings offer no command that would choose one. */
+const LIST_HOSTS = 'fleetctl members --wide'
+
 /** Fetches the invites. Returns nothing for a 0.1 daemon, which lacks the route. */
 export const gatherInvites = (client: Context['client']): Promise<Pick<Facts, 'invites' | 'invitesError'>> =>
   client.call('GET /v1/invites').catch((error: unknown) => {
@@ -20,9 +23,9 @@ function overused({ id, once, hosts }: InviteView, { info }: Facts): Finding[] {
     {
       severity: 'problem',
       what: `invite ${short(id)} is single-use, but ${hosts.length} hosts used it: ${names(hosts.map(hostLabel))}`,
-      mend: 'The extra hosts joined through members that did not know the invite was used, for example during a partition. Find out which host is yours, and revoke the others; the first to join is not necessarily yours.',
+      mend: 'The extra hosts joined through members that did not know the invite was used, for example during a partition. Find out which host is yours, which need not be the first that joined. Revoke the others with "fleetctl revoke NODE --reason ...", which is permanent. To see their addresses:',
       on: info.name,
-      run: `fleetctl revoke ${admitted.at(-1)!.id} --reason "reused invite ${short(id)}"`,
+      run: LIST_HOSTS,
     },
   ]
 }
@@ -34,9 +37,9 @@ function usedAfterRevocation({ id, revocation, hosts }: InviteView, { info }: Fa
     {
       severity: 'warning',
       what: `${names(late.map(hostLabel))} joined with invite ${short(id)} after it was revoked`,
-      mend: 'The member that accepted the invite had not received the revocation yet, or runs fleetd 0.1. Revoke each host that is not yours.',
+      mend: 'The member that accepted the invite had not received the revocation yet, or runs fleetd 0.1. Revoke each host that is not yours with "fleetctl revoke NODE --reason ...", which is permanent. To see their addresses:',
       on: info.name,
-      run: `fleetctl revoke ${late[0]!.id} --reason "joined with revoked invite ${short(id)}"`,
+      run: LIST_HOSTS,
     },
   ]
 }

@@ -96,9 +96,9 @@ export const ISOLATION: Check = {
     return findings
   },
   good(facts) {
-    if (facts.checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
+    if (facts.checkup.user === undefined) return { skipped: 'this fleetd is too old to run releases' }
     return facts.sharedUsers === undefined
-      ? `${daemonUser(facts)}; this fleetd is too old to check whether apps share a user`
+      ? { skipped: `${daemonUser(facts)}; this fleetd is too old to check whether apps share a user` }
       : `${daemonUser(facts)}; no app with secrets shares its user with another app`
   },
 }

@@ -4,13 +4,14 @@ import { diagnoseHost, type HostDiagnosis, isReachable, type PermitView, reclaim
 import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
+import { isRebootingVoter } from './voters.ts'
 
 /** How long a duplicate node key stays reported. While the duplicate runs, it is detected every few seconds. */
 const DUPLICATE_GONE_MS = 10 * 60_000
 /** How long a refused join stays reported. A host that is still being refused retries about once a minute. */
 const REFUSAL_STALE_MS = 5 * 60_000
 const SEPARATE_COPIES =
-  'Stop the daemon that uses the copied key, empty its data directory and rejoin it with a new invite. If both daemons have run for a while, revoke the node and rejoin both hosts.'
+  'Stop the daemon that uses the copied key, empty its data directory except for data/, and rejoin it with a new invite. If both daemons have run for a while, revoke the node and rejoin both hosts.'
 
 const located = ({ id, addrs }: MemberView): string => (addrs[0] === undefined ? id : `${id} at ${hostPort(addrs[0])}`)
 
@@ -68,6 +69,13 @@ export function permitsOf({ rollouts, ledgers }: Facts): (PermitView & { readonl
   )
   return [...new Map(all).values()]
 }
+
+/** Whether a rollout is rebooting the host or restarting its daemon, and the host is not overdue. */
+export const isRestarting = (facts: Facts, id: string): boolean =>
+  isRebootingVoter(facts, id) ||
+  facts.rollouts.some(({ permits }) =>
+    permits.some(({ node, rebootBy = 0 }) => node === id && facts.checkup.at < rebootBy),
+  )
 
 /** Diagnoses a host that is down or written off. The host need not be in the member list. */
 export function diagnoseMember(

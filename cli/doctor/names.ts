@@ -39,6 +39,7 @@ export const NAMES: Check = {
   good(facts) {
     const shared = sharedServices(facts)
     const advice = `; several groups offer ${names(shared)}, so use NAME.service.GROUP.fleet`
-    return resolverSummary(facts) + (shared.length > 0 ? advice : '')
+    const summary = resolverSummary(facts) + (shared.length > 0 ? advice : '')
+    return facts.checkup.names?.resolver === true ? summary : { skipped: summary }
   },
 }

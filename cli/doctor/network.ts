@@ -3,7 +3,7 @@ import { quorumLoss, quorumRemedy } from '../../protocol/diagnosis.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import { withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort, plural } from '../output/text.ts'
-import { diagnoseMember, IDENTITY, lockedOut } from './members.ts'
+import { diagnoseMember, IDENTITY, isRestarting, lockedOut, permitsOf } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names, offlineReport } from './types.ts'
 import { isRebootingVoter, waitForReboot } from './voters.ts'
 
@@ -165,16 +165,17 @@ const MEMBERS: Check = {
     const { members, checkup, info } = facts
     const tried = new Map(checkup.peers.map(peer => [peer.node, peer.port]))
     const down = withoutSuperseded(members).filter(({ status }) => status === 'failed')
-    const failed = down.filter(({ id }) => !isRebootingVoter(facts, id))
+    const failed = down.filter(({ id }) => !isRestarting(facts, id))
     const found = down
-      .filter(({ id }) => isRebootingVoter(facts, id))
-      .map(({ name }) => waitForReboot(facts, `${name} is listed as failed while it reboots`))
+      .filter(({ id }) => isRestarting(facts, id))
+      .map(({ name }) => waitForReboot(facts, `${name} is listed as failed while it restarts for a rollout`))
     const report = (some: Facts['members'], how: string): void => {
       if (some.length === 0) return
       const [first] = some
       const { remedy, command } = diagnoseMember(facts, first!)
-      const withoutHost =
-        command === undefined ? `Otherwise ${remedy}.` : `To continue without the host, run: ${command}`
+      const holdsPermit = permitsOf(facts).some(({ node }) => node === first!.id)
+      const condition = holdsPermit ? 'Only if it will stay down' : 'To continue without the host'
+      const withoutHost = command === undefined ? `Otherwise ${remedy}.` : `${condition}, run: ${command}`
       found.push({
         severity: 'problem',
         what: `${names(some.map(nameOf))} ${some.length === 1 ? 'has' : 'have'} failed${how}`,

@@ -2,7 +2,7 @@ import pLimit from 'p-limit'
 import type { AppView, MemberView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/member-status.ts'
-import { leftRunning, missingReplicas, overcommittedHosts } from '../apps/misplaced.ts'
+import { ledgerStateOf, leftRunning, missingReplicas, overcommittedHosts } from '../apps/misplaced.ts'
 import type { Context } from '../context.ts'
 import type { Facts, ReleaseFact } from './types.ts'
 
@@ -18,15 +18,20 @@ function unlessNotFound(error: unknown): undefined {
 export function gatherReleases(
   context: Context,
   members: readonly MemberView[],
+  voters: Promise<Pick<Facts, 'voters'>>,
 ): Promise<Pick<Facts, 'releases' | 'releasesError'>> {
-  return readReleases(context, members).then(
+  return readReleases(context, members, voters).then(
     releases => ({ releases }),
     (error: unknown) => ({ releases: [], releasesError: toFleetError(error).message }),
   )
 }
 
 /** Lists the deployed apps. Each entry includes the hosts that refuse the app's release, with their reasons. */
-async function readReleases(context: Context, members: readonly MemberView[]): Promise<ReleaseFact[]> {
+async function readReleases(
+  context: Context,
+  members: readonly MemberView[],
+  report: Promise<Pick<Facts, 'voters'>>,
+): Promise<ReleaseFact[]> {
   const { client } = context
   const answer = await client.call('GET /v1/apps', { query: {} }).catch(unlessNotFound)
   const reachable = new Map(members.filter(isReachable).map(member => [member.id, member]))
@@ -50,6 +55,8 @@ async function readReleases(context: Context, members: readonly MemberView[]): P
             'POST /v1/rollouts/:group/preflight',
             {
               params: { group },
+              // The app's view already says if it waits for its data.
+              query: view.data === undefined ? {} : { allowDataLoss: 'true' },
               body: { layer: app, kind, release },
             },
             () => undefined,
@@ -58,7 +65,8 @@ async function readReleases(context: Context, members: readonly MemberView[]): P
       app,
       group,
       leftRunning: await leftRunning(context, view, release),
-      missingReplicas: missingReplicas(view),
+      missingReplicas: missingReplicas(view, ledgerStateOf((await report).voters ?? [], view)),
+      dataProblem: view.data?.problem,
       overcommitted: overcommittedHosts(view),
       isContainer: kind === 'oci',
       runsOn: hosts.filter(({ digest }) => digest !== null).map(({ node }) => node),

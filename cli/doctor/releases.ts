@@ -2,7 +2,7 @@ import type { MemberView } from '../../protocol/api/index.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import { USE_PLACEMENT } from '../apps/misplaced.ts'
 import { plural } from '../output/text.ts'
-import { type Check, type Facts, type Finding, names, type ReleaseFact } from './types.ts'
+import { type Check, type Facts, type Finding, names, type ReleaseFact, unreadableIn } from './types.ts'
 
 /** Returns one finding for each distinct reason why hosts refuse a release. */
 function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Finding[] {
@@ -19,7 +19,7 @@ function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Fin
 }
 
 function placementFindings(
-  { app, group, leftRunning, missingReplicas, overcommitted }: ReleaseFact,
+  { app, group, leftRunning, missingReplicas, dataProblem, overcommitted }: ReleaseFact,
   { info }: Facts,
 ): Finding[] {
   const finding = (severity: Finding['severity'], what: string | undefined, mend: string): Finding[] =>
@@ -29,6 +29,11 @@ function placementFindings(
       'problem',
       missingReplicas,
       "Bring the app's hosts back, add a host that matches its placement, or change the placement.",
+    ),
+    ...finding(
+      'problem',
+      dataProblem,
+      'Bring that host back or correct its tags. To move the app, copy its FLEET_DATA to another host, and deploy it there.',
     ),
     ...finding(
       'warning',
@@ -54,8 +59,10 @@ const RELEASES: Check = {
       },
     ]
   },
-  good({ releases, checkup }) {
-    if (checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
+  good({ releases, checkup, ledgers }) {
+    if (checkup.user === undefined) return { skipped: 'this fleetd is too old to run releases' }
+    const unread = ledgers.filter(({ ledger }) => ledger === null).map(({ group }) => group)
+    if (unread.length > 0) return unreadableIn(unread)
     return releases.length === 0
       ? 'none is deployed'
       : `${plural(releases.length, 'app')} deployed; no host is rejecting a release`

@@ -4,7 +4,7 @@ import { isReachable } from '../../protocol/member-status.ts'
 import { plural } from '../output/text.ts'
 import { flagsFor } from '../rollouts/find.ts'
 import { alternativesOf, reasonsOf, sentenceOf } from '../rollouts/reasons.ts'
-import { diagnoseMember, permitsOf } from './members.ts'
+import { diagnoseMember, isRestarting, permitsOf } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 import { fleetctlMismatch, tooOldForLedger, upgradesNeeded } from './upgrades.ts'
 import { isRebootingVoter, QUORUM, waitForReboot } from './voters.ts'
@@ -51,8 +51,8 @@ function deadPermits(facts: Facts): Finding[] {
   return permitsOf(facts)
     .filter(({ node }) => !live.has(node) && !blockers.has(node))
     .map(({ node, name, group }): Finding => {
-      if (isRebootingVoter(facts, node))
-        return waitForReboot(facts, `in group ${group}, ${name} holds a permit while it reboots`)
+      if (isRestarting(facts, node))
+        return waitForReboot(facts, `in group ${group}, ${name} holds a permit while it restarts`)
       const diagnosis = diagnoseMember(facts, { id: node, name, group })
       return {
         severity: 'problem',

@@ -4,7 +4,7 @@ import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural, short } from '../output/text.ts'
 import { diagnoseMember } from './members.ts'
-import { type Check, type Facts, type Finding, names } from './types.ts'
+import { type Check, type Facts, type Finding, names, unreadableIn } from './types.ts'
 
 const ENDED = ['done', 'rolled-back', 'aborted']
 
@@ -117,9 +117,10 @@ export const TARGETS: Check = {
   ],
   pending: facts => [...ahead(facts), ...offTarget(facts).filter(off => !needsOperator(off))].map(describe),
   good({ targets }) {
-    if (targets === undefined || 'error' in targets) return 'not checked'
+    if (targets === undefined || 'error' in targets)
+      return { skipped: 'this daemon cannot compare hosts with their target images' }
     const { layers, unknown } = targets
-    if (unknown.length > 0) return `not checked in group ${names(unknown)}, because its ledger cannot be read`
+    if (unknown.length > 0) return unreadableIn(unknown)
     const wanted = layers.filter(layer => layer.wanted !== null)
     if (wanted.length === 0) return 'no rollout has completed yet'
     const unselected = wanted.reduce((sum, layer) => sum + (layer.unselected ?? 0), 0)

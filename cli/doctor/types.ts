@@ -66,6 +66,8 @@ export interface ReleaseFact {
    */
   readonly leftRunning?: string | undefined
   readonly missingReplicas?: string | undefined
+  /** Says that the app waits for a host with its data, or stays on one against its placement. */
+  readonly dataProblem?: string | undefined
   /** A description of the problem if, on one of this app's hosts, the apps declare more memory than the host has. */
   readonly overcommitted?: string | undefined
   readonly isContainer: boolean
@@ -103,9 +105,16 @@ export interface Check {
   readonly inspect: (facts: Facts) => readonly Finding[]
   /** Describes temporary conditions that should resolve without an operator. */
   readonly pending?: (facts: Facts) => readonly string[]
-  /** The summary to print if the check passes. */
-  readonly good: (facts: Facts) => string
+  /** The summary to print if the check has no findings. */
+  readonly good: (facts: Facts) => string | Skipped
 }
+
+/** Says why a check could not run, or not in full. It has no findings, but has not passed either. */
+export interface Skipped {
+  readonly skipped: string
+}
+
+export const OFFLINE: Skipped = { skipped: 'not checked while offline' }
 
 /** Returns the voter report that marks this host as an offline device, if there is one. */
 export const offlineReport = ({ voters }: Facts): GroupVoters | undefined => voters?.find(({ offline }) => offline)
@@ -115,5 +124,9 @@ export function names(all: readonly string[], most = 5): string {
   const rest = all.length - most
   return rest > 0 ? `${all.slice(0, most).join(', ')} and ${rest} more` : all.join(', ')
 }
+
+export const unreadableIn = (groups: readonly string[]): Skipped => ({
+  skipped: `not checked in group ${names(groups)}, because its ledger cannot be read`,
+})
 
 export const isAre = (count: number): 'is' | 'are' => (count === 1 ? 'is' : 'are')

@@ -5,7 +5,7 @@ import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural } from '../output/text.ts'
 import { missingVoters, RENEW_RECOVERIES, rebootText } from '../rollouts/quorum.ts'
-import { type Check, type Facts, type Finding, type LedgerFact, names, offlineReport } from './types.ts'
+import { type Check, type Facts, type Finding, type LedgerFact, names, OFFLINE, offlineReport } from './types.ts'
 
 /** Asks the daemon to check whether each voter can vote. fleetd 0.1 lacks this route and answers `not-found`. */
 export const gatherVoters = (client: Context['client']): Promise<Pick<Facts, 'voters' | 'votersError'>> =>
@@ -25,7 +25,7 @@ export const QUORUM: Check = {
     ...queryFailure(facts),
   ],
   good: facts => {
-    if (offlineReport(facts)) return 'not checked while offline'
+    if (offlineReport(facts)) return OFFLINE
     const { length } = facts.ledgers
     return length === 0 ? 'no ledger to read' : `all voters are available (${plural(length, 'group')} checked)`
   },
@@ -78,10 +78,10 @@ function minorityLost({ members }: Facts, asked: GroupVoters): Finding[] {
       severity: 'warning',
       what: `group ${group} has ${voters.length} voters, and ${names(silentVoters(asked))} cannot vote${hasMargin ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
       mend: isRunning
-        ? 'fleetd is running on that voter, so its disk may have failed or filled up. Fix the cause and restart fleetd.'
+        ? 'fleetd is running on that voter, so its disk may have failed or filled up. It votes again once its disk can be written. A voter on fleetd 0.3 or older also needs a restart.'
         : 'Bring the voter back with its data directory. Otherwise another member, if one is available, takes over as voter within minutes.',
       on: first.name,
-      run: `systemctl ${isRunning ? 'restart' : 'start'} fleetd`,
+      run: isRunning ? 'fleetctl doctor' : 'systemctl start fleetd',
     },
   ]
 }
@@ -93,10 +93,10 @@ function unreadable({ members, info }: Facts, group: string, error: string): Fin
     what: `the ledger of group ${group} cannot be read from a majority of its voters, so none of its hosts can be updated: ${error}`,
     mend:
       failed.length === 0
-        ? 'No host in the group is down, but a voter may have stopped voting because its disk filled up. On each host whose log reports this, free up space and restart fleetd.'
+        ? 'No host in the group is down, but a voter may have stopped voting because its disk filled up. Free up space on each host whose log reports this.'
         : `Bring the group's failed hosts back online (${names(failed)}), because its voters are among them. If they are running, this host may be on the minority side of a network partition.`,
     on: failed[0] ?? info.name,
-    run: failed.length === 0 ? 'systemctl restart fleetd' : 'systemctl start fleetd',
+    run: failed.length === 0 ? 'journalctl -u fleetd' : 'systemctl start fleetd',
   }
 }
 

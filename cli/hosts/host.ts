@@ -11,6 +11,7 @@ import { toFleetError } from '../../protocol/errors.ts'
 import { type ApiClient, createClient } from '../connection/client.ts'
 import { addressOf, nameOf, type SshTarget, startScript } from '../connection/ssh/index.ts'
 import type { Context } from '../context.ts'
+import { dependencyReporter } from './dependencies.ts'
 import { LOCK_TIMEOUT_S, lockReporter } from './dpkg-lock.ts'
 import type { DebianPackage } from './packages.ts'
 import { ENABLE_RESOLVER } from './resolver.ts'
@@ -25,7 +26,7 @@ export interface Host {
   /** Whether the host's data directory shows that it has joined a fleet. */
   readonly hasJoined: boolean
   readonly client: ApiClient
-  /** Uploads and installs the package. `say` reports progress while another program holds dpkg's lock. */
+  /** Uploads and installs the package. `say` reports missing dependencies, and waits for dpkg's lock. */
   install(deb: DebianPackage, say: (text: string) => void): Promise<void>
   /** Starts the daemon if it is not already running, and waits until it responds. */
   start(): Promise<Info>
@@ -55,11 +56,14 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       script: string,
       args: readonly string[],
       input = Readable.from([]),
-      onLine?: (line: string) => void,
+      readers: readonly ((line: string) => void)[] = [],
     ): Promise<void> => {
       const remote = startScript(target, RUN_AS_ROOT, [script, ...args], { ...ssh, signal })
-      if (onLine === undefined) remote.stdout.resume()
-      else createInterface(remote.stdout).on('line', onLine)
+      if (readers.length === 0) remote.stdout.resume()
+      else
+        createInterface(remote.stdout).on('line', line => {
+          for (const read of readers) read(line)
+        })
       // Ignore upload errors: the remote script detects truncated input and reports a more useful error.
       const [error] = await Promise.all([remote.ended, pipeline(input, remote.stdin).catch(() => undefined)])
       if (error !== undefined) throw error
@@ -71,7 +75,10 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       hasJoined: membership === 'joined',
       client,
       install: ({ bytes, path }, say) =>
-        run(INSTALL, [`${bytes}`, installed ?? '', `${LOCK_TIMEOUT_S}`], createReadStream(path), lockReporter(say)),
+        run(INSTALL, [`${bytes}`, installed ?? '', `${LOCK_TIMEOUT_S}`], createReadStream(path), [
+          lockReporter(say),
+          dependencyReporter(say),
+        ]),
       start: () => run(START, []).then(() => untilAnswers(client, signal)),
       rename: name => run(RENAME, [name]).then(() => untilAnswers(client, signal)),
       enableResolver: () => run(ENABLE_RESOLVER, []),

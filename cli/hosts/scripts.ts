@@ -1,6 +1,6 @@
-// The shell scripts that `host add` runs on a host. They need only systemd, dpkg and coreutils.
+// The shell scripts that `host add` runs on a host. They need only systemd and Debian's essential packages.
 import { AS_ROOT, READY } from '../connection/ssh/index.ts'
-import { DPKG_WHEN_FREE } from './dpkg-lock.ts'
+import { INSTALL_PACKAGE } from './dependencies.ts'
 
 /**
  * Prints the architecture, whether the host has joined a fleet, and the installed version. Then keeps the SSH
@@ -35,8 +35,9 @@ as_root sh -ec "exec 3>&1 >&2; PATH=\\$PATH:/usr/sbin:/sbin; $script" fleetctl "
  * Reads a package of $1 bytes from standard input and installs it. $2 is the installed version; a package of that
  * version is skipped. Waits up to $3 seconds for dpkg's lock.
  */
-export const INSTALL = `${DPKG_WHEN_FREE}
-file=$(mktemp "\${TMPDIR:-/var/tmp}/fleetd-XXXXXX")
+export const INSTALL = `${INSTALL_PACKAGE}
+lock_timeout=$3
+file=$(mktemp "\${TMPDIR:-/var/tmp}/fleetd-XXXXXX.deb")
 trap 'rm -f "$file"' EXIT
 trap 'exit 1' HUP INT PIPE TERM
 cat >"$file"
@@ -44,8 +45,7 @@ cat >"$file"
 name=$(dpkg-deb --field "$file" Package)
 [ "$name" = fleetd ] || { echo "the package is $name, not fleetd"; exit 1; }
 [ "$(dpkg-deb --field "$file" Version)" != "$2" ] || exit 0
-export DEBIAN_FRONTEND=noninteractive
-dpkg_when_free "$3" --force-confdef --force-confold --install "$file"`
+install_package "$file"`
 
 const startOrExplain = (verb: string): string =>
   `systemctl ${verb} fleetd.service || { journalctl --unit fleetd --lines 8 --output cat --no-pager; exit 1; }`

@@ -111,7 +111,7 @@ function lossesIn(given: unknown, result: unknown, path: PropertyKey[]): Finding
     return given.flatMap((item, at) => {
       const [key = ''] = String(item).split('=', 1)
       const text = `${key} is given more than once; only the last value is used`
-      return item === `${key}=${result[key]}` ? [] : [{ path: [...path, at], text }]
+      return !Object.hasOwn(result, key) || item === `${key}=${result[key]}` ? [] : [{ path: [...path, at], text }]
     })
   // The schema accepts a single mapping in place of a one-item list, so compare the mapping with the list's only item.
   if (isRecord(given) && Array.isArray(result)) return lossesIn(given, result[0], path)

@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { setTimeout as wait } from 'node:timers/promises'
-import type { MembersResult, MemberView } from '../../protocol/api/index.ts'
+import type { MembersResult, MemberView, Result } from '../../protocol/api/index.ts'
 import { FleetError, toFleetError } from '../../protocol/errors.ts'
 import { completeAddress, PEER_PORT } from '../../protocol/input/address.ts'
 import type { Condition, PatternFilter } from '../../protocol/patterns/index.ts'
@@ -165,24 +165,42 @@ export async function join(context: Context, targets: readonly string[]): Promis
 const EXIT_POLL_MS = 100
 const MAX_SHUTDOWN_MS = 185_000
 
-export async function leave(context: Context): Promise<undefined> {
+type LeaveResult = Result<'POST /v1/leave'>
+
+const isUnfinished = ({ moving, handingOff }: LeaveResult): boolean => moving !== undefined || handingOff === true
+
+/**
+ * Asks the daemon to leave, and repeats the request until the daemon has the outcome, since it answers each one within
+ * seconds. Returns the last answer if the daemon stops first.
+ */
+async function requestLeave({ client, signal, hint }: Context): Promise<LeaveResult> {
+  let result = await client.call('POST /v1/leave')
+  if (result.moving !== undefined)
+    hint(`waiting up to a minute for other hosts to take over ${result.moving.join(', ')}`)
+  try {
+    for (const until = Date.now() + MAX_SHUTDOWN_MS; isUnfinished(result) && Date.now() < until; )
+      result = await client.call('POST /v1/leave')
+  } catch {
+    signal.throwIfAborted()
+  }
+  return result
+}
+
+/** Returns 1 if the data directory may still hold a vote that other members need. */
+export async function leave(context: Context): Promise<number> {
   const { client, signal } = context
   const { pid } = await client.call('GET /v1/info')
-  const votes = await client.call('POST /v1/leave')
+  const votes = await requestLeave(context)
   context.show({ left: true, ...votes }, () =>
-    [
-      votes.moving !== undefined
-        ? `this node will leave the fleet once other hosts have taken over ${votes.moving.join(', ')}, or after a minute`
-        : 'this node has left the fleet; its daemon is stopping',
-      ...voteWarnings(votes),
-    ].join('\n'),
+    ['this node has left the fleet; its daemon is stopping', ...voteWarnings(votes)].join('\n'),
   )
-  if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return
+  const code = isUnfinished(votes) || (votes.keptVotes !== undefined && votes.lastMember !== true) ? 1 : 0
+  if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return code
   context.hint('waiting for the daemon and its programs to exit')
   // Wait for the daemon to exit, because a script's next step may delete the data directory.
   for (const until = Date.now() + MAX_SHUTDOWN_MS; isFleetd(pid) && Date.now() < until; )
     await wait(EXIT_POLL_MS, undefined, { signal })
-  return
+  return code
 }
 
 const readProc = (pid: number, file: string): string => {

@@ -197,7 +197,11 @@ export const ROLLOUT: Group = {
         { flags: '--detach', help: 'return without waiting for the rollout to end (only with --to)' },
         {
           flags: '--force',
-          help: 'roll back even if that undoes an image marked irreversible, or restores one that failed in this group (applies only with --to, or if the last rollout did not change the image)',
+          help: 'roll back even if that undoes an image marked irreversible, or restores one that failed in this group',
+        },
+        {
+          flags: '--export <file>',
+          help: 'with local coordination, also write the image and a plan to a bundle file that offline devices can import',
         },
         SIGN_ORDER,
       ],

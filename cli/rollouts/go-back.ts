@@ -1,8 +1,14 @@
 // Implements `rollback` and `rollout undo`. Normally a signed undo order reverses the rollout. A new plan is needed
-// instead to go back to any other image, or to undo a "repeat". A repeat is a rollout of the image that the layer
-// already had, such as a rerun, a later `--select` stage or a restart.
+// instead to go back to any other image, past an irreversible one, or by way of a bundle, and to undo a "repeat". A
+// repeat is a rollout of the image that the layer already had, such as a rerun, a later `--select` stage or a restart.
 
-import { type AppView, FleetError, type RolloutStatusView, toFleetError } from '../../protocol/index.ts'
+import {
+  type AppView,
+  FleetError,
+  type RolloutDraft,
+  type RolloutStatusView,
+  toFleetError,
+} from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { short } from '../output/text.ts'
 import { type Signer, signsAlone } from '../trust/signer.ts'
@@ -17,7 +23,7 @@ export type Image = AppView['earlier'][number]
 
 export type Prepared = RolloutStartOptions & Pick<PlanScope, 'hosts'>
 
-interface ToImage extends RolloutRef {
+export interface ToImage extends RolloutRef {
   readonly app: string
   readonly to: Image
   /**
@@ -25,11 +31,8 @@ interface ToImage extends RolloutRef {
    * that it used with image `to`.
    */
   readonly from?: Image
-  /**
-   * The rollout being undone, set only if it rolled out the image that was already deployed. It is aborted if
-   * unfinished.
-   */
-  readonly repeat?: RolloutStatusView | undefined
+  /** The rollout that this plan undoes. It is aborted if unfinished. */
+  readonly replaces?: RolloutStatusView | undefined
   /** Called after the rollback has passed its checks. Returns the plan settings for the given number of hosts. */
   prepare(hosts: number): Promise<Prepared> | Prepared
 }
@@ -57,8 +60,8 @@ export async function goBack(
   }
   // Validate before aborting anything, so that a refused rollback leaves the active rollout running.
   const { hosts, ...settings } = await way.prepare(await assertAllowed(context, signer, way, options))
-  if (way.repeat !== undefined && !hasEnded(way.repeat) && sign === undefined)
-    await giveOrder(context, { group, generation: way.repeat.generation, verb: 'abort', reason }, signer)
+  if (way.replaces !== undefined && !hasEnded(way.replaces) && sign === undefined)
+    await giveOrder(context, { group, generation: way.replaces.generation, verb: 'abort', reason }, signer)
   const request = { ...options, ...settings, group, layer: way.app, image: way.to.digest }
   const drafted = await draftPlan(context, signer.authority, request, {
     hosts,
@@ -74,31 +77,36 @@ export async function goBack(
 async function assertAllowed(
   { client }: Context,
   signer: Signer,
-  { group, app, to, from = to, repeat }: ToImage,
+  { group, app, to, from = to, replaces }: ToImage,
   { force, sign }: RolloutStartOptions,
 ): Promise<number> {
   const { policy } = signer.authority
   const query = { layer: app, image: to.digest, select: [] }
   const draft = await client.call('GET /v1/rollouts/:group/draft', { params: { group }, query })
-  if (from.digest !== to.digest && force !== true) {
-    // Look up whether the current image is reversible, in the rollout history or else in the image's manifest. If
-    // neither is available, assume that it is.
-    const known =
-      draft.lineage.find(({ image }) => image === from.digest) ??
-      (await client.call('GET /v1/manifests/:digest', { params: { digest: from.digest } }).catch(error => {
-        if (toFleetError(error).code !== 'not-found') throw error
-      }))
-    if (known?.reversible === false)
-      throw new FleetError(
-        'refused',
-        `${imageName(from)} is marked irreversible; use --force to go back to ${imageName(to)} anyway`,
-      )
-  }
-  if (force !== true) assertReversible(draft)
-  if (repeat !== undefined && sign === undefined && !signsAlone(signer))
+  const oneWay =
+    from.digest === to.digest || force === true
+      ? undefined
+      : (replaces?.irreversible ?? ((await isReversible(client, draft, from)) ? undefined : imageName(from)))
+  if (oneWay !== undefined)
     throw new FleetError(
       'refused',
-      `going back to ${imageName(to)} needs a new plan, because generation ${repeat.generation} only redeployed ${imageName(from)}; policy ${policy.version} requires ${policy.threshold} operators' signatures on a plan, so run "fleetctl rollout undo ${flagsFor(repeat)} --sign FILE", and have others run: fleetctl rollout approve FILE`,
+      `${oneWay} is marked irreversible; use --force to go back to ${imageName(to)} anyway`,
+    )
+  if (force !== true) assertReversible(draft)
+  if (replaces !== undefined && sign === undefined && !signsAlone(signer))
+    throw new FleetError(
+      'refused',
+      `going back to ${imageName(to)} needs a new plan, because an order cannot undo generation ${replaces.generation}; policy ${policy.version} requires ${policy.threshold} operators' signatures on a plan, so run "fleetctl rollout undo ${flagsFor(replaces)} --sign FILE", and have others run: fleetctl rollout approve FILE`,
     )
   return draft.roster.length
+}
+
+/** Looks up whether an image is reversible, in the rollout history or else in its manifest. If neither knows, it is. */
+async function isReversible(client: Context['client'], { lineage }: RolloutDraft, { digest }: Image): Promise<boolean> {
+  const known =
+    lineage.find(({ image }) => image === digest) ??
+    (await client.call('GET /v1/manifests/:digest', { params: { digest } }).catch(error => {
+      if (toFleetError(error).code !== 'not-found') throw error
+    }))
+  return known?.reversible !== false
 }

@@ -1,3 +1,4 @@
+import { AGENT_LAYER } from '../../protocol/agent.ts'
 import type { HostStage, RolloutHost, RolloutStatusView } from '../../protocol/api/index.ts'
 import { hasSucceeded } from '../../protocol/jobs.ts'
 import type { Context } from '../context.ts'
@@ -150,7 +151,7 @@ export function watchHostStages(
     )
       say(stillText(current.stage, host))
     else if (isStuck && performance.now() - last.printedAt > STILL_REBOOTING_MS && awaitsReboot(host, rollout))
-      say('waiting for the host to reboot')
+      say(rollout.app === AGENT_LAYER ? 'waiting for fleetd to restart' : 'waiting for the host to reboot')
     last.detail = detail
     if (outcome !== last.outcome) say(outcomeText(host, wording))
     last.outcome = outcome

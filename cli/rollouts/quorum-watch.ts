@@ -1,4 +1,5 @@
 // Tells a user who starts or follows a rollout that the group has no quorum, instead of letting the command time out.
+import { AGENT_LAYER } from '../../protocol/agent.ts'
 import type { GroupVoters, RolloutStatusView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
@@ -62,8 +63,11 @@ export function watchQuorum(
     } else if (next === 'lost')
       print(plain(`the rollout continues only on hosts that can reach a quorum: ${quorumError(lost).message}`))
     else
-      for (const { name } of missingVoters(lost))
-        print(plain(next === 'slow' ? `voter ${name} is slow to answer` : `${name} is rebooting`))
+      for (const { node, name } of missingVoters(lost)) {
+        const isUpgrading = permits.some(permit => permit.node === node && permit.app === AGENT_LAYER)
+        const doing = isUpgrading ? 'restarting fleetd' : 'rebooting'
+        print(plain(next === 'slow' ? `voter ${name} is slow to answer` : `${name} is ${doing}`))
+      }
     state = next
   }
 

@@ -15,12 +15,13 @@ import { printWarnings } from '../output/warnings.ts'
 import { assertOperator, readAuthority } from '../trust/authority.ts'
 import { loadKey } from '../trust/keys/store.ts'
 import { refusePreDeployOnOldDaemon } from './legacy/pre-deploy.ts'
+import { placementQuery } from './placement-query.ts'
 import { adjustments } from './plan/adjustments.ts'
 import { blastRadius, inOrder } from './plan/blast-radius.ts'
 import { composePlan, type PlanContext, type PlanRequest } from './plan/compose.ts'
 import { estimate } from './plan/estimate.ts'
 import { readPlanFile } from './plan/file.ts'
-import { alreadyDown, barrierWarnings, warnings } from './plan/lint.ts'
+import { alreadyDown, milestoneWarnings, warnings } from './plan/lint.ts'
 import { requireQuorum } from './quorum-watch.ts'
 import type { SpareCopyOptions } from './spare-copy.ts'
 import { type Submission, signAndSubmit } from './submit.ts'
@@ -33,6 +34,7 @@ export interface RolloutStartOptions extends Omit<PlanRequest, 'window'>, SpareC
   readonly select?: Readonly<Record<string, string>>
   readonly file?: string
   readonly dryRun?: true
+  readonly allowDataLoss?: true
   /** Save the signed plan to this file instead of submitting it. */
   readonly sign?: string
 }
@@ -88,11 +90,13 @@ export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafte
   const back = draft.excluded.flatMap(({ name, reason, writtenOff }) =>
     writtenOff === true ? [`${name} is left out: ${reason}`] : [],
   )
-  printWarnings(context, [...adjusted, ...down, ...back, ...barrierWarnings(draft)].map(plain))
+  printWarnings(context, [...adjusted, ...down, ...back, ...milestoneWarnings(draft)].map(plain))
 }
 
 /** The plan settings that the calling command sets itself, as opposed to the user's flags. */
-export interface PlanScope extends Pick<Plan, 'purpose' | 'onFailure' | 'placement'>, Pick<PlanContext, 'appSize'> {
+export interface PlanScope
+  extends Pick<Plan, 'purpose' | 'onFailure' | 'placement' | 'defaultFailover'>,
+    Pick<PlanContext, 'appSize'> {
   /** Restricts the plan to these hosts. */
   readonly hosts?: readonly NodeId[] | undefined
   /** Applies the plan only to the listed hosts. Earlier plans still determine which other hosts must run the image. */
@@ -119,13 +123,13 @@ export async function draftPlan(
   scope: PlanScope = {},
 ): Promise<Drafted> {
   const { client } = context
-  const { hosts, rosterOnly, forceIfDenied, placement, purpose, onFailure, supersedes } = scope
-  const { layer, image, group } = options
+  const { hosts, rosterOnly, forceIfDenied, placement, purpose, onFailure, defaultFailover, supersedes } = scope
+  const { layer, image, group, coordination, allowDataLoss } = options
   const select = Object.entries(options.select ?? {}).map(([key, pattern]) => `${key}=${pattern}`)
   const [whole, { members }] = await Promise.all([
     client.call('GET /v1/rollouts/:group/draft', {
       params: { group },
-      query: { layer, image, select, coordination: options.coordination, placement: JSON.stringify(placement) },
+      query: { layer, image, select, coordination, ...placementQuery({ placement, allowDataLoss }) },
     }),
     client.call('GET /v1/members'),
   ])
@@ -134,15 +138,21 @@ export async function draftPlan(
     ...(hosts !== undefined && { roster: whole.roster.filter(({ node }) => hosts.includes(node)) }),
     ...(supersedes !== undefined && supersedes === whole.waitsFor?.generation && { phase: 'aborted' }),
   }
-  const forced = forceIfDenied === true && draft.denied.includes(draft.image.digest) ? { force: true } : {}
+  // Unlike --force, this lifts only the ban on the image, and no barrier or irreversible image.
+  const isForced = forceIfDenied === true && draft.denied.includes(draft.image.digest)
   const now = Date.now() as Millis
   const groupSize = members.filter(member => member.group === group && member.status !== 'left').length
   const known = new Map(members.map(member => [member.id, member]))
   const { window: texts, ...request } = options
   const window = texts === undefined ? {} : { window: texts.map(parseWindow) }
   const plan = composePlan(
-    rosterOnly === true ? { ...draft, select: undefined } : draft,
-    { ...request, ...window, ...forced },
+    {
+      ...draft,
+      ...(isForced && { denied: [] }),
+      ...(rosterOnly === true && { select: undefined }),
+      ...(purpose === 'restart' && { goesBackPast: undefined }),
+    },
+    { ...request, ...window },
     {
       ...{ policy: authority.policy, groupSize, appSize: scope.appSize, now },
       tagOf: tag => node => known.get(node)?.tags[tag],
@@ -157,7 +167,15 @@ export async function draftPlan(
       `${plan.version} has a preDeploy command, which must run once for the whole group; it cannot be rolled out with local coordination, where each host updates independently`,
     )
   return {
-    plan: { ...plan, ...(purpose && { purpose }), ...(onFailure && { onFailure }), ...(preDeploy && { preDeploy }) },
+    plan: {
+      ...plan,
+      ...(isForced && { force: true }),
+      ...(purpose && { purpose }),
+      ...(onFailure && { onFailure }),
+      ...(preDeploy && { preDeploy }),
+      ...(allowDataLoss && { allowDataLoss }),
+      ...(defaultFailover !== undefined && { defaultFailover }),
+    },
     draft,
     adjusted: adjustments(options, plan, node => known.get(node)?.tags ?? {}),
     redraft: async () => (await draftPlan(context, authority, options, scope)).plan,

@@ -47,6 +47,11 @@ export const POLICY: Group = {
           parse: names,
         },
         {
+          flags: '--users <names>',
+          help: 'the values of run.user that the deployer may choose; it can read all that these users can (default: none)',
+          parse: names,
+        },
+        {
           flags: '--remove-deployer <key>',
           help: 'revoke all deploy permissions of this public key, without opening an editor',
         },

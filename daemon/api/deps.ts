@@ -61,6 +61,8 @@ export interface ClusterDeps {
   readonly eventBus: EventBus
   readonly audit: Audit
   readonly auditor: Auditor
+  /** The time that job schedules follow. */
+  fleetTime(): Millis
   /** Undefined until the daemon has joined a fleet. */
   members(): Members | undefined
   /** Undefined until the daemon has joined a fleet. */

@@ -2,7 +2,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import type { NodeDeps } from '../api/deps.ts'
 import { assertCanListen } from '../api/listen-check.ts'
-import { wallClock } from '../base/clock.ts'
 import type { LogTap } from '../base/log.ts'
 import type { DataDir } from '../base/state/index.ts'
 import { nextTurn } from '../base/turns.ts'
@@ -10,7 +9,7 @@ import { bootstrap } from '../cluster/bootstrap.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Config } from '../config/index.ts'
 import { createLedger } from '../ledger/index.ts'
-import { compileSelectors, createLayerSet, imagesBeingRolledOut, labelsOf, type StopRequest } from '../rollout/index.ts'
+import { compileSelectors, createImageDemand, createLayerSet, labelsOf, type StopRequest } from '../rollout/index.ts'
 import {
   createCluster,
   createDaemonContext,
@@ -59,11 +58,12 @@ export async function startFleetd(
   const selectors = { compileSelectors, labelsOf }
   const ledger = createLedger(node, { holdsPermit: layers.holdsPermit, selectors }, config.voterTimeout)
   let servers: Servers | undefined
+  const demand = createImageDemand(node, ledger, layers)
   const imageServices = await createImageServices(context, {
+    ...demand,
     // Until the servers have started, return undefined to block image garbage collection, because the OCI registry must
     // first protect its staged blobs.
-    inUse: () => servers && layers.imagesInUse(),
-    beingRolledOut: () => imagesBeingRolledOut(ledger, wallClock()),
+    inUse: () => servers && demand.inUse(),
   })
   const host = await createHost(context, { imageServices, ledger, layers, requestStop })
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host }, imageServices)

@@ -5,6 +5,7 @@ import type { TrustedClock } from '../base/trusted-clock.ts'
 import type { Network } from '../network/index.ts'
 import type { Subscriptions } from '../network/subscriptions.ts'
 import type { Audit } from './audit/index.ts'
+import type { FleetClock } from './fleet-clock.ts'
 import type { FleetDocuments } from './fleet-documents.ts'
 import type { MemberDirectory } from './members/directory.ts'
 import type { NodeLabels, Trust } from './trust/index.ts'
@@ -27,6 +28,7 @@ export interface NodeContext {
    * one.
    */
   readonly latest: TrustedClock
+  readonly fleetClock: FleetClock
   readonly random: Random
   readonly log: Logger
 }

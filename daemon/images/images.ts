@@ -1,4 +1,4 @@
-import { type Digest, FleetError, openManifest, sha256, toFleetError } from '../../protocol/index.ts'
+import { type Digest, FleetError, LIMITS, openManifest, sha256, toFleetError } from '../../protocol/index.ts'
 import { buildImage, bytesOnDisk, imageFilesOf, imageNotFound, unpackImage } from '../../rollout/index.ts'
 import { createImageFetcher } from './fetcher.ts'
 import { RecentDownloads } from './recent-downloads.ts'
@@ -109,7 +109,10 @@ function createLookup(init: ImagesInit): ImageLookup {
       const pushed = all.filter(image => image.endorsement === undefined && init.vouched(image.digest))
       // Put signed images last so that they are still advertised: if the list is too long, the health report keeps only
       // its end.
-      return [...pushed, ...all.filter(image => image.endorsement !== undefined)].map(image => image.digest)
+      const listed = [...pushed, ...all.filter(image => image.endorsement !== undefined)].map(image => image.digest)
+      if (listed.length <= LIMITS.images - LIMITS.namedCopies) return listed
+      const needed = new Set(init.inDemand?.())
+      return [...listed.filter(image => !needed.has(image)), ...listed.filter(image => needed.has(image))]
     },
   }
 }

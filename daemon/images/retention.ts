@@ -21,7 +21,7 @@ const ROLLOUT_RESERVE = 1 / 4
 
 /**
  * Why an image may not be collected. `busy`: it is being fetched, unpacked, verified or exported. `copy`: this node is
- * a replica holder, or the assigned holders do not have the image yet.
+ * a replica holder, the assigned holders do not have the image yet, or the fleet needs it and too few members keep it.
  */
 export type RetentionReason = 'running' | 'previous' | 'staged' | 'wanted' | 'pinned' | 'busy' | 'copy'
 
@@ -195,5 +195,5 @@ const REASON: Readonly<Record<RetentionReason, string>> = {
   wanted: 'a rollout is distributing it',
   pinned: 'it is pinned',
   busy: 'it is being fetched, unpacked, verified or exported',
-  copy: 'this node holds a replica of it for the fleet',
+  copy: 'this node keeps a copy for the fleet, as a replica or for a rollback or failover',
 }

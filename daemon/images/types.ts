@@ -63,7 +63,7 @@ export interface ImageLookup {
   tagged(reference: string): Digest | undefined
   /** How many of an image's chunks are stored here. */
   heldChunks(image: StoredImage): number
-  /** The images that this node can serve chunks of. */
+  /** The images that this node can serve chunks of, the most important last. */
   servable(): readonly Digest[]
 }
 
@@ -156,6 +156,8 @@ export interface ImagesInit
     ImageListeners,
     Pick<Retention, 'during' | 'makeRoomBeside'> {
   readonly store: ChunkReader & ChunkWriter & ImageCatalog
+  /** The images that peers must be able to find here, however many others are stored. */
+  readonly inDemand?: () => readonly Digest[]
   readonly network: Network
   /** The rate limits for chunk traffic. */
   readonly throttle: { readonly up: Throttle; readonly down: Throttle }

@@ -65,7 +65,8 @@ export function createForwarder(init: {
   function candidates({ group, voters }: LedgerValue, action: LedgerAction | null): NodeId[] {
     const own = voters.indexOf(network.self)
     const joinsBatch = action !== null && isRoutine(action) && takesBatches(init.known?.(group))
-    if (own >= 0 && !joinsBatch && !isForwardableToAll(action)) return []
+    // One voter judges the times of all jobs, so that two clocks that disagree do not both start them.
+    if (own >= 0 && !joinsBatch && action?.type !== 'claim' && !isForwardableToAll(action)) return []
     const able = (own < 0 ? voters : voters.slice(0, own)).filter(
       voter => isForwardableToAll(action) || !members.isOldRelease(voter),
     )

@@ -7,6 +7,7 @@ import {
   refersTo,
 } from '../../rollout/index.ts'
 import type { DataDir } from '../base/state/index.ts'
+import type { FleetClock } from '../cluster/fleet-clock.ts'
 import type { GossipVerdict } from '../network/index.ts'
 import { serveAnnouncements } from './announcements.ts'
 import { createForwarder } from './forwarder.ts'
@@ -16,6 +17,7 @@ import { needsMemberProposers } from './legacy/member-proposers.ts'
 import { type NewsDeps, serveNews } from './news.ts'
 import { openAnnouncement, openNotice } from './notices.ts'
 import type { PlanValidator } from './plan-validator.ts'
+import { withVoterTime } from './proposal-server.ts'
 import { createLedgerStats, type LedgerStats } from './stats.ts'
 import { createVoterStore } from './voter-store.ts'
 
@@ -60,11 +62,12 @@ export interface LedgerTableInit
   readonly validator: Pick<PlanValidator, 'checkStart'>
   /** The time against which the voter checks a plan's expiry. Setting the host's clock back does not lower it. */
   readonly latest: () => Millis
+  readonly fleetClock: FleetClock
 }
 
 /** Creates the table of group ledgers. It registers RPC services, so call it before the network starts. */
 export function createLedgerTable(init: LedgerTableInit): LedgerTable {
-  const { network, trust, members, plans, validator, now, log } = init
+  const { network, trust, members, plans, validator, now, fleetClock, log } = init
   const { self } = network
   const ledgers = new Map<string, GroupLedger>()
   const known = (group: string): LedgerValue | undefined => ledgers.get(group)?.view.value
@@ -115,7 +118,11 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
     has: group => ledgers.has(group),
     known,
     stats: deps.stats,
-    propose: (group, action, signal) => of(group).propose(action, signal),
+    async propose(group, action, signal) {
+      // Another member's action gets its time from the voter that proposes it.
+      if (known(group)?.voters.includes(self)) await fleetClock.confirm()
+      return of(group).propose(fleetClock.offset() === 0 ? action : withVoterTime(action, fleetClock.now(), 0), signal)
+    },
     read: (group, signal) => of(group).read(signal),
     follow: group => of(group).follow(),
     used,

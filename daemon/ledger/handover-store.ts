@@ -36,7 +36,8 @@ export class HandoverStore {
   readonly #trust: Trust
   readonly #enqueue = createSerialQueue()
   #chain: Handovers | undefined
-  #failure: unknown
+  /** Set while the file may differ from `#chain`, because a write has failed. */
+  #isInDoubt = false
 
   constructor(disk: Disk, trust: Trust) {
     this.#disk = disk
@@ -109,17 +110,13 @@ export class HandoverStore {
       // Forbid downgrades: an older daemon would not know that `heir` is now the initial voter for new groups, and
       // would still create their ledgers itself.
       await this.#disk.forbidDowngrade()
-      await this.#save([...chain, next]).catch(error => {
-        // The failed write may still have reached the disk, and would then take effect after a restart. This node no
-        // longer knows whether it is the initial voter, so fail all later reads.
-        this.#failure = error
-        throw error
-      })
+      await this.#save([...chain, next])
     })
   }
 
   async #load(): Promise<Handovers> {
-    if (this.#failure !== undefined) throw this.#failure
+    // A failed write may still have reached the disk, and would then take effect after a restart. Undo it first.
+    if (this.#isInDoubt) await this.#save(this.#chain!)
     if (this.#chain !== undefined) return this.#chain
     const { fleet } = this.#trust.demand()
     const file = await this.#disk.readFile(FILE)
@@ -129,7 +126,9 @@ export class HandoverStore {
   }
 
   async #save(chain: Handovers): Promise<void> {
+    this.#isInDoubt = true
     await this.#disk.writeDurably(FILE, encode(chain.map(({ bytes }) => bytes)))
+    this.#isInDoubt = false
     this.#chain = chain
   }
 }

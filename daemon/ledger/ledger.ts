@@ -46,9 +46,9 @@ export function createLedger(
   local: Pick<LocalSyncInit, 'holdsPermit' | 'selectors'>,
   voterTimeoutMs: number,
 ): Ledger {
-  const { network, trust, directory, subscriptions, now, latest, random, log } = node
+  const { network, trust, directory, subscriptions, now, latest, fleetClock, random, log } = node
   const values = createListeners<[LedgerValue]>()
-  const validator = createPlanValidator(node)
+  const validator = createPlanValidator(node, id => plans.get(id))
   const plans: Plans = createPlans({
     onAdded(plan) {
       const value = groups.known(plan.body.group)
@@ -63,14 +63,15 @@ export function createLedger(
   const handovers = new HandoverStore(node.dataDir, trust)
   const members = ledgerMembersOf(node, plans, handovers)
   const groups: LedgerTable = createLedgerTable({
-    ...{ network, trust, members, plans, handovers, validator, now, latest, random, log },
+    ...{ network, trust, members, plans, handovers, validator, now, latest, fleetClock, random, log },
     dataDir: node.dataDir,
     rules: groupRulesOf(node),
     hasHadPeers: async () => (await node.dataDir.peers.load().catch(() => [])).length > 0,
     onValue: values.emit,
     takesDeltas: () => takeDeltas(directory.all()),
   })
-  serveVoter(groups, { network, trust, members, plans, validator, checkAsker: createAskerCheck(node, plans), now, log })
+  const checkAsker = createAskerCheck(node, plans)
+  serveVoter(groups, { network, trust, members, plans, validator, checkAsker, now, fleetClock, log })
   const registers = registersOf(groups, handovers, network.self)
   // One node is the first voter of every new ledger, and can hand that role over for groups that have no ledger yet.
   // Count every known group as having one, in case this node created the ledger and has lost the record of it.

@@ -1,7 +1,6 @@
 import {
   ANNOUNCEMENT,
   type Announcement,
-  LIMITS,
   type Millis,
   NeedsUpgradeError,
   NOTICE,
@@ -38,7 +37,7 @@ export function signNotice({ trust, network }: NoticeDeps, value: LedgerValue): 
  * Verifies and decodes a signed ledger value from a peer. If it is unusable, returns `ignore`, or `reject` to penalize
  * the sender.
  */
-export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Array): SignedValue | GossipVerdict {
+export function openNotice({ trust, members }: NoticeDeps, message: Uint8Array): SignedValue | GossipVerdict {
   let notice: Statement<Notice>
   let value: LedgerValue
   try {
@@ -58,8 +57,8 @@ export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Ar
   if (!members.isMember(signer)) return 'ignore'
   if (value.group !== notice.body.group || value.epoch !== notice.body.epoch || value.version !== notice.body.version)
     return 'reject'
-  // Do not penalize the sender for a future timestamp: this host's clock may be the wrong one.
-  return notice.clock > now() + LIMITS.clockSkew ? 'ignore' : { value, signer, bytes: notice.bytes }
+  // Values are ordered by their version, so the signer's clock does not matter.
+  return { value, signer, bytes: notice.bytes }
 }
 
 export interface SignedAnnouncement {
@@ -68,17 +67,17 @@ export interface SignedAnnouncement {
 }
 
 /**
- * Verifies the signature, signer and timestamp of a gossiped ledger update. If it is unusable, returns the gossip
+ * Verifies the signature and signer of a gossiped ledger update. If it is unusable, returns the gossip
  * verdict `ignore` or `reject` instead.
  */
 export function openAnnouncement(
-  { trust, members, now }: NoticeDeps,
+  { trust, members }: NoticeDeps,
   message: Uint8Array,
 ): SignedAnnouncement | GossipVerdict {
   try {
-    const { body, signers, clock } = open(ANNOUNCEMENT, trust.demand().fleet, message)
+    const { body, signers } = open(ANNOUNCEMENT, trust.demand().fleet, message)
     const signer = nodeIdOf(signers[0]!)
-    return members.isMember(signer) && clock <= now() + LIMITS.clockSkew ? { body, signer } : 'ignore'
+    return members.isMember(signer) ? { body, signer } : 'ignore'
   } catch (error) {
     return error instanceof NeedsUpgradeError ? 'ignore' : 'reject'
   }

@@ -1,5 +1,5 @@
 import { FleetError, type Plan, type Statement } from '../../protocol/index.ts'
-import { type LedgerValue, type PlanRejection, validatePlan } from '../../rollout/index.ts'
+import { type LedgerValue, type PlanLookup, type PlanRejection, validatePlan } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { createRefusalAuditor } from './audit-entries.ts'
 
@@ -21,7 +21,7 @@ export interface PlanValidator {
   runsLocally(plan: Statement<Plan>): boolean
 }
 
-export function createPlanValidator(node: NodeContext): PlanValidator {
+export function createPlanValidator(node: NodeContext, plans: PlanLookup): PlanValidator {
   const { network, trust, directory, latest, log } = node
   const audit = createRefusalAuditor(node.audit.note)
   const validator: PlanValidator = {
@@ -33,6 +33,7 @@ export function createPlanValidator(node: NodeContext): PlanValidator {
         members: directory.all().filter(({ status }) => status !== 'left'),
         value,
         isCurrent: isFresh,
+        plans,
       })
       // Persist the trusted clock, so that the plan stays expired even if this host restarts with its clock set back.
       if (rejection?.refused === 'expired' && validator.runsLocally(plan)) void latest.keep()

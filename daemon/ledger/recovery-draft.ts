@@ -153,9 +153,13 @@ export function assertLost(survey: VoterSurvey): void {
   if (isLost(survey)) return
   const { group, voters } = survey.newest
   const answering = voters.filter(node => !survey.silent.has(node)).length
+  const advice =
+    answering === voters.length
+      ? ''
+      : '; a failed voter is replaced automatically within minutes; to replace one that is permanently gone at once, run: fleetctl node write-off NODE'
   throw new FleetError(
     'refused',
-    `${answering} of the ${voters.length} voters of group ${group} are responding, so its ledger is not lost and needs no recovery; a failed voter is replaced automatically within minutes, or immediately if you run: fleetctl node write-off NODE`,
+    `${answering} of the ${voters.length} voters of group ${group} are responding, so its ledger is not lost and needs no recovery${advice}`,
   )
 }
 

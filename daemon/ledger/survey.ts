@@ -1,5 +1,6 @@
 import { type NodeId, toFleetError } from '../../protocol/index.ts'
 import { isNewer, type LedgerValue, majorityOf, type VoterReply, type VoterRequest } from '../../rollout/index.ts'
+import { isUnwritable } from '../base/state/index.ts'
 import { alreadyRecoveredError } from './refusal-error.ts'
 import { abstentionOf } from './voter-rpc.ts'
 
@@ -11,6 +12,8 @@ export interface VoterSurvey {
   readonly silent: ReadonlyMap<NodeId, string>
   /** The voters in `silent` that are alive but refuse to vote. They can vote again after a recovery. */
   readonly abstaining: ReadonlySet<NodeId>
+  /** The voters in `silent` whose disk is full or read-only. */
+  readonly unwritable?: ReadonlySet<NodeId>
   /** Whether this node or one of the voters is known to have lost its ledger state. */
   readonly hasLostState: boolean
   /** The ledger value stored on this node's disk. */
@@ -41,12 +44,14 @@ export async function surveyVoters(
     ])
     const silent = new Map<NodeId, string>()
     const abstentions = new Map<NodeId, string>()
+    const unwritable = new Set<NodeId>()
     await Promise.all(
       [...asked].map(async ([to, of]) => {
         const reply = await ask(to, { type: 'read', group, epoch: of }, signal).catch(error => {
           const failure = toFleetError(error)
           const cause = abstentionOf(failure)
           silent.set(to, failure.message)
+          if (isUnwritable(failure)) unwritable.add(to)
           if (cause !== undefined) abstentions.set(to, cause)
         })
         const value = reply?.type === 'state' ? reply.value : reply?.type === 'moved' ? reply.first : newest
@@ -56,7 +61,7 @@ export async function surveyVoters(
     )
     if (newest.epoch !== epoch || (newest.successors !== null && successors === null)) continue
     const hasLostState = [...abstentions.values()].includes('lost-state')
-    return { newest, silent, abstaining: new Set(abstentions.keys()), hasLostState }
+    return { newest, silent, abstaining: new Set(abstentions.keys()), unwritable, hasLostState }
   }
 }
 
@@ -64,7 +69,7 @@ export async function surveyVoters(
 export const lostVoters = ({ silent, abstaining }: VoterSurvey): NodeId[] =>
   [...silent.keys()].filter(node => !abstaining.has(node))
 
-const hasMajority = (voters: readonly NodeId[], { silent }: VoterSurvey): boolean =>
+const hasMajority = (voters: readonly NodeId[], { silent }: Pick<VoterSurvey, 'silent'>): boolean =>
   voters.filter(node => !silent.has(node)).length >= majorityOf(voters.length)
 
 /**
@@ -74,6 +79,12 @@ const hasMajority = (voters: readonly NodeId[], { silent }: VoterSurvey): boolea
 export function decidingVoters(survey: VoterSurvey): readonly NodeId[] {
   const { voters, successors } = survey.newest
   return successors === null || hasMajority(successors, survey) ? voters : successors
+}
+
+/** Whether the voters have a majority once the disks of the `unwritable` ones can be written again. */
+export function hasMajorityWithDisks(survey: VoterSurvey): boolean {
+  const silent = new Map([...survey.silent].filter(([node]) => survey.unwritable?.has(node) !== true))
+  return hasMajority(decidingVoters(survey), { silent })
 }
 
 export const isLost = (survey: VoterSurvey): boolean => !hasMajority(decidingVoters(survey), survey)

@@ -7,7 +7,7 @@ import type { LedgerTable } from './group-ledgers.ts'
 import { mayBePartitioned } from './partition.ts'
 import type { Recoveries } from './recovery.ts'
 import { unreachedPeers } from './recovery-members.ts'
-import { decidingVoters, isLost, lostVoters, type VoterSurvey } from './survey.ts'
+import { decidingVoters, hasMajorityWithDisks, isLost, lostVoters, type VoterSurvey } from './survey.ts'
 
 /**
  * The timeout for each step of building a voter report, such as the quorum read or querying the members. All steps,
@@ -103,6 +103,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
         ...(isCutOff ? { cutOff: true } : {}),
         ...(isOffline ? { offline: true } : {}),
         ...(mayBeSlow ? { mayBeSlow } : {}),
+        ...(!hasMajority && hasMajorityWithDisks(survey) ? { awaitsDisk: true } : {}),
         ...(!hasMajority && isQuorumRevoked(decidingVoters(survey)) ? { quorumRevoked: true } : {}),
         ...(isElsewhere ? { mayBePartitioned: true } : {}),
         ...(recoveries.orphaned().some(({ body }) => body.group === group) ? { orphanedRecovery: true } : {}),

@@ -18,6 +18,7 @@ import {
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { inTurn, nextTurn } from '../base/turns.ts'
+import type { FleetClock } from '../cluster/fleet-clock.ts'
 import type { Trust } from '../cluster/trust/index.ts'
 import type { Network } from '../network/index.ts'
 import type { CheckAsker } from './askers.ts'
@@ -50,12 +51,13 @@ export interface VoterServerInit {
   readonly validator: Pick<PlanValidator, 'auditForged'>
   readonly checkAsker: CheckAsker
   readonly now: () => Millis
+  readonly fleetClock: FleetClock
   readonly log: Logger
 }
 
 /** Serves peers' requests to this node as a voter, subject to the authorization in rollout/ledger/authorize.ts. */
 export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
-  const { network, trust, members, plans, validator, checkAsker, now, log } = init
+  const { network, trust, members, plans, validator, checkAsker, now, fleetClock, log } = init
   const verifying = new Map<string, Promise<unknown>>()
   const proposeFor = createProposalServer({
     self: network.self,
@@ -148,7 +150,9 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     if (verdict === 'vote') return encodeReply(await vote(request))
     if (verdict === 'verify') return encodeReply(await verify(from, request))
     return encodeReply(
-      verdict === 'proxy' ? await proxyAccept({ proposeFor, now }, from, request as never, signal) : verdict,
+      verdict === 'proxy'
+        ? await proxyAccept({ proposeFor, now: fleetClock.now }, from, request as never, signal)
+        : verdict,
     )
   })
 
@@ -156,7 +160,9 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     // Queue the costly decoding: each permit request lists the hosts that are down, and all hosts may ask at once.
     const { group, action, base } = await inTurn(() => decodeProposal(body, openPlan))
     if (!isKnown(group)) refuseGroup(from, group)
-    const outcome = await proposeFor(from, { group, action: action && withVoterTime(action, now(), 0) }, signal)
+    if (action !== null) await fleetClock.confirm()
+    const stamped = action && withVoterTime(action, fleetClock.now(), 0)
+    const outcome = await proposeFor(from, { group, action: stamped }, signal)
     const answer = await inTurn(() => encodeAnswer(outcome, base && groups.of(group).announcements.get(base)))
     if (answer.byteLength > LARGE_ANSWER_BYTES) await nextTurn()
     return answer

@@ -31,6 +31,8 @@ export function createVoterStore(
 ): CheckedVoterStore {
   const enqueue = createSerialQueue()
   const loaded = new Map<string, Promise<{ bytes: Uint8Array | undefined; lostUpTo: number }>>()
+  /** The groups whose last write failed. */
+  const failing = new Set<string>()
   let epochs: Promise<Map<string, number>> | undefined
 
   // Loads the last epoch in which this node voted for each group. A damaged list is rebuilt from the voter files.
@@ -93,11 +95,13 @@ export function createVoterStore(
         await dataDir.ledger.save(group, bytes)
         await record(group, epoch)
       } catch (error) {
-        // After a failed write the voter cannot know which Paxos promises are durable (rollout/ledger/voter.ts).
-        const consequence = 'this node will not vote until fleetd is restarted'
-        log.error({ err: error, group }, `failed to store the voter state of group ${group}; ${consequence}`)
+        const consequence = 'this node will vote again once the disk can be written'
+        if (!failing.has(group))
+          log.error({ err: error, group }, `failed to store the voter state of group ${group}; ${consequence}`)
+        failing.add(group)
         throw error
       }
+      if (failing.delete(group)) log.info({ group }, `stored the voter state of group ${group}; this node votes again`)
       loaded.set(group, Promise.resolve({ bytes, lostUpTo: 0 }))
     },
   }

@@ -26,9 +26,8 @@ export function guardEvents(events: NetworkEvents, log: Logger, live: () => bool
   }
 }
 
-/** Limits `call` to once per peer every `ms`. */
-export function throttled(ms: number, call: (peer: NodeId) => void): (peer: NodeId) => void {
-  const last = new Map<NodeId, number>()
+/** Limits `call` to once per peer every `ms`, and records the time of each peer's latest call in `last`. */
+export function throttled(ms: number, call: (peer: NodeId) => void, last: Map<NodeId, number>): (peer: NodeId) => void {
   return peer => {
     const now = performance.now()
     if (now - (last.get(peer) ?? Number.NEGATIVE_INFINITY) < ms) return

@@ -14,6 +14,11 @@ export const DECODE_LIMITS = {
   maxPeerInfos: 0,
 } as const
 
+/** The longest backoff that a PRUNE can impose: gossipsub's default, which is what every fleetd asks for. */
+const MAX_BACKOFF_SECONDS = 60
+/** A message's id is its SHA-256. gossipsub would store a longer id, and send it back in an IWANT. */
+const MAX_ID_BYTES = 32
+
 /*
  * The code below enforces the last five limits by wrapping the control message decoders. gossipsub 14.1.2 does not
  * enforce them, because it passes them to its decoder under the wrong key (js-libp2p pull request 3520). Even with the
@@ -54,9 +59,26 @@ count(RPC.ControlIDontWant, { field: 'messageIDs', limit: 'maxIdontwantMessageID
 count(RPC.ControlPrune, { field: 'peers', limit: 'maxPeerInfos' })
 count(RPC.ControlGraft)
 
+/**
+ * Bounds the fields of a decoded frame that gossipsub stores or forwards unchecked. It already refuses a message with
+ * `from`, `seqno` or `signature`, and ignores unknown topics.
+ */
+function boundFields(frame: RPC): RPC {
+  const { ihave = [], iwant = [], idontwant = [], prune = [] } = frame.control ?? {}
+  if ([...ihave, ...iwant, ...idontwant].some(({ messageIDs }) => messageIDs.some(id => id.length > MAX_ID_BYTES)))
+    throw new Error(`a peer's gossip frame has a message id of more than ${MAX_ID_BYTES} bytes`)
+  for (const each of prune) if (each.backoff !== undefined) each.backoff = Math.min(each.backoff, MAX_BACKOFF_SECONDS)
+  // The key is dropped without a penalty, because the neighbour may be an older fleetd that only relayed it. The data is
+  // copied, because a view would keep the whole frame in memory for as long as the message is cached.
+  const messages = frame.messages.map(({ key: _, data, ...message }) =>
+    data === undefined ? message : { ...message, data: new Uint8Array(data) },
+  )
+  return { ...frame, messages }
+}
+
 const decodeFrame = RPC.decode
 const decodeWithinLimits: typeof decodeFrame = (bytes, options) => {
   remaining = { ...DECODE_LIMITS }
-  return decodeFrame(bytes, options)
+  return boundFields(decodeFrame(bytes, options))
 }
 Object.assign(RPC, { decode: decodeWithinLimits })

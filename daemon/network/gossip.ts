@@ -87,6 +87,7 @@ export async function createGossip(
   log: Logger,
 ): Promise<Gossip> {
   const names = new Map(TOPICS.map(topic => [topicName(fleet, topic), topic]))
+  const allowedTopics = [...names.keys(), CHOKE_TOPIC]
   const gate = gatedRegistrar(components.registrar, sessions)
   const pubsub = gossipsub({
     globalSignaturePolicy: StrictNoSign,
@@ -101,7 +102,7 @@ export async function createGossip(
     doPX: false,
     ignoreDuplicatePublishError: true,
     allowPublishToZeroTopicPeers: true,
-    allowedTopics: [...names.keys(), CHOKE_TOPIC],
+    allowedTopics,
     maxInboundStreams: 4,
     maxOutboundStreams: 4,
     runOnLimitedConnection: true,
@@ -109,7 +110,7 @@ export async function createGossip(
     maxOutboundBufferSize: MAX_OUTBOUND_BYTES,
     decodeRpcLimits: DECODE_LIMITS,
     scoreParams: {
-      topics: Object.fromEntries([...names.keys()].map(name => [name, TOPIC_SCORE])),
+      topics: Object.fromEntries(allowedTopics.map(name => [name, TOPIC_SCORE])),
       // Do not penalize peers for sharing an IP address: a whole fleet may be behind one NAT.
       IPColocationFactorWeight: 0,
       retainScore: 10 * 60_000,

@@ -74,6 +74,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   const requestHandlers = new Map<string, SessionRequestHandler>()
   const channelHandlers = new Map<string, (channel: Channel) => void>()
   const linked = new Map<NodeId, Session>()
+  const heardAt = new Map<NodeId, number>()
   const meter = new TrafficMeter()
   let state: 'new' | 'running' | 'stopped' = 'new'
   let running: Running | undefined
@@ -102,7 +103,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     const unwatch = watchHostNetwork(sockets, move)
     try {
       await yieldIfBusy()
-      const heard = throttled(HEARD_INTERVAL_MS, events.heard)
+      const heard = throttled(HEARD_INTERVAL_MS, events.heard, heardAt)
       const sessions = await createSessions({ libp2p: node.libp2p, self, boot, admission, log, heard })
       const links = await createLinks(sessions, self, linkEvents(events), log)
       await serveRequests(sessions, requestHandlers)
@@ -237,6 +238,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     heartbeat: node => linked.get(node)?.beat(),
     publish: (topic, message) => running?.presence.gossip()?.publish(topic, message),
     traffic: () => meter.read(),
+    silentFor: peer => performance.now() - (heardAt.get(peer) ?? Number.NEGATIVE_INFINITY),
     async request(node, service, body, given) {
       meter.requested(service)
       return use().connections.call(node, given, session => ask(session, service, body, given.signal))

@@ -181,6 +181,8 @@ export interface Network extends LinkTransport, RpcTransport {
    */
   publish(topic: Topic, message: Uint8Array): void
   traffic(): NetworkTraffic
+  /** The milliseconds since data last arrived from a peer, on any stream. Infinite if none has. */
+  silentFor(peer: NodeId): number
 }
 
 /** A failed dial. The failure detector uses `failure` to tell a dead process from an unreachable host. */

@@ -19,10 +19,10 @@ export function createPresence(
 ): (plan: Plan) => Presence {
   let listedSince: number | undefined
 
-  function isAbsent(node: NodeId, { select, deadline }: Plan): boolean {
+  function isAbsent(node: NodeId, { group, select, deadline }: Plan): boolean {
     const member = members.find(node)
     if (member === undefined) return monotonicMs() - listedSince! > SYNC_MS
-    if (member.status === 'left') return true
+    if (member.status === 'left' || member.group !== group) return true
     if (isReachable(member)) return false
     // A rollout may skip an unreachable host only if the host will update itself when it returns.
     const catchesUp = select !== undefined && member.features.includes('converge')

@@ -15,6 +15,7 @@ import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Ledger } from '../ledger/index.ts'
 import { watchForLostRuns } from './jobs/lost-runs.ts'
+import { createDataRecorder } from './placement/data-recorder.ts'
 import { createFailover } from './placement/failover.ts'
 import type { MemoryLimits } from './placement/memory-limits.ts'
 import { createReclaimer } from './reclaimer.ts'
@@ -27,7 +28,7 @@ const MAX_NAMED = 20
 /**
  * The background tasks of a ledger voter. The voter ends a rollout stage's soak period when it is due, and pauses
  * stalled rollouts. For lost hosts, it skips their updates, frees their permits, ends their job runs and moves their
- * replicas.
+ * replicas. It also records which hosts have each app's data.
  */
 export interface VoterDuties {
   observe(value: LedgerValue): void
@@ -42,6 +43,7 @@ export function createVoterDuties(
 ): VoterDuties {
   const { network, directory: members, random, log } = node
   const failover = createFailover(node, ledger, memory)
+  const dataRecorder = createDataRecorder(node, ledger)
   const reclaimer = createReclaimer(node, ledger)
   const lostRuns = watchForLostRuns(node, ledger)
   /** The timers of each active rollout, keyed by group and then by app. */
@@ -122,12 +124,14 @@ export function createVoterDuties(
         active.map(app => withSharedProgress(app, value)),
       )
       failover.observe(value)
+      dataRecorder.observe(value)
       reclaimer.observe(value)
       lostRuns.observe(value)
     },
     stop() {
       isStopped = true
       failover.stop()
+      dataRecorder.stop()
       reclaimer.stop()
       lostRuns.stop()
       for (const group of timers.keys()) stopTimers(group)

@@ -4,7 +4,7 @@ source: shop
 preDeploy: ./manage.py migrate
 run:
   command: gunicorn --bind :8000 --threads 8 wsgi
-  user: 60001
+  user: auto
   env:
     PGHOST: db.service.${FLEET_GROUP}.fleet
   secrets: [PGPASSWORD]

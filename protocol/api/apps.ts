@@ -3,11 +3,18 @@ import { LIMITS } from '../limits.ts'
 import { manifestSchema } from '../manifest.ts'
 import { PHASES } from '../phase.ts'
 import { releaseSchema } from '../release.ts'
-import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
+import { counter, digest, label, nodeId, publicKey, time } from '../statements/fields.ts'
 import { health } from '../statements/member.ts'
 import { placementSchema } from '../statements/rollout.ts'
 import { list } from './fields.ts'
-import { appQuerySchema, blockedSchema, placementQuery, remedySchema, standingSchema } from './rollouts.ts'
+import {
+  allowDataLossQuery,
+  appQuerySchema,
+  blockedSchema,
+  placementQuery,
+  remedySchema,
+  standingSchema,
+} from './rollouts.ts'
 import type { Route } from './route.ts'
 
 /**
@@ -27,7 +34,7 @@ export type HostStage = z.infer<typeof hostStage>
 export const hostProgressSchema = z.object({
   /** The host's steps, oldest first. `seq` increases by one with each step. */
   steps: z.array(z.object({ seq: counter, stage: hostStage, reason, at: time })).max(MAX_STEPS),
-  /** Why the host cannot fetch or unpack the image. The host keeps retrying. */
+  /** Why the host cannot fetch or unpack the image, or finish the update. The host keeps retrying. */
   problem: reason.nullable(),
   /** Why the new program failed, and the last lines that it wrote. */
   failure: z.object({ reason, output: z.string().max(MAX_OUTPUT) }).nullable(),
@@ -113,6 +120,8 @@ const appSchema = z.object({
       orderBy: z.string().max(LIMITS.tagKey).optional(),
       minHealthy: counter,
       deadline: counter,
+      /** Set if each host updated by itself, and all of the app's hosts still may. */
+      coordination: z.literal('local').optional(),
     })
     .nullable(),
   /** How many of `hosts` run the target, and how many of those are healthy. */
@@ -122,6 +131,17 @@ const appSchema = z.object({
   placement: placementSchema.optional(),
   /** With `placement.replicas`: how many hosts are assigned a replica, whether or not they are up. */
   assigned: counter.optional(),
+  /** Set if the app has stored data, or has a `problem`. */
+  data: z
+    .object({
+      /** The names of up to 8 hosts with the data, the oldest data first. */
+      hosts: list(label),
+      /** All files, if any, are below names that start with a dot, and so may be only caches. */
+      hidden: z.literal(true).optional(),
+      /** Says that the app waits for a host with its data, or stays on one against its placement. */
+      problem: z.string().optional(),
+    })
+    .optional(),
   /** The names of the hosts that could take a missing replica, but already have the maximum number of layers. */
   atLayerLimit: list(label).optional(),
   /**
@@ -147,6 +167,8 @@ export const hostVerdictSchema = z.object({
   hasLayer: z.boolean(),
   /** Warnings, such as release settings that the host would not apply. */
   notes: z.array(reason).max(8),
+  /** Set if data that the app had on the host is gone. It is a problem unless the plan allows data loss. */
+  dataLoss: reason.optional(),
 })
 export type HostVerdict = z.infer<typeof hostVerdictSchema>
 
@@ -216,8 +238,15 @@ export const APP_ROUTES = {
   'POST /v1/rollouts/:group/preflight': {
     summary: 'Check whether each host of a group could run a release, without starting or stopping anything',
     params: group,
-    /** `placement` defaults to the app's current placement. */
-    query: z.object({ placement: placementQuery.optional() }),
+    /**
+     * `placement` defaults to the app's current placement. `deployer` is the deployer key that will sign the release, if
+     * any; a client that authenticates with such a key need not give it.
+     */
+    query: z.object({
+      placement: placementQuery.optional(),
+      allowDataLoss: allowDataLossQuery,
+      deployer: publicKey.optional(),
+    }),
     body: preflightSchema,
     maxBody: 2 * LIMITS.manifest,
     events: z.object({ asked: counter, total: counter }),

@@ -3,7 +3,7 @@ import { LIMITS } from '../limits.ts'
 import { PHASES } from '../phase.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { recoverySchema } from '../statements/recovery.ts'
-import { coordination, placementSchema, selectorSchema, strategy } from '../statements/rollout.ts'
+import { coordination, milestoneSchema, placementSchema, selectorSchema, strategy } from '../statements/rollout.ts'
 import { missingImageSchema } from './explanation.ts'
 import { imageRef, list } from './fields.ts'
 import { jobRunSchema } from './jobs.ts'
@@ -121,6 +121,8 @@ export const rolloutStatusSchema = z.object({
    * if the rollout can simply be undone. Absent if this node does not have the plan.
    */
   repeat: repeatSchema.nullable().optional(),
+  /** If an irreversible image rules out an undo, its version. It is the rollout's image, or that of an aborted one. */
+  irreversible: z.string().optional(),
   /** Set while unavailable hosts prevent the rollout from updating any other host. */
   blocked: blockedSchema.optional(),
   /** The next step for a rollout that is paused, or was aborted after it had updated hosts. */
@@ -223,16 +225,21 @@ export const draftSchema = z.object({
   lineage: list(
     z.object({ image: digest, version: z.string(), barrier: z.boolean(), reversible: z.boolean().nullable() }),
   ),
+  /** The `milestones` and `followsIrreversible` to put in the plan. With the latter, `image.reversible` is false. */
+  milestones: z.array(milestoneSchema).optional(),
+  followsIrreversible: z.string().optional(),
+  /** The barriers that no reachable member has. */
+  lostBarriers: list(digest).optional(),
   /** Irreversible images of aborted rollouts, which some hosts may still run. */
   abortedIrreversible: list(digest).optional(),
   /**
-   * The version of an image marked irreversible, if its rollout was aborted and this plan would return hosts to an
-   * earlier image.
+   * The version of an image marked irreversible that hosts may have run, if this plan would return them to an earlier
+   * image.
    */
   goesBackPast: z.string().optional(),
   /**
    * Barriers (images that an upgrade must not skip) that have been dropped from the layer's history (`expired`) or soon
-   * will be. Each comes with the hosts that could skip it as a result.
+   * will be. Each comes with the hosts whose fleetd is so old that they could skip it as a result.
    */
   expiringBarriers: list(z.object({ version: z.string(), expired: z.boolean(), hosts: list(label) })).optional(),
   /** Roster nodes that must wait because their other layers do not yet meet the image's requirements. */
@@ -274,6 +281,9 @@ export type RolloutDraft = z.infer<typeof draftSchema>
 
 const pattern = z.string().refine(text => text.indexOf('=') > 0, 'expected TAG=REGULAR-EXPRESSION')
 
+/** Without this, a plan that would start an app without its data is refused. */
+export const allowDataLossQuery = z.literal('true').optional()
+
 /** `select` may be given several times: every one must match. */
 export const draftQuerySchema = z.strictObject({
   layer: label,
@@ -285,6 +295,7 @@ export const draftQuerySchema = z.strictObject({
   coordination: coordination.default('group'),
   /** The requested placement. Defaults to the app's current placement. */
   placement: placementQuery.optional(),
+  allowDataLoss: allowDataLossQuery,
   select: z
     .union([pattern, z.array(pattern).max(LIMITS.tags)])
     .default([])

@@ -18,6 +18,8 @@ const groupVotersSchema = z.object({
   offline: z.boolean().optional(),
   /** Set if too few unrevoked voters remain for a quorum, so that restarting voters cannot restore it. */
   quorumRevoked: z.boolean().optional(),
+  /** Set if there would be a quorum but for voters whose disk is full or read-only. They resume by themselves. */
+  awaitsDisk: z.boolean().optional(),
   /** Set if a majority may still be running across a network partition, so that `recover` would fork the ledger. */
   mayBePartitioned: z.boolean().optional(),
   /**

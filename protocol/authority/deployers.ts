@@ -40,6 +40,21 @@ export function isDeployerOf(authority: Authority, keys: readonly PublicKey[], m
   return use !== undefined && isGranted(authority, keys, use)
 }
 
+/**
+ * Returns the grants that limit a release, which are those of the deployer that signed it for this layer and group.
+ * Returns undefined if a publisher signed it.
+ */
+export function grantsOfSigner(
+  authority: Authority,
+  endorsement: Uint8Array | undefined,
+  use: Use,
+): Deployer[] | undefined {
+  if (endorsement === undefined) return []
+  const signed = open(ENDORSEMENT, authority.fleet, endorsement)
+  if (isPublisher(authority, signed) || !wasEverDeployer(authority, signed.signers)) return undefined
+  return signed.signers.flatMap(key => lastGrants(authority, key, use))
+}
+
 export const wasEverDeployer = ({ chain }: Authority, keys: readonly PublicKey[]): boolean =>
   chain.some(({ body }) => grantsOf(body, keys).length > 0)
 
@@ -82,11 +97,11 @@ function planProblem(
  * and group, even if that policy has been superseded. This lets hosts still fetch and repair what a removed key
  * deployed. A removed key cannot deploy anything new, because plans are checked against the current policy.
  */
-function isGranted({ chain }: Authority, keys: readonly PublicKey[], use: Use): boolean {
-  const grantsIn = ({ body }: Authority['chain'][number], key: PublicKey): Deployer[] =>
-    grantsOf(body, [key]).filter(grant => covers(grant, { ...use, secrets: [] }))
-  return keys.some(key => {
-    const last = chain.findLast(policy => grantsIn(policy, key).length > 0)
-    return last !== undefined && grantsIn(last, key).some(grant => covers(grant, use))
-  })
-}
+const isGranted = (authority: Authority, keys: readonly PublicKey[], use: Use): boolean =>
+  keys.some(key => lastGrants(authority, key, use).some(grant => covers(grant, use)))
+
+/** Returns all of a key's grants in the last policy that granted it the app and group. */
+const lastGrants = ({ chain }: Authority, key: PublicKey, use: Use): Deployer[] =>
+  chain
+    .map(({ body }) => grantsOf(body, [key]))
+    .findLast(grants => grants.some(grant => covers(grant, { ...use, secrets: [] }))) ?? []

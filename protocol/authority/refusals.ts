@@ -26,7 +26,7 @@ const JOIN_AGAIN = 'run "fleetctl invite" on a member, and "fleetctl join TOKEN"
 const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; readonly remedy: string }>> = {
   revoked: {
     cause: 'an operator has revoked this node',
-    remedy: 'stop fleetd, empty its data directory and join with a new invite',
+    remedy: 'stop fleetd, empty its data directory except for data/, and join with a new invite',
   },
   expired: {
     cause:

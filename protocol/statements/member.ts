@@ -105,6 +105,15 @@ export const knownHealth = z.enum(['passing', 'failing', 'unknown'])
 export const health = enumOr(knownHealth, 'unknown')
 export type Health = z.infer<typeof health>
 
+/** Reports that a layer's program has files in FLEET_DATA or in a volume. */
+const layerDataSchema = z.object({
+  /** When the data was created, by the host's clock. It only orders hosts that the ledger does not list yet. */
+  since: time,
+  /** All files are below names that start with a dot. FLEET_DATA is also HOME, so they may be only caches. */
+  hidden: z.literal(true).optional(),
+})
+export type LayerData = z.infer<typeof layerDataSchema>
+
 export const layerStatusSchema = z.object({
   layer: label,
   /** The image in the current slot. */
@@ -127,6 +136,7 @@ export const layerStatusSchema = z.object({
   wholeHost: z.literal(true).optional(),
   /** This layer can roll back to the operating system that the host was originally installed with. */
   restorable: z.literal(true).optional(),
+  data: layerDataSchema.optional(),
 })
 export type LayerStatus = z.infer<typeof layerStatusSchema>
 

@@ -41,6 +41,11 @@ export const deployerSchema = openObject({
    * controls the program that receives them.
    */
   secrets: z.array(secretName).max(256).default([]),
+  /**
+   * The values of `run.user` that the deployer's releases may choose. `root` also lets its containers mount paths of
+   * the host. An older fleetd lets a deployer choose any user.
+   */
+  users: z.array(z.string().min(1).max(129)).max(64).optional(),
 })
 export type Deployer = z.infer<typeof deployerSchema>
 

@@ -43,6 +43,16 @@ const zonesSchema = z.object({
 /** An earlier image of the layer. If `barrier` is set, a host must install it before any newer image. */
 const pastSchema = z.object({ image: digest, version: z.string().max(2 * LIMITS.name), barrier: z.boolean() })
 
+/**
+ * An earlier image that hosts may not skip (`barrier`) or go back past (`irreversible`). `followers` lists the images
+ * that were rolled out between it and the next milestone, so that a host can tell which milestones it has passed.
+ */
+export const milestoneSchema = pastSchema.extend({
+  irreversible: z.boolean(),
+  followers: z.array(z.string().length(LIMITS.digestPrefix)).max(LIMITS.milestoneFollowers),
+})
+export type Milestone = z.infer<typeof milestoneSchema>
+
 /** The defaults of a plan's optional rollout controls. They also apply to plans signed before those fields existed. */
 export const NO_GATES: {
   waves: number[]
@@ -108,10 +118,17 @@ export const planSchema = z
      */
     lineage: z.array(pastSchema).max(LIMITS.lineage).default([]),
     /**
-     * False if the image cannot be rolled back. A node that fails then keeps the new image, and the rollout pauses
-     * instead of rolling back.
+     * The layer's milestones, oldest first, including those that `lineage` is too short for. If present, hosts look
+     * for barriers here instead.
      */
+    milestones: z.array(milestoneSchema).max(LIMITS.milestones).optional(),
+    /** False if hosts may not return to `previous`. A failed rollout then pauses instead of rolling back. */
     reversible: z.boolean().default(true),
+    /**
+     * Set if `reversible` is false only because of an irreversible image whose rollout was aborted since `previous`.
+     * It is the version of that image, for display.
+     */
+    followsIrreversible: pastSchema.shape.version.optional(),
     /** The plan's nodes in rollout order. The first `canary` of them are the canaries. */
     roster: fastIfLong(z.array(nodeId).min(1).max(LIMITS.roster)),
     /** The tag by which the roster was sorted. Hosts ignore it; a later rollback or restart sorts by it too. */
@@ -172,6 +189,13 @@ export const planSchema = z
      * that does not know this field must reject the plan: see `markCritical`.
      */
     placement: placementSchema.nullable().optional(),
+    /** Lets the plan's hosts start the app on whatever data they have, even none. */
+    allowDataLoss: z.literal(true).optional(),
+    /**
+     * Whether the placement's failover time is only the default for an app without data. If so, the voters turn
+     * failover off once the app has data. A plan that does not come from a deploy file may leave this out.
+     */
+    defaultFailover: z.boolean().optional(),
     /** With `placement.replicas`: the hosts that have the replicas once the plan is done. */
     assignment: z.array(nodeId).max(LIMITS.replicas).optional(),
     reason,

@@ -63,7 +63,7 @@ export interface VoterContext {
 
 /**
  * The CASPaxos acceptor: handles one request and returns the new state and the reply. The caller must persist `state`
- * before it replies. If the write fails, the voter must not reply again until it is restarted.
+ * before it replies. If the write fails, the voter must not reply again until that write has succeeded.
  *
  * Each epoch is a separate register with fixed voters, and a voter answers only for the epoch it is installed in.
  */

@@ -53,6 +53,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'skip':
     case 'reclaim':
     case 'assign':
+    case 'record-data':
     case 'reconfigure':
     case 'close-epoch':
       return `only a voter may propose the ledger operation "${action.type}"`

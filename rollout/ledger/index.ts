@@ -27,6 +27,7 @@ export { countOverflow, isDenied, isFenced, withExclusionsOf } from './exclusion
 export { fastReject } from './fast-reject.ts'
 export { KnownEpoch } from './known-epoch.ts'
 export { mayCloseEpoch, nextLeaveStep, type SeenEpoch, seeEpoch } from './leaving.ts'
+export { leftoversOf } from './leftovers.ts'
 export { isForwardableToAll } from './legacy/actions.ts'
 export { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
 export {
@@ -78,10 +79,13 @@ export {
 export { awaited, stalled } from './stall.ts'
 export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } from './succession.ts'
 export {
+  type ActionOf,
   type App,
   type AppState,
   coversApps,
   coversHost,
+  type DataHost,
+  type DataRecord,
   type HistoryEntry,
   isHostPermit,
   isPerApp,

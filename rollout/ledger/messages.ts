@@ -15,7 +15,17 @@ import {
 import { type Change, MAX_BATCH } from './batch.ts'
 import { isExtended, isForwardableToAll } from './legacy/actions.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
-import { appNames, assignment, holder, placed, planSummaries, schedule, valueSchema, voters } from './value-schema.ts'
+import {
+  appNames,
+  assignment,
+  dataRecord,
+  holder,
+  placed,
+  planSummaries,
+  schedule,
+  valueSchema,
+  voters,
+} from './value-schema.ts'
 
 /** Orders proposals within one epoch: by round, then by proposer. Round 0 is reserved for the epoch's initial value. */
 export interface Ballot {
@@ -135,6 +145,13 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('soaked'), generation: count.optional(), now: time }),
   z.object({ type: z.literal('stall'), generation: count.optional(), ...reason }),
   z.object({ type: z.literal('assign'), app: label, placement: placed.placement, from: assignment, to: assignment }),
+  z.object({
+    type: z.literal('record-data'),
+    app: label,
+    from: dataRecord.nullable(),
+    to: dataRecord,
+    pins: placed.placement.unwrap().optional(),
+  }),
   z.object({ type: z.literal('claim'), ...ofRun, seat, timeout: count.max(MAX_RUN_MS), schedule }),
   z.object({ type: z.literal('finish'), ...ofRun, ...runResultSchema.shape }),
   ordered('pause'),

@@ -62,8 +62,12 @@ export function hasFailed({ failed }: RolloutState, plan: Plan): boolean {
 export const rollbackImage = ({ previous, reversible }: Plan): Plan['previous'] => (reversible ? previous : null)
 
 /** Why a plan cannot be rolled back, for refusals. */
-export const cannotRollBack = ({ reversible, version }: Plan): string =>
-  reversible ? 'there is no previous image to roll back to' : `${version} is marked irreversible`
+export function cannotRollBack({ reversible, version, followsIrreversible }: Plan): string {
+  if (reversible) return 'there is no previous image to roll back to'
+  return followsIrreversible === undefined
+    ? `${version} is marked irreversible`
+    : `the previous image is older than ${followsIrreversible}, which is marked irreversible`
+}
 
 /**
  * Returns the roster indexes of drained nodes. A drain can last weeks, so the rollout skips these nodes, which catch up

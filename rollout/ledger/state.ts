@@ -220,6 +220,22 @@ export interface Budget {
   readonly perZone: number | null
 }
 
+/** A host with data of an app. The name is kept for when the host is no longer listed. */
+export interface DataHost {
+  readonly node: NodeId
+  readonly name: string
+  /** See `LayerData`. */
+  readonly hidden?: true | undefined
+}
+
+/** Where an app's data is. Read it through `dataRecordOf`, which adds what has happened since. */
+export interface DataRecord {
+  /** The record takes account of the rollouts up to this generation. */
+  readonly generation: number
+  /** The host with the oldest data comes first. */
+  readonly hosts: readonly DataHost[]
+}
+
 /**
  * The ledger's state for one app, or one layer declared in fleetd.yaml, including its newest rollout. The phase is
  * `idle` once that rollout has moved into `history`.
@@ -262,6 +278,8 @@ export interface App extends Progress {
    * them.
    */
   readonly jobsAfter?: number | undefined
+  /** Absent until a host has reported data. */
+  readonly data?: DataRecord | undefined
   /** The app's recent generations, oldest first. */
   readonly history: readonly HistoryEntry[]
 }

@@ -10,6 +10,7 @@ import {
   selectorSchema,
   settings,
 } from '../../protocol/index.ts'
+import { MAX_DATA_HOSTS } from './apps/data.ts'
 import { MAX_APP_HISTORY } from './apps/history.ts'
 import { MAX_JOBS, MAX_RANGES, MAX_RUNS } from './apps/jobs.ts'
 import { MAX_REMOVED } from './apps/start.ts'
@@ -150,6 +151,10 @@ const job = z.looseObject({
 })
 export const assignment = z.array(node).max(2 * LIMITS.replicas)
 export const placed = { placement: placementSchema.loose().nullable(), assignment: assignment.nullable() }
+export const dataRecord = z.looseObject({
+  generation: count,
+  hosts: z.array(z.looseObject({ node, name: label, hidden: z.literal(true).optional() })).max(MAX_DATA_HOSTS),
+})
 
 const app = z
   .looseObject({
@@ -168,6 +173,7 @@ const app = z
     incoming: assignment.nullable(),
     jobs: z.array(job).max(MAX_JOBS).optional(),
     jobsAfter: count.optional(),
+    data: dataRecord.optional(),
     history: historyOf(reason).max(MAX_APP_HISTORY),
   })
   .refine(

@@ -1,6 +1,6 @@
 import type { Digest, Millis, NodeId, Placement, Plan, RunResult, Statement } from '../../protocol/index.ts'
 import type { LegacyValue, PlanSummary } from './legacy/value.ts'
-import type { AppLedger } from './state.ts'
+import type { AppLedger, DataRecord } from './state.ts'
 
 export * from './state.ts'
 
@@ -174,6 +174,17 @@ export type LedgerAction =
       readonly placement: Placement | null
       readonly from: readonly NodeId[]
       readonly to: readonly NodeId[]
+    }
+  /**
+   * Proposed by voters to record where an app's data is. Refused unless `from` is still current. `pins` is the app's
+   * current placement, if its failover is to be turned off.
+   */
+  | {
+      readonly type: 'record-data'
+      readonly app: string
+      readonly from: DataRecord | null
+      readonly to: DataRecord
+      readonly pins?: Placement | undefined
     }
   /** The node claims a job run. Refused if that run was already claimed, or another run of the job is in progress. */
   | (OfRun & Seated & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })

@@ -11,8 +11,9 @@ export interface VoterStore {
 }
 
 /**
- * A daemon's voter for all groups: the acceptor plus persistence. The voter replies only once its state is on disk. If
- * writing a group's state fails, a promise could be lost, so the voter stops answering for that group until restarted.
+ * A daemon's voter for all groups: the acceptor plus persistence. The voter replies only once its state is on disk. A
+ * failed write may or may not have reached the disk, so each later request for that group first repeats the write. To
+ * the other nodes, that is the same as a slow disk and a lost reply.
  */
 export interface Voter {
   answer(request: VoterRequest): Promise<VoterReply>
@@ -30,7 +31,7 @@ export function createVoter(
   openPlanBytes: (bytes: Uint8Array) => VoterState['plan'],
 ): Voter {
   const states = new Map<string, VoterState | null>()
-  const writeErrors = new Map<string, unknown>()
+  const unsaved = new Map<string, VoterState>()
   const queues = new Map<string, Promise<unknown>>()
 
   const load = async (group: string): Promise<VoterState | null> => {
@@ -43,27 +44,22 @@ export function createVoter(
     return state
   }
 
+  const save = async (group: string, state: VoterState): Promise<void> => {
+    unsaved.set(group, state)
+    await store.save(group, encodeState(state), state.first.epoch)
+    unsaved.delete(group)
+    states.set(group, state)
+  }
+
   const step = async <T extends { state: VoterState | null }>(
     group: string,
     next: (state: VoterState | null) => T,
   ): Promise<T> => {
-    if (writeErrors.has(group))
-      throw new FleetError(
-        'unavailable',
-        'this voter stopped voting after a failed disk write; fix the disk and restart its daemon',
-        { cause: writeErrors.get(group) },
-      )
+    const pending = unsaved.get(group)
+    if (pending !== undefined) await save(group, pending)
     const state = await load(group)
     const result = next(state)
-    if (result.state !== state && result.state !== null) {
-      try {
-        await store.save(group, encodeState(result.state), result.state.first.epoch)
-      } catch (error) {
-        writeErrors.set(group, error)
-        throw error
-      }
-      states.set(group, result.state)
-    }
+    if (result.state !== state && result.state !== null) await save(group, result.state)
     return result
   }
 

@@ -13,6 +13,8 @@ export interface ReplicaHost {
   readonly state: 'up' | 'down' | 'vacating' | 'lost'
   /** The state of the app's replica on this host. `serving`: it runs and passes its checks. */
   readonly replica: 'serving' | 'present' | 'none'
+  /** Set if the host has data of the app: 0 for the oldest data, 1 for the next, and so on. */
+  readonly dataRank?: number | undefined
   /** The number of other apps on the host. */
   readonly load: number
   /** Whether the host's other apps leave too little memory for a replica. */
@@ -27,6 +29,7 @@ interface Wanted {
 }
 
 const REPLICA_RANK = { serving: 0, present: 1, none: 2 } as const
+const LAST = Number.MAX_SAFE_INTEGER
 
 const hasRoom = ({ lacksMemory, atLayerLimit }: ReplicaHost): boolean => !lacksMemory && !atLayerLimit
 
@@ -41,7 +44,8 @@ export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly Repli
  * Chooses the hosts that should run an app, given the current assignment. Minimizes moves, spreads replicas over zones,
  * and prefers hosts with few apps. A replica that must move stays on its old host until another host can take it and
  * the other replicas are serving. A `pinned` replica has local data, so it stays as long as its host matches the
- * placement. A host that lacks memory or is at the layer limit gets no new replica, and its existing replica is moved.
+ * placement, and hosts with older data come first. A host that lacks memory or is at the layer limit gets no new
+ * replica, and its existing replica is moved.
  */
 export function assignReplicas(
   { replicas, pinned }: Wanted,
@@ -53,7 +57,7 @@ export function assignReplicas(
   const chosen: ReplicaHost[] = []
   const isChosen = new Set<ReplicaHost>()
   const perZone = new Map<string, number>()
-  const compare = comparing(perZone)
+  const compare = comparing(perZone, pinned)
   const fillFrom = (pool: readonly ReplicaHost[]): void => {
     if (chosen.length >= replicas) return
     // Sort each zone's hosts once. Picking a host never reorders the rest of its zone, so each pick only has to compare
@@ -91,12 +95,16 @@ function byZone(hosts: readonly ReplicaHost[]): Map<string, ReplicaHost[]> {
   return zones
 }
 
+const byData = ({ dataRank: a = LAST }: ReplicaHost, { dataRank: b = LAST }: ReplicaHost): number => a - b
+
 /** Orders hosts best first, given how many replicas each zone has. */
 const comparing =
-  (perZone: ReadonlyMap<string, number>) =>
+  (perZone: ReadonlyMap<string, number>, pinned: boolean) =>
   (a: ReplicaHost, b: ReplicaHost): number =>
+    (pinned ? byData(a, b) : 0) ||
     REPLICA_RANK[a.replica] - REPLICA_RANK[b.replica] ||
     Number(hasRoom(b)) - Number(hasRoom(a)) ||
     (perZone.get(a.zone) ?? 0) - (perZone.get(b.zone) ?? 0) ||
+    byData(a, b) ||
     a.load - b.load ||
     (a.node < b.node ? -1 : 1)

@@ -27,6 +27,7 @@ export function onExit(m: ReplacementState, now: Millis, exit: Exit): void {
   const elapsed = now - stage.flippedAt
   const crashes: Crashes = {
     count: exit.ranFor < SETTLED_MS ? (stage.crashes?.count ?? 0) + 1 : 0,
+    reason: exit.reason,
     excusedFor: awaitsOtherHosts(m, stage.intent) ? elapsed : (stage.crashes?.excusedFor ?? 0),
   }
   const failure = failureOf(exit, crashes, elapsed, stage.intent)

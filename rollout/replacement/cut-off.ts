@@ -33,15 +33,15 @@ export const isInDoubt = ({ health, stage, ledger, plan, current }: ReplacementS
  */
 export function missedDeadline(
   m: ReplacementState,
-  { intent, flippedAt, healthySince, confirm }: Extract<Stage, { at: 'verifying' }>,
+  stage: Extract<Stage, { at: 'verifying' }>,
   now: Millis,
 ): { reason: string; wasCutOff: boolean } {
-  const { health, cutOffAt } = m
+  const { intent, flippedAt, healthySince, confirm } = stage
+  const { cutOffAt } = m
   const within = `within ${intent.deadline / 1000} s`
   const wasCutOff = cutOffAt !== null && cutOffAt >= outagesCountFrom(m, flippedAt, intent.deadline)
   const isUnconfirmed = confirm !== 'not-yet' || (healthySince !== null && now - healthySince >= intent.minHealthy)
-  const detail =
-    healthySince === null ? health.reason : `its checks have not passed for ${intent.minHealthy / 1000} s in a row`
+  const detail = faultOf(m, stage)
   if (!wasCutOff && !isUnconfirmed) return { reason: `not healthy ${within}: ${detail}`, wasCutOff: false }
   const cause = isUnconfirmed
     ? `the host's checks pass, but its peers did not confirm its health ${within}`
@@ -53,6 +53,17 @@ export function missedDeadline(
     ? `giving up after attempt ${MAX_STRIKES + 1}: the host reconnected after each rollback; the image is not denied for future rollouts`
     : 'the host will try again'
   return { reason: `${cause}; ${next}`, wasCutOff: true }
+}
+
+/** Says what is wrong with the new image. A program that keeps failing may look well at the moment of its deadline. */
+function faultOf({ health }: ReplacementState, stage: Extract<Stage, { at: 'verifying' }>): string {
+  const { intent, healthySince, crashes, relapse } = stage
+  const present =
+    healthySince === null ? health.reason : `its checks have not passed for ${intent.minHealthy / 1000} s in a row`
+  const earlier = crashes?.reason ?? relapse
+  if (earlier === undefined) return present
+  // After an exit, the health's reason goes on to announce a restart, which the rollback cancels.
+  return present.startsWith(earlier) ? earlier : `${present}; before that: ${earlier}`
 }
 
 export const isLastAttempt = ({ strikes = 0 }: ReplaceIntent): boolean => strikes >= MAX_STRIKES

@@ -20,7 +20,8 @@ export function onHealth(m: ReplacementState, now: Millis, state: Health, reason
       setStatus(m, 'verifying', staysHealthy(m.dateOf(now), m.stage.intent))
     }
     if (state !== 'passing') {
-      if (m.stage.healthySince !== null) m.stage = { ...m.stage, healthySince: null, confirm: 'not-yet' }
+      if (m.stage.healthySince !== null)
+        m.stage = { ...m.stage, healthySince: null, confirm: 'not-yet', relapse: reason }
       setStatus(m, 'verifying', reason)
     }
     checkVerification(m, now)

@@ -163,6 +163,8 @@ export function createReplacement(init: ReplacementInit): Replacement {
   return {
     step(now, input) {
       m.effects = []
+      // A plan can arrive after the ledger value that names it.
+      if (m.ledger?.plan != null) m.plan ??= m.plans(m.ledger.plan)
       handle(m, now, input)
       const at = nextWake(m, now)
       if (at !== null) m.effects.push({ type: 'wakeAt', at })

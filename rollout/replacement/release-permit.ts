@@ -12,9 +12,10 @@ import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 function intentToRelease(held: ReplaceIntent | Permit, outcome: Outcome, reason: string): ReleaseIntent {
   const intent: ReleaseIntent = { act: 'release', token: held.token, outcome, reason }
   if (outcome !== 'rolledback' || !('act' in held)) return intent
-  const { plan, to, converges, inconclusiveAt: at, strikes = 0, unproven } = held
+  const { plan, to, converges, inconclusiveAt: at, strikes = 0, unproven, interrupted } = held
   if (at !== undefined) return { ...intent, outcome: 'skipped', inconclusive: { plan, at, strikes } }
-  return { ...intent, ...(unproven && { unproven }), ...(converges && { failedToFollow: { plan, image: to } }) }
+  const flags = { ...(unproven && { unproven }), ...(interrupted && { interrupted }) }
+  return { ...intent, ...flags, ...(converges && { failedToFollow: { plan, image: to } }) }
 }
 
 export function release(m: ReplacementState, held: ReplaceIntent | Permit, result: Outcome, reason: string): void {
@@ -57,10 +58,16 @@ export function leave(m: ReplacementState): void {
 const hasTakenOver = (outcome: Outcome): boolean => outcome === 'ok' || outcome === 'passed'
 
 export function proposeRelease(m: ReplacementState, intent: ReleaseIntent): void {
-  const { token, outcome, reason, inconclusive, unproven } = intent
-  const flag = inconclusive !== undefined || unproven ? ({ inconclusive: true } as const) : {}
-  // Report `skipped` if the node only reached a required intermediate image, since it still needs the final image.
-  m.effects.push({ type: 'release', token, outcome: outcome === 'passed' ? 'skipped' : outcome, reason, ...flag })
+  const { token, outcome, reason, inconclusive, unproven, interrupted } = intent
+  const flag = inconclusive !== undefined || unproven || interrupted ? ({ inconclusive: true } as const) : {}
+  // A node has no result to report if it was interrupted, or has only reached a required intermediate image.
+  m.effects.push({
+    type: 'release',
+    token,
+    outcome: outcome === 'passed' || interrupted ? 'skipped' : outcome,
+    reason,
+    ...flag,
+  })
 }
 
 /** Called once the ledger no longer holds the permit. */
@@ -89,7 +96,7 @@ export function retire(m: ReplacementState, intent: ReleaseIntent): void {
   setStatus(m, 'draining', 'the new host has taken over; leaving the fleet and terminating this host')
 }
 
-function clearIntent(m: ReplacementState, now: Millis): void {
+export function clearIntent(m: ReplacementState, now: Millis): void {
   m.effects.push({ type: 'persist-intent', intent: null })
   becomeIdle(m)
   reconcile(m, now)

@@ -1,6 +1,7 @@
 import type { Millis } from '../../protocol/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
 import { moveOf, reconcile } from './acquire-permit.ts'
+import { clearIntent } from './release-permit.ts'
 import { backoff, becomeIdle, type ReplacementState, recordRead, setStatus } from './state.ts'
 
 // Stops an app that is no longer wanted on this host. A host that cannot reach the voters keeps the app running.
@@ -27,6 +28,8 @@ export function onRemoveFailed(m: ReplacementState, now: Millis, reason: string)
 export function onRemoved(m: ReplacementState, now: Millis): void {
   m.current = null
   m.health = { state: 'unknown', reason: 'nothing is installed' }
+  // The host changed its group during an update. Resuming the update would bring the old group's app back.
+  if (m.stage.at === 'resuming') return clearIntent(m, now)
   if (m.stage.at !== 'removing') return
   becomeIdle(m)
   setStatus(m, 'empty', 'the app is stopped')

@@ -54,6 +54,8 @@ interface Setback {
 /** Tracks consecutive early exits of the new program (see crash-loop.ts). */
 export interface Crashes {
   readonly count: number
+  /** Why the program exited the last time. */
+  readonly reason: string
   /** Time spent waiting for other hosts since the flip, in milliseconds. Excluded from the crash-loop grace period. */
   readonly excusedFor: number
   /** The failure to report if the pending connectivity check finds that the host is online. */
@@ -94,6 +96,8 @@ export type Stage =
       readonly healthySince: Millis | null
       readonly confirm: 'not-yet' | 'asked' | Millis
       readonly crashes?: Crashes
+      /** Why the layer last stopped being healthy. */
+      readonly relapse?: string
       /**
        * The progress of the connectivity check. If the new image misses its health deadline or keeps crashing, this
        * check rules out a network outage before the image is blamed.

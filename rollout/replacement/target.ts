@@ -196,7 +196,9 @@ function forward(situation: InRollout, index: number): Move {
   if (hasBit(value.failed, index)) return failedBefore(situation, index)
   if (now > body.notAfter) return nothing(`plan ${body.generation} expired on ${new Date(body.notAfter).toISOString()}`)
   if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
-  if (current === body.image && mark === null) return { type: 'already', image: current }
+  // A change of placement alone is not about the hosts that stay, so it leaves their open hotfixes alone.
+  const staysAsIs = mark === null || (!mark.due && movesOnly(body))
+  if (current === body.image && staysAsIs) return { type: 'already', image: current }
   const preDeploy = preDeployGate(value, body)
   const blocked =
     stageGate(value, body, index, failing) ??
@@ -228,9 +230,12 @@ function converge(situation: Situation, { plan, kind, image }: Extract<Desired, 
   return replace(situation, { plan, kind, converges: true, ...to }, blocked)
 }
 
-/** Whether the plan is a restart, a rollback or a change of placement alone, such as `fleetctl scale`. */
-const isOperation = ({ purpose, placement, image, previous }: Plan): boolean =>
-  purpose !== undefined || (placement !== undefined && image === previous)
+/** Whether the plan changes nothing but the app's placement, as `fleetctl scale` does. */
+const movesOnly = ({ purpose, placement, image, previous }: Plan): boolean =>
+  purpose === undefined && placement !== undefined && image === previous
+
+/** Whether the plan is a restart, a rollback or a change of placement alone. */
+const isOperation = (plan: Plan): boolean => plan.purpose !== undefined || movesOnly(plan)
 
 /**
  * Makes a catch-up or reinstall wait for a maintenance window. A restart, rollback or scale has no windows, so that it

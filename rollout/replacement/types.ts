@@ -30,6 +30,8 @@ export interface ReplaceIntent {
    * the ledger's deny list.
    */
   readonly unproven?: true
+  /** Set along with `failure` if the rollout was rolled back before this host had a result. The host has not failed. */
+  readonly interrupted?: true
   /** The number of earlier attempts in which the image seemed to break the host's network (see cut-off.ts). */
   readonly strikes?: number
   /**
@@ -112,6 +114,7 @@ export interface ReleaseIntent {
   /** Set if the attempt says nothing about the image because the host was offline. The outcome is then `skipped`. */
   readonly inconclusive?: { readonly plan: Digest; readonly at: Millis; readonly strikes: number }
   readonly unproven?: true
+  readonly interrupted?: true
   /** Set if the layer's image must be removed before the permit is released, so that the packaged fleetd runs again. */
   readonly fallsBack?: true
   /** The updated count of boot attempts. It is saved separately before this record is, and outlives this record. */

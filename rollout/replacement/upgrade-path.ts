@@ -1,4 +1,4 @@
-import { type Digest, INSTALLED_SYSTEM, type Plan } from '../../protocol/index.ts'
+import { barriersAhead, type Digest, INSTALLED_SYSTEM, type Plan } from '../../protocol/index.ts'
 
 /**
  * Returns the next image on a node's upgrade path: the first barrier (required intermediate image) after its current
@@ -6,15 +6,9 @@ import { type Digest, INSTALLED_SYSTEM, type Plan } from '../../protocol/index.t
  * has no state to migrate, and skips all barriers.
  */
 export function nextOnUpgradePath(
-  { image, version, lineage }: Pick<Plan, 'image' | 'version' | 'lineage'>,
+  plan: Pick<Plan, 'image' | 'version' | 'lineage' | 'milestones'>,
   current: Digest | null,
 ): { readonly image: Digest; readonly version: string } {
-  // A first install or a reinstall needs no intermediate versions. Check for a reinstall explicitly, because the image
-  // of an aborted rollout may be missing from `lineage`, the list of earlier images.
-  if (current === null || current === INSTALLED_SYSTEM || current === image) return { image, version }
-  // When returning to an earlier image, ignore the required intermediate images (barriers) that came after it.
-  const end = lineage.findIndex(past => past.image === image)
-  const way = end < 0 ? lineage : lineage.slice(0, end)
-  const at = lineage.findLastIndex(past => past.image === current)
-  return way.slice(at + 1).find(past => past.barrier) ?? { image, version }
+  const [barrier] = current === null || current === INSTALLED_SYSTEM ? [] : barriersAhead(plan, current)
+  return barrier ?? { image: plan.image, version: plan.version }
 }

@@ -49,7 +49,12 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'verifying') return
   const { intent, flippedAt, healthySince, confirm } = m.stage
   if (m.ledger?.plan === intent.plan && activePhase(m.ledger) === 'reversing' && intent.kind === 'replace')
-    return revert(m, intent, 'the rollout is rolling back')
+    // A local ledger retries an update that ended without a failure.
+    return revert(
+      m,
+      isLocalToken(intent.token) ? intent : { ...intent, interrupted: true },
+      'the rollout is rolling back',
+    )
   if (m.ledger?.plan === intent.plan && m.ledger.stopped && intent.from === null)
     return release(m, intent, 'skipped', 'the rollout failed on another host')
   const isReplaced = isLocalToken(intent.token)

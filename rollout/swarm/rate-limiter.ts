@@ -27,6 +27,8 @@ export interface BandwidthRequest<Id> {
  * 1.1 times the limit.
  */
 const BURST_SECONDS = 0.04
+/** Received data may bunch up by this many seconds of traffic before it delays further grants. */
+const JITTER_SECONDS = 0.06
 /**
  * The minimum number of bytes granted to a transfer, unless it asks for less. Smaller grants are not worth a message.
  * This amount stays within the 10% burst tolerance even at LIMITS.lowestRate.
@@ -80,10 +82,18 @@ export interface RateLimiter {
    * total stays below 1.1 times each limit. `left` is the remaining budget for metered transfers.
    */
   allot<Id>(now: Millis, limits: RateLimits, wants: readonly BandwidthRequest<Id>[], left: number): Map<Id, number>
+  /**
+   * Reports the arrival of bytes that were allotted earlier. A sender that has paused sends its whole backlog at once,
+   * so whatever arrives faster than a limit is deducted from later grants.
+   */
+  received(now: Millis, limits: RateLimits, zone: string, bytes: number): void
 }
 
 interface Bucket {
+  /** The bytes that may be granted. Negative after a burst of received data. */
   tokens: number
+  /** The bytes that may arrive without counting as a burst. */
+  slack: number
   at: Millis
 }
 
@@ -96,16 +106,29 @@ export function createRateLimiter(): RateLimiter {
     const most = QUANTUM_BYTES + rate * BURST_SECONDS
     let bucket = buckets.get(name)
     if (bucket === undefined) {
-      bucket = { tokens: 0, at: now }
+      bucket = { tokens: 0, slack: 0, at: now }
       buckets.set(name, bucket)
     }
     const passed = Math.max(0, now - bucket.at) / 1000
     bucket.tokens = Math.min(most, bucket.tokens + passed * rate)
+    bucket.slack = Math.min(QUANTUM_BYTES + rate * JITTER_SECONDS, bucket.slack + passed * rate)
     bucket.at = now
     return bucket
   }
 
+  const charge = (name: string, rate: number | undefined, now: Millis, bytes: number): void => {
+    if (rate === undefined) return
+    const bucket = filled(name, rate, now)
+    // Cap the debt at one second, or a peer that ignores its credit could stall every other transfer.
+    bucket.tokens = Math.max(-rate, bucket.tokens - Math.max(0, bytes - bucket.slack))
+    bucket.slack = Math.max(0, bucket.slack - bytes)
+  }
+
   return {
+    received(now, limits, zone, bytes) {
+      charge(total, limits.total, now, bytes)
+      if (Object.hasOwn(limits.zones, zone)) charge(`zone ${zone}`, limits.zones[zone], now, bytes)
+    },
     allot(now, limits, wants, left) {
       const given = new Map<(typeof wants)[number]['id'], number>()
       const all = limits.total === undefined ? undefined : filled(total, limits.total, now)

@@ -156,6 +156,7 @@ test('loads signing and validation modules lazily', async () => {
     'cli/rollouts/follow.ts',
     'cli/rollouts/host-stages.ts',
     'cli/rollouts/legacy/one-rollout.ts',
+    'cli/rollouts/placement-query.ts',
     'cli/rollouts/quorum-watch.ts',
     'cli/rollouts/quorum.ts',
     'cli/rollouts/reasons.ts',

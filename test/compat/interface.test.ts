@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import * as z from 'zod'
 import { FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
-import { BUILD_TIMEOUT_MS, buildRelease, extractCommit, ROOT, V0_1, V0_2 } from './old-build.ts'
+import { BUILD_TIMEOUT_MS, buildRelease, extractCommit, RELEASES, ROOT, V0_1 } from './old-build.ts'
 import { breakingChanges, type Direction, type Schema } from './schema-changes.ts'
 
 const run = promisify(execFile)
@@ -14,7 +14,7 @@ let box: Sandbox
 let current: { interface: Awaited<ReturnType<typeof interfaceOf>>; routes: Awaited<ReturnType<typeof routesOf>> }
 beforeAll(async () => {
   box = await sandbox()
-  await Promise.all([V0_1, V0_2].map(buildRelease))
+  await Promise.all(RELEASES.map(buildRelease))
   current = { interface: await interfaceOf(ROOT), routes: await routesOf('new', FLEETD) }
 }, BUILD_TIMEOUT_MS)
 afterAll(() => box?.close())
@@ -25,12 +25,12 @@ async function interfaceOf(tree: string): Promise<{ names: string[]; config: Sch
   return JSON.parse(stdout)
 }
 
-test.each([V0_1, V0_2])(
+test.each(RELEASES)(
   'every command, flag, exit code, variable and setting of $version still exists',
   async release => {
     const [old, next] = [await interfaceOf(release.root), current.interface]
     expect(old.names).toEqual(expect.arrayContaining(['fleetctl rollout start --soak VALUE', 'FLEETD_DATA_DIR']))
-    expect(old.names.includes('fleetctl deploy')).toBe(release === V0_2)
+    expect(old.names.includes('fleetctl deploy')).toBe(release !== V0_1)
     expect(old.names.filter(name => !next.names.includes(name))).toEqual([])
     expect(old.config.properties).toHaveProperty('layers')
     expect(breakingChanges(old.config, next.config, 'input', 'config')).toEqual([])
@@ -82,7 +82,7 @@ async function routesOf(name: string, program: string): Promise<Map<string, Reco
   )
 }
 
-test.each([V0_1, V0_2])(
+test.each(RELEASES)(
   'every API route of $version keeps its request and response fields',
   async ({ version, fleetd }) => {
     const [old, next] = [await routesOf(`old-${version}`, fleetd), current.routes]

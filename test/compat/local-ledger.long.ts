@@ -4,9 +4,9 @@ import type { Imported, RolloutHistory } from '../../protocol/index.ts'
 import { untilAlive, writeFiles } from '../process/deploy/fleet.ts'
 import { type Daemon, FLEETD, sandbox } from '../support/daemons.ts'
 import { getJson } from '../support/http.ts'
-import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
+import { BUILD_TIMEOUT_MS, buildRelease, RELEASES } from './old-build.ts'
 
-beforeAll(async () => void (await Promise.all([V0_1, V0_2].map(buildRelease))), BUILD_TIMEOUT_MS)
+beforeAll(async () => void (await Promise.all(RELEASES.map(buildRelease))), BUILD_TIMEOUT_MS)
 
 const LAYER = { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' }
 const PLANS = ['nav', 'nav', 'radio', 'nav', 'radio']
@@ -15,12 +15,9 @@ const kill = (daemon: Daemon) => {
   return daemon.exited()
 }
 
-test.each([
-  ['0.1', V0_1],
-  ['0.2', V0_2],
-])(
-  'an offline device keeps a local ledger written by fleetd %s across an upgrade and a downgrade',
-  async (_, { fleetd: program }) => {
+test.each(RELEASES)(
+  'an offline device keeps a local ledger written by fleetd $version across an upgrade and a downgrade',
+  async ({ fleetd: program }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())
     let [shore, ship] = await box.fleet(2, index =>

@@ -2,110 +2,53 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { build } from 'esbuild'
 import { beforeAll, expect, test } from 'vitest'
-import { type Millis, PHASES, type Plan, type Statement, seededRandom } from '../../protocol/index.ts'
-import { apply, genesis, isRefusal, type LedgerAction, type Refusal } from '../../rollout/index.ts'
+import { PHASES, type Plan, seededRandom } from '../../protocol/index.ts'
+import * as current from '../../rollout/index.ts'
+import {
+  apply,
+  genesis,
+  isPerApp,
+  isRefusal,
+  type LedgerAction,
+  type LedgerValue,
+  type Refusal,
+} from '../../rollout/index.ts'
 import type { LegacyValue } from '../../rollout/ledger/legacy/value.ts'
-import { image, knownPlans, later, NODES, plan } from '../rollout/ledger/fixtures.ts'
-import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
+import { knownPlans, later, NODES } from '../rollout/ledger/fixtures.ts'
+import { BUILD_TIMEOUT_MS, buildRelease, type OldRelease, V0_2, V0_3 } from './old-build.ts'
+import { actionOf02, actionOf03 } from './random-actions.ts'
 
-// Compares the current ledger reducer with that of 0.2. Each voter recomputes a proposed value before accepting it, so
-// any difference would make the voters of a mixed-version group disagree.
+// Compares the current ledger reducer with those of earlier releases. Each voter recomputes a proposed value before
+// accepting it, so any difference would make the voters of a mixed-version group disagree.
 
 const SEEDS = 40
 const STEPS = 800
-const LAYERS = ['shop', 'shop', 'shop', 'worker', 'os']
 
-type Random = ReturnType<typeof seededRandom>
-
-let released: {
+interface Reducer02 {
   genesis: typeof genesis
   apply(value: LegacyValue, action: LedgerAction, plan: Plan | undefined): LegacyValue | Refusal
 }
 
-beforeAll(async () => {
-  await buildRelease(V0_2)
-  const outfile = join(V0_2.root, 'reducer.mjs')
-  const entryPoints = [join(V0_2.root, 'rollout/ledger/apply.ts')]
+beforeAll(async () => void (await Promise.all([V0_2, V0_3].map(buildRelease))), BUILD_TIMEOUT_MS)
+
+/** Imports a module of a release's source. */
+async function moduleOf<T>({ root }: OldRelease, path: string): Promise<T> {
+  const outfile = join(root, 'reducer.mjs')
+  const entryPoints = [join(root, path)]
   await build({ entryPoints, outfile, bundle: true, packages: 'external', format: 'esm', platform: 'node' })
-  released = await import(outfile)
-}, BUILD_TIMEOUT_MS)
-
-const picker =
-  (random: Random) =>
-  <const T>(...choices: T[]): T =>
-    choices[random.int(choices.length)]!
-
-function randomPlan(random: Random, value: LegacyValue): Statement<Plan> {
-  const pick = picker(random)
-  const layer = pick(...LAYERS)
-  const roster = NODES.slice(0, pick(3, 4))
-  return plan({
-    ...{ layer, generation: value.generation + 1, previous: value.targets[layer] ?? null },
-    ...{ image: image(`v${random.int(8)}`), force: pick(true, false), roster },
-    ...{ maxUnavailable: pick(1, 2), maxFailed: pick(1, 2) },
-    ...pick<Partial<Plan>>(
-      {},
-      { canary: 1 },
-      { canary: 1, analysis: 3_000 },
-      { strategy: 'waves', waves: [1, 2, roster.length], soak: 3_000 },
-      { strategy: 'at-once', maxUnavailable: 4 },
-      { coordination: 'local' },
-      { zones: { cap: 1, names: ['z0', 'z1'], of: roster.map((_, at) => at % 2) } },
-      { reversible: false },
-      { progressDeadline: 2_000 },
-    ),
-  })
-}
-
-function randomAction(random: Random, value: LegacyValue, now: Millis): LedgerAction {
-  const pick = picker(random)
-  const member = () => {
-    const at = random.int(5)
-    return { node: NODES[at]!, zone: `z${at % 2}` }
-  }
-  const { node, zone } = member()
-  const generation = value.generation - pick(0, 0, 0, 0, 1)
-  const common = { reason: pick('', 'a reason'), now }
-  const current = knownPlans(value.plan!)?.body
-  const roll = random.int(400)
-  if (roll === 0) return { type: 'write-off', node, ...common }
-  if (roll < 40) return { type: 'start', plan: randomPlan(random, value), now }
-  if (roll < 80) {
-    const meant = pick(undefined, { generation, wave: pick(0, value.wave) })
-    const signedAt = pick(undefined, now, later(0))
-    return { type: pick('pause', 'resume', 'resume', 'promote', 'abort', 'undo'), meant, signedAt, ...common }
-  }
-  if (roll < 200) {
-    const converge = pick(...LAYERS)
-    const special = pick<object>(
-      { converge },
-      { converge, failing: true },
-      { failing: true },
-      { renew: true },
-      { reboot: 'zincati' },
-      { drain: true },
-      { seat: member().node },
-    )
-    return { type: 'grant', node, zone, unavailable: pick([], [], [member()]), now, ...pick({}, special) }
-  }
-  if (roll < 300 && value.permits.length > 0) {
-    const held = pick(...value.permits)
-    const outcome = pick('ok', 'ok', 'ok', 'rolledback', 'skipped')
-    return { type: 'release', node: held.node, token: held.token, outcome, ...common }
-  }
-  return pick<LedgerAction>(
-    { type: 'already', node, generation, image: pick(current?.image, current?.previous) ?? image('v0'), now },
-    { type: 'unwell', node, generation, ...common },
-    { type: 'skip', nodes: [node], generation, now },
-    { type: 'soaked', now },
-    { type: 'stall', ...common },
-  )
+  return import(outfile)
 }
 
 /** Reduces a refusal to its code for comparison. The message is never stored, so it may differ between versions. */
 const outcomeOf = (result: ReturnType<typeof apply>): unknown => (isRefusal(result) ? result.refused : result)
 
-test('random actions on an old-format ledger give the same results as in fleetd 0.2', () => {
+/** Like `toStrictEqual`, which is too slow to call at every step. */
+function expectSame(actual: unknown, expected: unknown, where: string): void {
+  if (!isDeepStrictEqual(actual, expected)) expect(actual, where).toStrictEqual(expected)
+}
+
+test('random actions on an old-format ledger give the same results as in fleetd 0.2', async () => {
+  const released = await moduleOf<Reducer02>(V0_2, 'rollout/ledger/apply.ts')
   const [phases, accepted] = [new Set<string>(['idle']), new Set<string>()]
   let hasTrimmedHistory = false
   for (let seed = 1; seed <= SEEDS; seed++) {
@@ -113,11 +56,13 @@ test('random actions on an old-format ledger give the same results as in fleetd 
     let value = released.genesis('web', NODES.slice(0, 3))
     expect(genesis('web', value.voters)).toStrictEqual(value)
     for (let step = 0; step < STEPS; step++) {
-      const action = randomAction(random, value, later(step * 1_000))
+      const action = actionOf02(random, value, later(step * 1_000))
       const old = released.apply(value, action, (action.type === 'start' ? action.plan : knownPlans(value.plan!))?.body)
-      const outcome = outcomeOf(apply(value, action, knownPlans))
-      if (!isDeepStrictEqual(outcome, outcomeOf(old)))
-        expect(outcome, `seed ${seed}, step ${step}: ${action.type}`).toStrictEqual(outcomeOf(old))
+      expectSame(
+        outcomeOf(apply(value, action, knownPlans)),
+        outcomeOf(old),
+        `seed ${seed}, step ${step}: ${action.type}`,
+      )
       if (isRefusal(old)) continue
       value = old
       phases.add(value.phase)
@@ -132,4 +77,52 @@ test('random actions on an old-format ledger give the same results as in fleetd 
     ),
   )
   expect(hasTrimmedHistory).toBe(true)
+}, 120_000)
+
+/** Adds the record of each app's data, which 0.3 does not know and must carry along. */
+function withDataRecorded(value: Extract<LedgerValue, { format: 3 }>): typeof value {
+  const to = { generation: value.generation, hosts: [{ node: NODES[0]!, name: 'db1' }] }
+  return value.apps.reduce((before, { layer: app, data: from = null }) => {
+    const after = apply(before, { type: 'record-data', app, from, to }, knownPlans)
+    return isRefusal(after) ? before : (after as typeof value)
+  }, value)
+}
+
+test("random actions that fleetd 0.3 knows give the same results as in 0.3, and each reads the other's values", async () => {
+  const released = await moduleOf<typeof current>(V0_3, 'rollout/ledger/index.ts')
+  const [phases, accepted] = [new Set<string>(), new Set<string>()]
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const random = seededRandom(seed)
+    let value: LedgerValue = released.genesis('web', NODES.slice(0, 3))
+    for (let step = 0; step < STEPS; step++) {
+      // The ledger begins in the old format, and is converted at a different step for each seed.
+      const rules = { cap: () => (seed % 4 === 0 ? 2 : undefined), mayConvert: () => step >= 3 * (seed - 1) }
+      const asked = actionOf03(random, value, later(step * 1_000))
+      const action = released.withRules(value, asked, rules, knownPlans)
+      const where = `seed ${seed}, step ${step}: ${action.type}`
+      expectSame(current.withRules(value, asked, rules, knownPlans), action, where)
+      const old = released.apply(value, action, knownPlans)
+      expectSame(outcomeOf(apply(value, action, knownPlans)), outcomeOf(old), where)
+      if (isRefusal(old)) continue
+      value = old.successors === null ? old : released.successor(old)
+      if (old.successors !== null) expectSame(current.successor(old), value, where)
+      if (step % 10 === 0) {
+        const stored = released.decodeValue(released.encodeValue(value))
+        expectSame(current.decodeValue(released.encodeValue(value)), stored, where)
+        expectSame(released.decodeValue(current.encodeValue(value)), stored, where)
+      }
+      if (!isPerApp(value)) continue
+      if (step % 20 === 0) value = withDataRecorded(value)
+      for (const { phase } of value.apps) phases.add(phase)
+      accepted.add('job' in action ? `${action.type}-${action.job}` : action.type)
+    }
+  }
+  expect(phases).toEqual(new Set(PHASES))
+  expect(accepted).toEqual(
+    new Set([
+      ...'start grant release already unwell skip soaked stall pause resume promote abort undo write-off'.split(' '),
+      ...'readmit reclaim assign reconfigure close-epoch'.split(' '),
+      ...'claim-preDeploy finish-preDeploy claim-report finish-report'.split(' '),
+    ]),
+  )
 }, 120_000)

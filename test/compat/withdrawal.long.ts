@@ -4,16 +4,13 @@ import { createAcceptedOffers } from '../../daemon/ledger/accepted-offers.ts'
 import { type LedgerView, millis } from '../../protocol/index.ts'
 import { sandbox } from '../support/daemons.ts'
 import { addHost, terminate, votersBecome } from '../support/voters.ts'
-import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
+import { BUILD_TIMEOUT_MS, buildRelease, RELEASES } from './old-build.ts'
 
-beforeAll(async () => void (await Promise.all([V0_1, V0_2].map(buildRelease))), BUILD_TIMEOUT_MS)
+beforeAll(async () => void (await Promise.all(RELEASES.map(buildRelease))), BUILD_TIMEOUT_MS)
 
-test.each([
-  ['0.1', V0_1],
-  ['0.2', V0_2],
-])(
-  'voters on fleetd %s start a new ledger epoch when a host leaves after agreeing to become a voter',
-  async (_, { fleetd: program }) => {
+test.each(RELEASES)(
+  'voters on fleetd $version start a new ledger epoch when a host leaves after agreeing to become a voter',
+  async ({ fleetd: program }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())
     const founder = await box.start({ name: 'n0', init: true, group: 'web' })

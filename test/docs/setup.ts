@@ -54,11 +54,8 @@ const START_RESOLVER = `perl ${ROOT}/packaging/debian/share/resolver-interface a
 
 /** Sets up Podman. The hosts cannot reach Docker Hub, so the BusyBox and Redis images are built from local binaries. */
 const SET_UP_PODMAN = `cd /var/tmp
+  # Podman keeps its locks here, and each host needs its own.
   mount -t tmpfs tmpfs /dev/shm
-  printf '%s\\n' [containers] 'default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]' \\
-    [engine] 'runtime = "runc"' 'cgroup_manager = "cgroupfs"' 'events_logger = "none"' > /etc/containers/containers.conf
-  printf '%s\\n' [storage] 'driver = "vfs"' 'graphroot = "/var/tmp/graph"' 'runroot = "/run/containers"' \\
-    > /etc/containers/storage.conf
   mkdir -p root/bin
   cp /usr/bin/busybox root/bin
   ln -s busybox root/bin/sh

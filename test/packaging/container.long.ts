@@ -11,16 +11,15 @@ import { lacks } from '../support/needs.ts'
 
 const isSkipped = lacks(...DEBIAN_NEEDS, 'podman')
 
+/** Podman's default network would add a bridge and firewall rules to this machine. */
+const BUILD = ['build', '--network', 'host']
+
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-container-'))
 const podman = (...args: string[]): string =>
-  execFileSync(
-    'podman',
-    ['--root', join(dir, 'root'), '--runroot', join(dir, 'run'), '--storage-driver', 'vfs', ...args],
-    {
-      encoding: 'utf8',
-      stdio: ['ignore', 'pipe', 'pipe'],
-    },
-  )
+  execFileSync('podman', ['--root', join(dir, 'root'), '--runroot', join(dir, 'run'), ...args], {
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'pipe'],
+  })
 afterAll(() => {
   // Remove the images first, because podman would otherwise keep their layers mounted.
   if (!isSkipped) podman('rmi', '--all', '--force')
@@ -35,9 +34,8 @@ test.skipIf(isSkipped)(
     cpSync(resolve(import.meta.dirname, '../../packaging/Containerfile'), join(context, 'packaging/Containerfile'))
     await makeDeb({ version: '0.9.0', architecture: ownArchitecture(), out: join(context, 'packages') })
     podman('import', '--quiet', installed(), 'localhost/debian')
-    // Uses a chroot and the host network, because full isolation needs privileges that a test may not have.
     const deb = `packages/fleetd_0.9.0_${ownArchitecture()}.deb`
-    const build = ['build', '--isolation', 'chroot', '--network', 'host', '--build-arg', 'BASE=localhost/debian']
+    const build = [...BUILD, '--build-arg', 'BASE=localhost/debian']
     build.push('--build-arg', `DEB=${deb}`)
     podman(...build, '-f', join(context, 'packaging/Containerfile'), '-t', 'localhost/fleetd', context)
 
@@ -53,7 +51,7 @@ test.skipIf(isSkipped)(
         '  timeout 60 sh -c "until fleetctl members; do sleep 0.2; done"; id -un; kill $!; wait $!',
       ].join('\n'),
     )
-    const said = podman('build', '--isolation', 'chroot', '--network', 'host', '-f', file, dir)
+    const said = podman(...BUILD, '-f', file, dir)
     expect(said).toMatch(/^boxed +alive/m)
     expect(said).toMatch(/^fleetd$/m)
   },

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
-import { busyboxImage, tarOf } from '../support/containers.ts'
+import { busyboxImage, STATIC_BUSYBOX, tarOf } from '../support/containers.ts'
 import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
@@ -12,6 +12,7 @@ import {
   daemonPid,
   fleetctlJson,
   installDeb,
+  installEngine,
   installFromMirror,
   pidsOf,
   put,
@@ -34,19 +35,6 @@ http {
   server { listen 80; root html; }
 }
 `
-
-/** Podman settings for the Debian guest, which has a read-only /proc/sys, no cgroup controllers and only loopback. */
-const CONTAINERS_CONF = `[containers]
-default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
-default_sysctls = []
-pids_limit = 0
-netns = "host"
-[engine]
-runtime = "runc"
-cgroup_manager = "cgroupfs"
-`
-const STORAGE_CONF =
-  '[storage]\ndriver = "vfs"\ngraphroot = "/var/lib/containers/vfs"\nrunroot = "/run/containers/vfs"\n'
 
 describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian package', { timeout: 120_000 }, () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
@@ -201,13 +189,16 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(nginx()).toEqual([program])
   })
 
-  test.skipIf(lacks('busybox'))('runs a container once podman is installed', { timeout: 400_000 }, async () => {
-    put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
-    put(debian, 'etc/containers/storage.conf', STORAGE_CONF)
-    installFromMirror(debian, 'podman', 'runc')
+  test.skipIf(lacks(STATIC_BUSYBOX))('runs a container once podman is installed', { timeout: 400_000 }, async () => {
+    installEngine(debian, 'podman')
     const Cmd = ['sh', '-c', 'trap exit TERM; cat /www/index.html >/site/index.html; httpd -f -p 8081 -h /site & wait']
     put(debian, 'root/box/image.tar', await tarOf(await busyboxImage({ 'www/index.html': 'boxed' }, { Cmd })))
-    const run = { user: 'app', volumes: ['site:/site'], checks: [{ http: 'http://127.0.0.1:8081/' }] }
+    const run = {
+      user: 'app',
+      ports: ['8081:8081'],
+      volumes: ['site:/site'],
+      checks: [{ http: 'http://127.0.0.1:8081/' }],
+    }
     put(
       debian,
       'root/box/deploy.yaml',

@@ -17,7 +17,10 @@ export function installDeb(debian: Debian, file: string, ...flags: string[]): vo
   debian.run('dpkg', '--force-confold', ...flags, '-i', `/root/${basename(file)}`)
 }
 
-/** Installs Debian packages in the guest. The host's apt downloads them, because the guest has no network. */
+/**
+ * Installs Debian packages in the guest. The host's apt downloads them, because the guest has no network. It leaves out
+ * recommended packages: Docker's include AppArmor, which would load profiles into this machine's kernel.
+ */
 export function installFromMirror(debian: Debian, ...packages: string[]): void {
   const settings = [
     `Dir::State "${debian.root}/var/lib/apt";`,
@@ -35,6 +38,21 @@ export function installFromMirror(debian: Debian, ...packages: string[]): void {
   apt('update')
   apt('install', '--download-only', '--no-install-recommends', ...packages)
   debian.run('apt-get', '-qq', 'install', '--no-download', '--no-install-recommends', ...packages)
+}
+
+/** The only settings of podman that differ from its defaults. Docker needs none. */
+const CONTAINERS_CONF = `[containers]
+# The guest has no cgroup controllers.
+pids_limit = 0
+[engine]
+# crun raises RLIMIT_MEMLOCK, which needs CAP_SYS_RESOURCE. Sandboxed CI machines lack that.
+runtime = "runc"
+`
+
+export function installEngine(debian: Debian, engine: 'podman' | 'docker'): void {
+  if (engine === 'docker') return installFromMirror(debian, 'docker.io')
+  put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
+  installFromMirror(debian, 'podman', 'runc', 'iptables')
 }
 
 export const fleetctlJson = <T>(debian: Debian, ...args: string[]): T =>

@@ -7,7 +7,7 @@ import { createProgram, TREE } from '../../cli/program.ts'
 import { violations } from '../../packaging/licences.ts'
 import { fleetctl, fleetd } from '../../packaging/man.ts'
 import { FLEETD } from '../support/daemons.ts'
-import { lacks } from '../support/needs.ts'
+import { ability, lacks } from '../support/needs.ts'
 
 const DEBIAN = resolve(import.meta.dirname, '../../packaging/debian')
 
@@ -39,14 +39,19 @@ test('the man page of fleetctl has every command and flag that --help has', () =
   }
 })
 
-test.skipIf(lacks('groff'))('groff renders the man pages without warnings', () => {
-  for (const page of [fleetctl(), fleetd()]) {
-    const { status, stderr } = spawnSync('groff', ['-ww', '-man', '-Tutf8', '-z'], { input: page, encoding: 'utf8' })
-    expect({ status, stderr }).toEqual({ status: 0, stderr: '' })
-  }
-})
+test.skipIf(lacks(ability('groff with the man macros', 'groff -man -Tutf8 </dev/null')))(
+  'groff renders the man pages without warnings',
+  () => {
+    for (const page of [fleetctl(), fleetd()]) {
+      const { status, stderr } = spawnSync('groff', ['-ww', '-man', '-Tutf8', '-z'], { input: page, encoding: 'utf8' })
+      expect({ status, stderr }).toEqual({ status: 0, stderr: '' })
+    }
+  },
+)
 
-test.skipIf(lacks('systemd-analyze'))("hardening brings the unit's systemd-analyze exposure score below 3", () => {
+const OFFLINE_ANALYSIS = ability('systemd-analyze 250 or later', 'systemd-analyze --help | grep -q -e --offline')
+
+test.skipIf(lacks(OFFLINE_ANALYSIS))("hardening brings the unit's systemd-analyze exposure score below 3", () => {
   const dir = mkdtempSync(join(tmpdir(), 'fleetd-unit-'))
   const exposure = (unit: string): number => {
     writeFileSync(join(dir, 'fleetd.service'), unit)

@@ -5,11 +5,11 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
-import { busyboxImage, tarOf } from '../support/containers.ts'
+import { busyboxImage, STATIC_BUSYBOX, tarOf } from '../support/containers.ts'
 import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
-import { installFromMirror, put } from './debian-host.ts'
+import { installEngine, installFromMirror, put } from './debian-host.ts'
 
 // Tests DNS on a Debian host set up by `fleetctl host add`. The LAN's router resolves a single outside name. Each test
 // depends on the state left by the previous test.
@@ -21,17 +21,17 @@ const SET_RESOLVER = '/usr/share/fleetd/set-resolver'
 const SOON = { timeout: 60_000, interval: 200 }
 const ROLLOUT = { minHealthy: '1s', deadline: '60s' }
 
-/** Podman settings for the Debian guest, which has no cgroup controllers. */
-const CONTAINERS_CONF = `[containers]
-default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
-default_sysctls = []
-pids_limit = 0
-[engine]
-runtime = "runc"
-cgroup_manager = "cgroupfs"
-`
+/** A C program that prints the first IPv4 address of a name. */
+const LOOK_UP = `#include <arpa/inet.h>
+#include <netdb.h>
+#include <stdio.h>
+int main(int count, char **arguments) {
+  struct addrinfo *found;
+  if (getaddrinfo(arguments[1], NULL, NULL, &found) != 0) return 1;
+  printf("%s", inet_ntoa(((struct sockaddr_in *)found->ai_addr)->sin_addr));
+}`
 
-describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox'))(
+describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', STATIC_BUSYBOX, 'musl-gcc'))(
   'DNS on a host set up by "host add"',
   { timeout: 400_000 },
   () => {
@@ -73,9 +73,6 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       router.run('ip', 'link', 'add', 'lan', 'type', 'veth', 'peer', 'name', 'eth0', 'netns', debian.pid())
       router.run('sh', '-ec', `ip address add ${ROUTER}/24 dev lan; ip link set lan up`)
       inHost(`ip address add ${HOST}/24 dev eth0; ip link set eth0 up; ip route add default via ${ROUTER}`)
-      // Make the network sysctls writable, so that Docker and Podman can set up their bridges. These sysctls affect
-      // only the guest's network namespace.
-      debian.run('sh', '-ec', 'mount --bind /proc/sys/net /proc/sys/net; mount -o remount,bind,rw /proc/sys/net')
       const dnsmasq = ['dnsmasq', '-d', '-C', '/dev/null', '-R', '-h', `--host-record=${OTHER_NAME},${OUTSIDE}`]
       spawn(router.within[0]!, [...router.within.slice(1), ...dnsmasq, '--local=/#/'], { stdio: 'ignore' })
       put(debian, 'etc/resolv.conf', RESOLV_CONF)
@@ -105,6 +102,16 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       expect(debian.run('fleetctl', '--format', 'json', 'info')).not.toContain('169.254.53.53')
     })
 
+    test('a static musl program resolves both kinds of name', () => {
+      execFileSync('musl-gcc', ['-static', '-xc', '-', '-o', join(debian.root, 'root/look-up')], { input: LOOK_UP })
+      // The router wins most races, but not all.
+      for (let round = 0; round < 20; round++)
+        expect([FLEET_NAME, OTHER_NAME].map(name => debian.attempt('/root/look-up', name).output)).toEqual([
+          HOST,
+          OUTSIDE,
+        ])
+    })
+
     test('refuses DNS queries from other machines on the LAN', () => {
       router.run('ip', 'route', 'add', '169.254.53.53', 'via', HOST)
       for (const name of [FLEET_NAME, OTHER_NAME])
@@ -131,6 +138,36 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
     })
 
+    test('names outside .fleet still resolve if the resolver dies without restoring resolv.conf', async () => {
+      debian.run('sh', '-ec', 'systemctl kill --signal=KILL fleetd-resolver; systemctl stop fleetd-resolver')
+      expect(resolvConf()).toContain('169.254.53.53')
+      expect(both()).toEqual(['', OUTSIDE])
+      debian.run('systemctl', 'start', 'fleetd-resolver')
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+    })
+
+    test('openresolv keeps updating resolv.conf, and keeps its backup of the original', async () => {
+      debian.run(SET_RESOLVER, 'off')
+      installFromMirror(debian, 'openresolv')
+      const lease = (domain: string) =>
+        debian.run('sh', '-ec', `printf 'search ${domain}\\nnameserver ${ROUTER}\\n' | resolvconf -a eth0.dhcp`)
+      lease('first.example')
+      debian.run(SET_RESOLVER, 'on')
+      for (const domain of ['second.example', 'third.example']) {
+        await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+        // Without this first line, openresolv takes the file for another program's. Version 3.17 then refuses to update
+        // it, and older ones overwrite their backup with it.
+        expect(resolvConf()).toMatch(/^# Generated by resolvconf\n/)
+        lease(domain)
+        expect(resolvConf()).toContain(`search ${domain}`)
+      }
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+      expect(debian.run('cat', '/etc/resolv.conf.bak')).toBe(RESOLV_CONF)
+      debian.run('dpkg', '--purge', 'openresolv')
+      put(debian, 'etc/resolv.conf', RESOLV_CONF)
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+    })
+
     test('a disabled resolver stays disabled after a package upgrade', async () => {
       debian.run(SET_RESOLVER, 'off')
       await debian.shell('dpkg -i new.deb')
@@ -152,9 +189,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
     })
 
     test('resolves .fleet names in a Docker container', async () => {
-      const settings = { 'storage-driver': 'vfs', iptables: false, 'exec-opts': ['native.cgroupdriver=cgroupfs'] }
-      put(debian, 'etc/docker/daemon.json', JSON.stringify(settings))
-      installFromMirror(debian, 'docker.io')
+      installEngine(debian, 'docker')
       await deployContainer('in-docker')
     })
 
@@ -170,10 +205,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
     })
 
     test('resolves .fleet names in a podman container', async () => {
-      put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
-      const storage = 'driver = "vfs"\ngraphroot = "/var/lib/containers/vfs"\nrunroot = "/run/containers/vfs"'
-      put(debian, 'etc/containers/storage.conf', `[storage]\n${storage}\n`)
-      installFromMirror(debian, 'podman')
+      installEngine(debian, 'podman')
       await deployContainer('in-podman')
     })
 

@@ -1,9 +1,9 @@
-import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { EventView, MembersResult } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
+import { shiftedClock } from '../support/shifted-clock.ts'
 import { eventually } from '../support/wait.ts'
 
 const HOUR = 3_600_000
@@ -20,27 +20,16 @@ let box: Sandbox
 let first: Daemon
 let ahead: Daemon
 let token: string
-
-/** Sets the clock offset of the daemon `ahead` relative to this machine's clock. */
-function shift(ms: number): void {
-  writeFileSync(join(box.dir, 'shift.new'), `${ms}`)
-  renameSync(join(box.dir, 'shift.new'), join(box.dir, 'shift'))
-}
+let shift: (ms: number) => void
 
 beforeAll(async () => {
   box = await sandbox()
-  const module = join(box.dir, 'shift.mjs')
-  writeFileSync(
-    module,
-    `import { readFileSync } from 'node:fs'
-     const { now } = Date
-     Date.now = () => now() + Number(readFileSync(${JSON.stringify(join(box.dir, 'shift'))}, 'utf8'))`,
-  )
+  const clock = shiftedClock(join(box.dir, 'shift'))
+  shift = clock.shift
   first = await box.start({ name: 'first', init: true })
   token = (await first.json<{ token: string }>('invite', '--ttl', '24h')).token
   shift(2 * HOUR)
-  const within = ['env', `NODE_OPTIONS=--import=${pathToFileURL(module)}`]
-  ahead = await box.start({ name: 'ahead', join: [token], within, layers })
+  ahead = await box.start({ name: 'ahead', join: [token], within: clock.within, layers })
 }, 120_000)
 afterAll(() => box?.close())
 

@@ -23,11 +23,11 @@ const KINDS = {
   key: /^node\.key$/,
   /** Files that fleetd restores from their copies in spare/. */
   spared:
-    /^(state\/(accepts-releases|boot|bootstrap|consent|drain|epoch|fleet|group|invites|mark-orders(-cutoff)?|peers|pins|reboot|revocations|run-orders|tags(-extended)?|voted|voter-offers|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program)\.json)$/,
+    /^(state\/(accepts-releases|boot|bootstrap|consent|drain|epoch|fleet|former-groups|group|invites|mark-orders(-cutoff)?|peers|pins|reboot|revocations|run-orders|tags(-extended)?|voted|voter-offers|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program|data)\.json)$/,
   spare: /^spare\//,
   /** Files that fleetd rebuilds or fetches again. */
   replaceable:
-    /^(format|accepts-releases|api-(key|cert)\.pem|state\/(time|roll|devices|handlers|promises|(documents|ledger)\/.+)|(db|packs|events|audit|secrets|evidence)\/[^/]+)$/,
+    /^(format|accepts-releases|app-users\.json|data\/\.owners\/.+|api-(key|cert)\.pem|state\/(time|roll|devices|handlers|promises|(documents|ledger)\/.+)|(db|packs|events|audit|secrets|evidence)\/[^/]+)$/,
   /** Files whose loss has no effect. */
   disposable: /^(inventory|fleetd\.(pid|start)|damaged\/.+|layers\/\w+\/(app\.log.*|restarted-for))$/,
   slot: /^layers\/\w+\/slots\//,

@@ -103,6 +103,7 @@ test('upgrading from a tarball updates every group one host at a time, without r
   const { code, stdout, stderr } = await upgrade(join(box.dir, 'next.tar.gz'))
   expect({ code, stderr }).toEqual({ code: 0, stderr: '' })
   expect(stdout).toMatch(/fleetd 9.0.0 runs on n0, n1, n2\n$/)
+  expect(stdout).not.toMatch(/write-off|force-leave|recover|reboot/)
   expect(watched.list()).toHaveLength(GROUPS.length)
   expect(mostAtOnce(watched.list())).toBe(1)
   expect(starts()).toEqual(programs)

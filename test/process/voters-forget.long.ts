@@ -67,7 +67,9 @@ test('reports and replaces a voter that cannot write its state', async () => {
   const broken = hosts.findLast(({ name }) => voters.includes(name))!
   blockWrites(broken)
   expect(await hosts[0]!.ctl('node', 'drain', 'n0', '--reason', 'a write')).toMatchObject({ code: 0 })
-  await expect.poll(async () => (await hosts[0]!.ctl('doctor')).stdout, POLL).toMatch(/failed\s+disk\s+write/)
+  await expect
+    .poll(async () => (await hosts[0]!.ctl('doctor')).stdout, POLL)
+    .toMatch(/cannot\s+vote.*once\s+its\s+disk\s+can\s+be\s+written/s)
   await votersBecome(
     hosts[0]!,
     hosts.filter(host => host !== broken),

@@ -1,6 +1,5 @@
-import { spawnSync } from 'node:child_process'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Daemon, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
+import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
 let box: Sandbox
@@ -29,17 +28,9 @@ test('writing off a dead, drained host frees its permit, even if the group has n
   expect(await permits()).toEqual([])
 })
 
-test('the daemon refuses to start with a different --group until its host is undrained', async () => {
-  const drained = hosts[3]!
+test('a drained host that restarts in another group releases its permit in the old one', async () => {
   expect(await hosts[0]!.ctl('node', 'drain', 'n3', '--reason', 'moves')).toMatchObject({ code: 0 })
-  drained.kill('SIGTERM')
-  await drained.exited()
-  const flags = ['--data-dir', drained.dir, '--listen', '127.0.0.1:0', '--no-mdns', '--group', 'db']
-  const refused = spawnSync(process.execPath, [FLEETD, ...flags], { encoding: 'utf8' })
-  expect(refused).toMatchObject({ status: 6, stderr: expect.stringContaining('holds a permit of group web') })
-  const back = await drained.restart()
-  expect(await back.ctl('node', 'undrain', 'n3')).toMatchObject({ code: 0 })
-  await eventually('the permit to be given back', async () => (await permits()).length === 0)
-  const moved = await back.restart({ group: 'db' })
+  const moved = await hosts[3]!.restart({ group: 'db' })
   expect(await moved.json('info')).toMatchObject({ group: 'db' })
+  await eventually('the permit to be given back', async () => (await permits()).length === 0)
 })

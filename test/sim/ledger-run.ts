@@ -1,6 +1,6 @@
 // Runs many schedules of the ledger simulator:
 // `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--churn | --no-churn | --rogue] [--jobs]
-// [--broken NAME]`.
+// [--data] [--broken NAME]`.
 // Prints the seed of each schedule with a violation. To replay one exactly, pass `--schedules 1 --seed SEED`.
 // If interrupted, reports on the schedules finished so far.
 import { setImmediate } from 'node:timers/promises'
@@ -17,6 +17,7 @@ const { values } = parseArgs({
     churn: { type: 'boolean' },
     rogue: { type: 'boolean', default: false },
     jobs: { type: 'boolean', default: false },
+    data: { type: 'boolean', default: false },
   },
 })
 if (values.rogue && values.churn) throw new Error('--rogue schedules have no churn; give only one of the two')
@@ -25,6 +26,7 @@ const first = Number(values.seed)
 const options = {
   rogue: values.rogue,
   jobs: values.jobs,
+  data: values.data,
   ...(values.churn === undefined ? {} : { churn: values.churn }),
   ...(values.voters === undefined ? {} : { voters: Number(values.voters) }),
   ...(values.broken === undefined ? {} : { broken: values.broken as Broken }),
@@ -62,7 +64,7 @@ for (let index = 0; index < schedules; index++) {
     )
 }
 process.stdout.write(describeTally(tally, schedules))
-const checked = `${values.rogue ? 'I1 to I4, I6, I7, S2' : 'I1 to I12, P1'}${values.jobs ? ', J1' : ''}`
+const checked = `${values.rogue ? 'I1 to I4, I6, I7, S2' : 'I1 to I12, P1'}${values.jobs ? ', J1' : ''}${values.data ? ', D1' : ''}`
 const verdict = violations === 0 ? 'no violation' : `${violations} with a violation`
 const seconds = (performance.now() - began) / 1000
 process.stdout.write(

@@ -15,6 +15,7 @@ const violations = (seeds: number, options: Options = {}, first = 1): string[] =
 test('all ledger invariants hold under random faults, churn, operator commands and attacks', () => {
   expect(violations(500, {}, 201)).toEqual([])
   expect(violations(60, { jobs: true })).toEqual([])
+  expect(violations(60, { data: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
   expect(never, 'the events that never happened').toEqual([])
@@ -107,6 +108,11 @@ const CAUGHT_WITH_JOBS: typeof CAUGHT = [
   ['lost-at-once', 'J1: tick of app overlaps itself', 5],
   ['pre-deploy-ignored', 'J1: a host took generation', 7],
 ]
+const CAUGHT_WITH_DATA: typeof CAUGHT = [
+  ['data-unrecorded', 'D1: the ledger does not list', 1],
+  ['data-gate-open', 'D1: db starts on empty data', 12],
+  ['data-loss-unasked', 'D1: a plan takes api from the host with its oldest data', 5],
+]
 const NEEDS_PAUSE: Partial<Record<Broken, Options['always']>> = {
   'grant-without-re-read': 'pause-after-grant',
   'earlier-answers-count': 'pause-in-reread',
@@ -126,9 +132,17 @@ describe.each([
   })
 })
 
-test('the test cases cover every injected bug and every ledger, job and placement invariant', () => {
-  const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE, ...CAUGHT_WITH_JOBS]
+test.each(CAUGHT_WITH_DATA)('with data, the checker reports the injected bug %s as "%s"', (broken, violation, seed) => {
+  expect(runSchedule(seed, { data: true }).violations).toEqual([])
+  const { violations } = runSchedule(seed, { data: true, broken, seek: violation })
+  expect(violations.some(text => text.startsWith(violation))).toBe(true)
+})
+
+test('the test cases cover every injected bug and every ledger, job, placement and data invariant', () => {
+  const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE, ...CAUGHT_WITH_JOBS, ...CAUGHT_WITH_DATA]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
-  const reported = all.flatMap(([, violation]) => violation.match(/^[IJP]\d+/) ?? [])
-  expect(new Set(reported)).toEqual(new Set(['J1', 'P1', ...Array.from({ length: 12 }, (_, index) => `I${index + 1}`)]))
+  const reported = all.flatMap(([, violation]) => violation.match(/^[DIJP]\d+/) ?? [])
+  expect(new Set(reported)).toEqual(
+    new Set(['D1', 'J1', 'P1', ...Array.from({ length: 12 }, (_, index) => `I${index + 1}`)]),
+  )
 })

@@ -9,8 +9,10 @@ const SEQUELS = [undefined, 'undo', 'fallback'] as const
 /** Yields schedules with one fault each: a reset or a daemon kill, at each step of the first machine in turn. */
 function* atEveryStep(planted?: Schedule['planted']): Generator<Schedule> {
   for (const behaviour of BEHAVIOURS.toReversed())
-    for (const sequel of behaviour === 'good' ? SEQUELS : [undefined]) {
-      const calm: Schedule = { seed: 1, behaviour, sequel, hosts: 2, faults: [] }
+    for (const variant of behaviour === 'good'
+      ? [{ ignoresTries: true }, ...SEQUELS.map(sequel => ({ sequel }))]
+      : [{}]) {
+      const calm: Schedule = { seed: 1, behaviour, ...variant, hosts: 2, faults: [] }
       for (let step = simulate(calm).steps; step > 0; step--)
         for (const fault of ['reset', 'kill'] as const) yield { ...calm, planted, faults: [[0, step, fault]] }
     }
@@ -27,6 +29,17 @@ test.each(BEHAVIOURS.filter(name => name !== 'good'))(
     })
   },
 )
+
+test.each([
+  { ignoresTries: false, bootsOfImage: 1, isImageDenied: true },
+  { ignoresTries: true, bootsOfImage: 0, isImageDenied: false },
+])('an image that panics is denied only if a boot loader has tried it: %o', ({ ignoresTries, ...result }) => {
+  expect(simulate({ seed: 1, behaviour: 'panic', ignoresTries, hosts: 3, faults: [] })).toMatchObject({
+    violations: [],
+    phase: 'rolled-back',
+    ...result,
+  })
+})
 
 test.each([
   ['undo', 'installed'],
@@ -69,6 +82,7 @@ test.each([
   ['endless-tries', /boot loop/],
   ['writes-good-slot', /half written/],
   ['trusts-record', /it booted installed, and reports/],
+  ['assumes-tried', /never booted is denied/],
   ['forgets-commit', /went back after the commit|rebooted/],
 ] satisfies [keyof typeof PLANTED, RegExp][])('the checker detects the injected bug %s', (planted, violation) => {
   for (const schedule of atEveryStep(planted))

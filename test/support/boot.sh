@@ -14,6 +14,9 @@ mount -t proc proc proc
 # Read-only, or systemd would apply sysctls to the real kernel at boot, and clear its binfmt_misc at shutdown.
 mount --bind proc/sys proc/sys
 mount -o remount,bind,ro proc/sys
+# Container engines need the network sysctls, which belong to the network namespace of the guest.
+mount --bind proc/sys/net proc/sys/net
+mount -o remount,bind,rw proc/sys/net
 mount -t sysfs -o ro sys sys
 mount -t tmpfs -o mode=755 run run
 mount -t tmpfs -o mode=755 dev dev

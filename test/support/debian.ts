@@ -39,7 +39,7 @@ export interface Debian {
   /** Runs a shell command in the guest asynchronously. Rejects if the command fails. */
   shell(command: string): Promise<string>
   /** Shuts down cleanly through systemd, and boots the same files again. */
-  reboot(): Promise<void>
+  reboot(how?: 'reboot' | 'poweroff'): Promise<void>
   /** Kills all the guest's processes and removes its files. */
   close(): Promise<void>
 }
@@ -108,11 +108,11 @@ export async function bootDebian(): Promise<Debian> {
           error === null ? done(stdout + stderr) : fail(new Error(`${command} failed: ${stdout}${stderr}`)),
         ).stdin?.end(),
       ),
-    async reboot() {
+    async reboot(how = 'reboot') {
       // Guard against rebooting the real machine: the target systemd must be in a different PID namespace.
       if (readlinkSync(`/proc/${first()}/ns/pid`) === readlinkSync('/proc/self/ns/pid'))
         throw new Error('refusing to reboot: the Debian has no PID namespace of its own')
-      debian.run('systemctl', '--no-block', 'start', 'reboot.target')
+      debian.run('systemctl', '--no-block', 'start', `${how}.target`)
       await ended
       await eventually('its processes to be gone', () => removeGroup(group))
       ;({ machine, ended } = powerOn())

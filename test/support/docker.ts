@@ -6,12 +6,13 @@ import { chmod, mkdtemp, rm, rmdir } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
-import { writeFiles } from './containers.ts'
+import { STATIC_BUSYBOX, writeFiles } from './containers.ts'
 import { ability, type Need } from './needs.ts'
 import { eventually } from './wait.ts'
 
 export const DOCKER_NEEDS: readonly Need[] = [
-  ...['root', 'docker', 'dockerd', 'containerd', 'runc', 'ip', 'nsenter', '/usr/bin/busybox'],
+  ...['root', 'docker', 'dockerd', 'containerd', 'runc', 'ip', 'nsenter', 'iptables'],
+  STATIC_BUSYBOX,
   ability('network and mount namespaces', 'unshare --net --mount true'),
 ]
 
@@ -53,11 +54,10 @@ export async function startDocker({ remapsUsers = false } = {}): Promise<Docker>
     'daemon.json': JSON.stringify({
       hosts: [env.DOCKER_HOST],
       'data-root': join(dir, 'data'),
-      'storage-driver': 'vfs',
+      // The private /run hides systemd, which Docker would otherwise ask for cgroups on a cgroup v2 machine.
       'exec-opts': ['native.cgroupdriver=cgroupfs'],
+      // Keeps the containers' cgroups apart from those of other engines, so that `close` can remove them.
       'cgroup-parent': basename(dir),
-      // iptables is not needed, because docker-proxy forwards published ports.
-      iptables: false,
       ...(remapsUsers ? { 'userns-remap': 'daemon' } : {}),
     }),
   })

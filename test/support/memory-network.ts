@@ -99,6 +99,7 @@ interface Node {
   /** Callbacks that end the node's pending requests and open channels when it stops. */
   readonly dying: Set<() => void>
   events(): NetworkEvents | undefined
+  heard(from: NodeId): void
   linkUp(peer: NodeId): void
   linkDown(peer: NodeId, cause: 'closed' | 'reset'): void
   gossip(topic: Topic, message: Uint8Array, from: NodeId): void
@@ -108,6 +109,7 @@ interface Node {
 function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admission): Network {
   let state: 'new' | 'running' | 'stopped' = 'new'
   let events: NetworkEvents | undefined
+  const heardAt = new Map<NodeId, number>()
   const seen = new Set<string>()
 
   const node: Node = {
@@ -119,6 +121,10 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
     channelHandlers: new Map(),
     dying: new Set(),
     events: () => events,
+    heard(from) {
+      heardAt.set(from, performance.now())
+      events?.heard(from)
+    },
     linkUp(peer) {
       if (events === undefined || node.linked.has(peer)) return
       node.linked.add(peer)
@@ -132,7 +138,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       const id = sha256(message)
       if (events === undefined || seen.has(id)) return
       seen.add(id)
-      events.heard(from)
+      node.heard(from)
       if (events.gossip(topic, Uint8Array.from(message), from) === 'accept') spread(topic, message, from)
     },
     die(cause) {
@@ -268,7 +274,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       hub.deliver(self, peer, () => {
         const other = hub.nodes.get(peer)
         if (other === undefined || !other.linked.has(self)) return
-        other.events()?.heard(self)
+        other.heard(self)
         other.events()?.frame(self, copy)
       })
       return true
@@ -278,9 +284,10 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       if (!node.linked.has(peer)) return
       hub.deliver(self, peer, () => {
         const other = hub.nodes.get(peer)
-        if (other?.linked.has(self) === true) other.events()?.heard(self)
+        if (other?.linked.has(self) === true) other.heard(self)
       })
     },
+    silentFor: peer => performance.now() - (heardAt.get(peer) ?? Number.NEGATIVE_INFINITY),
     traffic: () => ({ sentBytes: 0, receivedBytes: 0, connections: 0, heard: new Map(), requests: new Map() }),
     publish(topic, message) {
       if (message.byteLength === 0 || message.byteLength > LIMITS.gossip)
@@ -315,7 +322,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
         given.signal.addEventListener('abort', late, { once: true })
         other.dying.add(lost)
         hub.deliver(self, wanted, () => {
-          other.events()?.heard(self)
+          other.heard(self)
           void answer(other, self, service, Uint8Array.from(body), gone.signal).then(
             response => hub.deliver(wanted, self, () => settle(() => resolve(response))),
             error => hub.deliver(wanted, self, () => settle(() => reject(copyOf(error)))),

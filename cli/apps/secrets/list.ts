@@ -24,14 +24,17 @@ export async function list(context: Context, options: GroupOption): Promise<unde
   return
 }
 
-/** Returns the newest version of each of a group's secrets, omitting secrets that are not set. */
+/**
+ * Returns the newest version of each of a group's secrets, omitting secrets that are not set, and the hosts that could
+ * not be asked.
+ */
 export async function secretVersions(
   { client }: Context,
   group: string,
   names: readonly string[],
-): Promise<Record<string, Digest>> {
-  if (names.length === 0) return {}
-  const { secrets } = await client.call('GET /v1/secrets/:group', { params: { group } })
+): Promise<{ versions: Record<string, Digest>; unreachable: readonly string[] }> {
+  if (names.length === 0) return { versions: {}, unreachable: [] }
+  const { secrets, unreachable } = await client.call('GET /v1/secrets/:group', { params: { group } })
   const wanted = secrets.filter(({ name }) => names.includes(name))
   const untrusted = wanted.find(({ trusted }) => !trusted)
   if (untrusted !== undefined)
@@ -39,5 +42,5 @@ export async function secretVersions(
       'refused',
       `secret ${untrusted.name} was set by a key that is no longer an operator key; set it again with "fleetctl secret set ${untrusted.name} --group ${group}"`,
     )
-  return Object.fromEntries(wanted.map(({ name, version }) => [name, version]))
+  return { versions: Object.fromEntries(wanted.map(({ name, version }) => [name, version])), unreachable }
 }

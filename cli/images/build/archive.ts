@@ -13,7 +13,7 @@ import { Listing, MemberError } from './archive-listing.ts'
 import { isTar, readTar, type Unpacking } from './archive-tar.ts'
 import { isZip, readZip } from './archive-zip.ts'
 import type { Content } from './content.ts'
-import { type ArchiveCompression, compressionOf, decompress } from './decompress.ts'
+import { type ArchiveCompression, compressionOf, decompress, UnsupportedCompression } from './decompress.ts'
 import { Spool } from './spool.ts'
 
 const HEAD_BYTES = 512
@@ -74,6 +74,8 @@ async function* compressedTar(location: string, compression: ArchiveCompression)
 }
 
 function explain(location: string, error: Error): FleetError {
+  if (error instanceof UnsupportedCompression)
+    return new FleetError(error.code, `cannot unpack ${quote(location)}: it is compressed with ${error.how}`)
   if (error instanceof FleetError) return error
   const cause =
     error instanceof MemberError

@@ -1,5 +1,6 @@
 import { type Millis, type NodeId, type Plan, type RolloutDraft, shortNameOf } from '../../../protocol/index.ts'
 import { plain, plural, span, stamp } from '../../output/text.ts'
+import { barriersOnTheWay } from './barriers.ts'
 import { ASSUMED_START_MS, type Estimate } from './estimate.ts'
 
 /** The --dry-run report: which hosts a plan affects, how many at once, and for how long. */
@@ -15,8 +16,8 @@ export function blastRadius(plan: Plan, draft: RolloutDraft, time: Estimate, war
     `  ${strategyText(plan)}; rolls back after ${plural(plan.maxFailed, 'failure')}; each host has ${span(plan.deadline)} to start and stay healthy for ${span(plan.minHealthy)}`,
     `  takes about ${span(time.likely)} if nothing fails and each host starts in ${span(ASSUMED_START_MS)}; at most ${span(time.atMost)}`,
     ...windows(plan, time),
-    ...barriers(plan, roster),
-    `  rollback target: ${plan.reversible ? (draft.roster.find(entry => entry.digest === plan.previous)?.version ?? (plan.previous === null ? 'none (no previous image)' : shortNameOf(plan.previous))) : 'none (the image is irreversible)'}`,
+    ...barriers(plan, draft),
+    `  rollback target: ${plan.reversible ? (draft.roster.find(entry => entry.digest === plan.previous)?.version ?? (plan.previous === null ? 'none (no previous image)' : shortNameOf(plan.previous))) : `none (${plan.followsIrreversible ?? 'the image'} is irreversible)`}`,
     ...warned.map(warning => `  warning: ${warning}`),
     ...roster.map(
       (entry, at) =>
@@ -50,17 +51,13 @@ const stage = (plan: Plan, at: number): string =>
   at < plan.canary ? '  (canary)' : plan.waves.length > 0 ? `  (wave ${plan.waves.findIndex(end => at < end) + 1})` : ''
 
 /** Reports the hosts that must first install a barrier image, which is a version that upgrades may not skip. */
-function barriers(plan: Plan, roster: RolloutDraft['roster']): string[] {
-  const last = plan.lineage.filter(({ barrier, image }) => barrier && image !== plan.image)
-  if (last.length === 0) return []
-  const known = (digest: string | null): number => plan.lineage.findLastIndex(({ image }) => image === digest)
-  const behind = roster.filter(
-    ({ digest }) => digest !== null && digest !== plan.image && last.some(({ image }) => known(image) > known(digest)),
-  )
-  return behind.length === 0
+function barriers(plan: Plan, draft: RolloutDraft): string[] {
+  const needed = barriersOnTheWay(draft, plan)
+  const behind = new Set(needed.flatMap(({ hosts }) => hosts)).size
+  return behind === 0
     ? []
     : [
-        `  ${plural(behind.length, 'node')} ${behind.length === 1 ? 'is' : 'are'} on an older image, and must first upgrade through ${last.map(({ version }) => version).join(', ')}`,
+        `  ${plural(behind, 'node')} ${behind === 1 ? 'is' : 'are'} on an older image, and must first upgrade through ${needed.map(({ version }) => version).join(', ')}`,
       ]
 }
 

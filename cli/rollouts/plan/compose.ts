@@ -19,6 +19,7 @@ import {
 } from '../../../protocol/index.ts'
 import { checked } from '../../input/checked.ts'
 import { flagsFor } from '../find.ts'
+import { upgradePathOf } from './barriers.ts'
 
 /** The operator's settings for a plan. Missing ones get defaults. Times are in milliseconds. */
 export interface PlanRequest {
@@ -90,8 +91,9 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     image: draft.image.digest,
     version: draft.image.version,
     previous: draft.previous,
-    lineage: draft.lineage.map(({ image, version, barrier }) => ({ image, version, barrier })),
+    ...upgradePathOf(draft, request.force === true),
     reversible: draft.image.reversible,
+    ...(draft.followsIrreversible === undefined ? {} : { followsIrreversible: draft.followsIrreversible }),
     roster: roster.map(({ node }) => node),
     ...(orderBy === undefined || orderBy.length > LIMITS.tagKey ? {} : { orderBy }),
     ...(draft.select === undefined ? {} : { select: draft.select }),
@@ -245,7 +247,7 @@ function zonesOf(roster: RolloutDraft['roster'], cap: number): Plan['zones'] {
 export function assertReversible(draft: RolloutDraft): void {
   const { group, image, previous, lineage, roster, abortedIrreversible, goesBackPast } = draft
   const at = lineage.findIndex(past => past.image === image.digest)
-  if (at < 0 || isUndeployment(image.version)) return
+  if ((at < 0 && goesBackPast === undefined) || isUndeployment(image.version)) return
   const refusal = (what: string): FleetError =>
     new FleetError(
       'refused',
@@ -258,8 +260,7 @@ export function assertReversible(draft: RolloutDraft): void {
     ({ digest }) => digest !== null && digest !== image.digest && abortedIrreversible?.includes(digest),
   )
   if (host !== undefined) throw refusal(`${host.version ?? host.digest}, which ${host.name} runs`)
-  if (goesBackPast !== undefined)
-    throw refusal(`${goesBackPast}, which some hosts may have run during an aborted rollout`)
+  if (goesBackPast !== undefined) throw refusal(`${goesBackPast}, which hosts of group ${group} may have run`)
 }
 
 function assertPossible(draft: RolloutDraft, request: PlanRequest): void {

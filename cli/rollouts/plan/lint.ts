@@ -1,5 +1,6 @@
 import { type Plan, type RolloutDraft, shortNameOf } from '../../../protocol/index.ts'
 import { plural } from '../../output/text.ts'
+import { lostBarriersOf } from './barriers.ts'
 
 /** Warnings about a plan that is valid but risky, shown before it is signed. */
 export function warnings(plan: Plan, draft: RolloutDraft): string[] {
@@ -21,7 +22,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
     found.push(
       'with --min-healthy 0s, an upgrade counts as successful as soon as the host is healthy, even if the program crashes a second later',
     )
-  if (!plan.reversible)
+  if (!plan.reversible && plan.followsIrreversible === undefined)
     found.push(
       'this image is irreversible: a host that fails stays on it, and the rollout is paused instead of rolled back',
     )
@@ -51,15 +52,28 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
       `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped when upgrading; hosts on older images will skip it, even if it is a required upgrade step (a barrier)`,
     )
   if (plan.force) found.push('the image is activated even on hosts where it failed before (--force)')
-  return [...found, ...barrierWarnings(draft)]
+  return [...found, ...milestoneWarnings(draft)]
 }
 
-export const barrierWarnings = ({ layer, expiringBarriers = [] }: RolloutDraft): string[] =>
+/** Warns about the effects of the layer's earlier barriers and irreversible images. */
+export const milestoneWarnings = (draft: RolloutDraft): string[] => [
+  ...(draft.followsIrreversible === undefined
+    ? []
+    : [
+        `hosts may have run the irreversible image ${draft.followsIrreversible} in an aborted rollout, so if this rollout fails it will be paused instead of rolled back`,
+      ]),
+  ...lostBarriersOf(draft).map(
+    ({ version }) => `no reachable member has the barrier ${version}, so all hosts will skip it from now on (--force)`,
+  ),
+  ...barrierWarnings(draft),
+]
+
+const barrierWarnings = ({ layer, expiringBarriers = [] }: RolloutDraft): string[] =>
   expiringBarriers.map(({ version, expired, hosts }) => {
     const who = `${plural(hosts.length, 'host')} (${hosts.slice(0, 3).join(', ')}${hosts.length > 3 ? ', ...' : ''})`
     return expired
-      ? `barrier ${version} (a version that every host must upgrade through) is no longer in the history of layer ${layer}, so ${who} might miss it; migrate or reinstall each host manually`
-      : `barrier ${version} is a required upgrade step, but may soon be dropped from the limited history of layer ${layer}, and ${who} would then skip it; wait for each host to upgrade before you start more rollouts`
+      ? `barrier ${version} (a version that every host must upgrade through) is no longer in the history of layer ${layer}, so ${who} might miss it; upgrade fleetd on each host first`
+      : `barrier ${version} is a required upgrade step, but may soon be dropped from the limited history of layer ${layer}, and ${who} would then skip it; upgrade fleetd on each host, or let it catch up, before you start more rollouts`
   })
 
 /** Whether a host runs neither the plan's image nor the one that an undo would restore. */

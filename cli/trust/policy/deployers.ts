@@ -8,10 +8,17 @@ export interface DeployerFlags {
   readonly apps?: readonly string[]
   readonly groups?: readonly string[]
   readonly secrets?: readonly string[]
+  readonly users?: readonly string[]
 }
 
-export const hasDeployerFlags = ({ addDeployer, removeDeployer, apps, groups, secrets }: DeployerFlags): boolean =>
-  (addDeployer ?? removeDeployer ?? apps ?? groups ?? secrets) !== undefined
+export const hasDeployerFlags = ({
+  addDeployer,
+  removeDeployer,
+  apps,
+  groups,
+  secrets,
+  users,
+}: DeployerFlags): boolean => (addDeployer ?? removeDeployer ?? apps ?? groups ?? secrets ?? users) !== undefined
 
 /**
  * Returns the policy's deployers with the flags applied. Throws `bad-input` for invalid flags, and `not-found` if the
@@ -32,14 +39,15 @@ function without(deployers: readonly Deployer[], key: string): Deployer[] {
   throw new FleetError('not-found', `key ${removed.slice(0, 12)} is not a deployer; see "fleetctl policy show"`)
 }
 
-function addedBy({ addDeployer, apps, groups, secrets }: DeployerFlags): Deployer | undefined {
+function addedBy({ addDeployer, apps, groups, secrets, users }: DeployerFlags): Deployer | undefined {
   if (addDeployer === undefined) {
-    if ((apps ?? groups ?? secrets) === undefined) return undefined
-    throw new FleetError('bad-input', '--apps, --groups and --secrets need --add-deployer KEY')
+    if ((apps ?? groups ?? secrets ?? users) === undefined) return undefined
+    throw new FleetError('bad-input', '--apps, --groups, --secrets and --users need --add-deployer KEY')
   }
   if (apps === undefined || groups === undefined)
     throw new FleetError('bad-input', '--add-deployer needs --apps and --groups, such as: --apps shop --groups web')
-  return checked(deployerSchema, { key: publicKeyIn('--add-deployer', addDeployer), apps, groups, secrets })
+  const key = publicKeyIn('--add-deployer', addDeployer)
+  return checked(deployerSchema, { key, apps, groups, secrets, ...(users && { users }) })
 }
 
 /** Parses a public key from a flag. The error omits the value, in case the user passed a private key. */

@@ -61,7 +61,7 @@ export function formatPolicyFile(policy: Policy): string {
     '# Keys that may only deploy the listed apps to the listed groups. They can read the listed secrets.',
     deployers.length === 0
       ? '# deployers: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]\n'
-      : `# To remove them all, write "deployers: []".\n${stringify({ deployers: deployers.map(({ key, apps, groups, secrets }) => ({ key, apps, groups, secrets })) })}`,
+      : `# To remove them all, write "deployers: []".\n${stringify({ deployers: deployers.map(({ key, apps, groups, secrets, users }) => ({ key, apps, groups, secrets, users })) })}`,
     '# Which hosts accept pushes to their built-in registry (fleetd --oci): all members, or only publishers.',
     stringify({ pushes: pushes ?? 'members' }),
     '# With signedOrders: true, commands such as abort and undo must be signed. Upgrade all fleetd 0.1 hosts first.',

@@ -4,8 +4,9 @@ import type { Context } from '../../context.ts'
 import { fields } from '../../output/table.ts'
 
 /** Formats one of a policy's deployer entries as a single line. */
-export const grantText = ({ key, apps, groups, secrets }: Deployer): string =>
-  `${key} deploys ${apps.join(', ')} to ${groups.join(', ')}; ${secrets.length === 0 ? 'no secrets' : `secrets ${secrets.join(', ')}`}`
+export const grantText = ({ key, apps, groups, secrets, users = [] }: Deployer): string =>
+  `${key} deploys ${apps.join(', ')} to ${groups.join(', ')}; ${secrets.length === 0 ? 'no secrets' : `secrets ${secrets.join(', ')}`}` +
+  (users.length === 0 ? '' : `; users ${users.join(', ')}`)
 
 export const reclaimText = (afterMs: number | undefined): string =>
   `failed hosts are ${afterMs === undefined ? 'not reclaimed' : `reclaimed after ${formatDuration(afterMs)}`}`

@@ -67,9 +67,13 @@ const DEPLOYING: DeployerRoutes = {
       const image = await ownImage(delegation, query.image, signal)
       return delegation.all['GET /v1/rollouts/:group/draft']({ params, query: { ...query, image } }, signal)
     },
-  ...guarded('POST /v1/rollouts/:group/preflight', ({ scope }, { params, body }) =>
-    scope.demand({ group: params.group, layer: body.layer }),
-  ),
+  'POST /v1/rollouts/:group/preflight':
+    ({ all, scope }) =>
+    async ({ params, query, body }, update, signal) => {
+      scope.demand({ group: params.group, layer: body.layer })
+      const received = { params, query: { ...query, deployer: scope.key }, body }
+      return all['POST /v1/rollouts/:group/preflight'](received, update, signal)
+    },
   ...guarded('POST /v1/rollouts', (delegation, { body }, signal) =>
     assertSigner(delegation, PLAN, body.statement, signal),
   ),

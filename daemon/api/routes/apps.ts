@@ -5,6 +5,7 @@ import {
   type AppView,
   type CheckedHost,
   FleetError,
+  grantsOf,
   type HostSharedUser,
   type HostVerdict,
   isReachable,
@@ -17,14 +18,26 @@ import { filterInTurns } from '../../../protocol/patterns/index.ts'
 import { type AppState, appState, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import { OWN_USER } from '../../host/drivers/index.ts'
 import { assertPerApp, ledgersAhead, readsAppLedger } from '../../ledger/index.ts'
-import { appStatuses, canBeAsked, rolloutHosts, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
+import {
+  AS_ASKED,
+  appStatuses,
+  canBeAsked,
+  type Inquiry,
+  rolloutHosts,
+  selectorOf,
+  sharedUsersOn,
+} from '../../rollout/apps/index.ts'
 import { memoryLimitOf } from '../../rollout/index.ts'
 import type { ClusterDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
+import { checkServices } from './deployer-checks.ts'
 import { memberFinder } from './member-finder.ts'
 
 const CONCURRENCY = 32
+/** The most warnings that a host's verdict can hold. */
+const MAX_NOTES = 8
 /** When checking which apps share a Unix user, query at most this many hosts with the same group and images. */
 const MAX_ALIKE = 16
 /** The time limit for reading a ledger from a quorum. After that, the cached value is used. */
@@ -49,20 +62,25 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       .filter(({ status }) => status !== 'left')
   const planOf = ({ plan }: AppState) => (plan === null ? undefined : plans.get(plan))
 
-  async function askHost(member: MemberSnapshot, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
+  async function askHost(member: MemberSnapshot, inquiry: Inquiry, signal: AbortSignal): Promise<HostVerdict> {
+    const { question } = inquiry
     const verdict = await appPeers.preflight(member.id, question, signal)
     if (verdict.problem !== null) return verdict
-    const shared = await sharedUsersOn(member, question, appPeers, signal)
+    // An older fleetd makes no forecast, and runs a release as it asks.
+    const { hasOwnUser, problem, notes } = await appPeers.forecast(member.id, inquiry, signal).catch(() => AS_ASKED)
+    if (problem !== null) return { ...verdict, problem }
+    const shared = await sharedUsersOn(member, hasOwnUser ? withOwnUser(question) : question, appPeers, signal)
     const warnings = shared.map(({ message, remedy }) => `${message}; ${remedy}`.slice(0, LIMITS.reason))
-    return { ...verdict, notes: [...verdict.notes, ...warnings] }
+    return { ...verdict, notes: [...verdict.notes, ...notes, ...warnings] }
   }
 
   async function verdictOf(
     member: MemberSnapshot,
-    question: Preflight,
+    inquiry: Inquiry,
     { perApp, hasReplicas }: { perApp: boolean; hasReplicas: boolean },
     signal: AbortSignal,
   ): Promise<Verdict> {
+    const { question } = inquiry
     const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
     // Whether the host can be skipped now and update itself later. That is not possible for a restart, which applies
     // only to the plan's roster. Nor is it possible for an app with replicas, because a new replica must be healthy
@@ -83,7 +101,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
         notes: ["the host's fleetd is too old for the group's ledger, so the host is left out of the rollout"],
       }
     if (canBeAsked(member))
-      return askHost(member, question, signal).catch(error => ({
+      return askHost(member, inquiry, signal).catch(error => ({
         ...withoutAnswer(toFleetError(error), catchesUp && member.class === 'intermittent'),
         hasLayer,
       }))
@@ -168,22 +186,29 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       const hasJobs = release?.run.preDeploy !== undefined || release?.run.jobs !== undefined
       if (value !== undefined && hasJobs) assertPerApp('a release with jobs or preDeploy', value, members().members())
       const needs = release && selects && { selects, memory: memoryLimitOf(release) }
-      const wanted = isUndeploy ? null : query.placement
-      const placed = value && (await rollouts.rollouts.place(value, layer, wanted, needs)).hosts
+      const scope = { ...query, layer, release: needs, ...(isUndeploy && { placement: null }) }
+      const placed = value && (await rollouts.rollouts.place(value, scope, signal)).hosts
       const isEligible = ({ id, group }: MemberSnapshot): boolean =>
         value === undefined ? group === params.group : placed!.has(id) && !isFenced(value, id)
       const involved = await filterInTurns(present(), member => isEligible(member) && isInvolved(member), signal)
       const limit = pLimit(CONCURRENCY)
       const placement = query.placement === undefined ? value && appState(value, layer).placement : query.placement
       const app = { perApp: value !== undefined && isPerApp(value), hasReplicas: placement?.replicas != null }
+      const deployer = query.deployer ?? null
+      const grants = deployer === null ? undefined : grantsOf(cluster.trust.demand().policy, [deployer])
+      const lookup = { members: () => members().members(), ledger: groups.known, manifest: appPeers.manifest }
+      const warnings =
+        release === undefined || body.restart ? [] : await checkServices(release, params.group, grants, lookup, signal)
       let asked = 0
       const ask = async (member: MemberSnapshot): Promise<CheckedHost> => {
-        const verdict = await verdictOf(member, body, app, signal)
+        const verdict = await verdictOf(member, { question: body, deployer }, app, signal)
         void update({ asked: ++asked, total: involved.length })
         return {
           node: member.id,
           name: member.name,
           ...verdict,
+          notes: [...warnings, ...verdict.notes].slice(0, MAX_NOTES),
+          problem: verdict.problem ?? (query.allowDataLoss === undefined ? verdict.dataLoss : undefined) ?? null,
           ...(member.class === 'intermittent' && { intermittent: true }),
         }
       }
@@ -214,6 +239,11 @@ function withoutAnswer({ code, message }: FleetError, mayLeaveOut: boolean): Omi
   ]
   return { problem: null, notes, ...(mayLeaveOut ? { leftOut: 'out-of-range' } : {}) }
 }
+
+const withOwnUser = ({ release, ...question }: Preflight): Preflight => ({
+  ...question,
+  ...(release && { release: { ...release, run: { ...release.run, user: OWN_USER } } }),
+})
 
 /** Whether a member may accept releases. fleetd 0.2 does not announce that feature, so it is assumed to have it. */
 const mayRunReleases = (member: MemberSnapshot): boolean =>

@@ -4,15 +4,25 @@
 import {
   assertMayRun,
   assertPolicyUnderstood,
+  type Deployer,
   FleetError,
   grantsOf,
+  grantsOfSigner,
   isDeployerPlan,
   open,
   openPlan,
   POLICY,
+  type Release,
 } from '../../../protocol/index.ts'
 import { layerOf } from '../../../rollout/index.ts'
 import { planRefused } from '../../ledger/index.ts'
+import {
+  assertMayOffer,
+  clashWarning,
+  delegateOf,
+  type ServiceLookup,
+  serviceClashes,
+} from '../../rollout/apps/index.ts'
 import { findImage } from '../../rollout/index.ts'
 import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
 import type { Deployers } from '../http/index.ts'
@@ -35,12 +45,30 @@ export const createDeployers = (deps: {
 })
 
 /**
+ * Returns a warning for each of a release's services that something else in the group offers too. `grants` are those of
+ * the deployer that signs the release, if any. Throws `unauthorized` if the deployer may not add such a service.
+ */
+export async function checkServices(
+  release: Release,
+  group: string,
+  grants: readonly Deployer[] | undefined,
+  lookup: ServiceLookup,
+  signal: AbortSignal,
+): Promise<string[]> {
+  const clashes = await serviceClashes(release, group, lookup, signal)
+  const place = { layer: release.layer, group }
+  if (grants !== undefined) assertMayOffer(clashes, delegateOf(grants, place), place)
+  return clashes.flatMap(clash => clashWarning(clash, place) ?? [])
+}
+
+/**
  * Checks a plan signed by a deployer key. Throws, and writes an audit entry, if the deployer may not run the image or
  * if the plan's `name:version` does not match the image.
  */
 export async function assertDeployerMayRun(
   { trust, audit }: Pick<ClusterDeps, 'trust' | 'audit'>,
   images: ImageDeps['images'],
+  services: ServiceLookup,
   statement: Uint8Array,
   signal: AbortSignal,
 ): Promise<void> {
@@ -51,6 +79,9 @@ export async function assertDeployerMayRun(
     const { image, version, layer, group } = plan.body
     const { manifest, endorsement } = await findImage(images, image, signal)
     assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
+    const grants = grantsOfSigner(trust.demand(), endorsement, { layer, group })
+    if (manifest.release !== undefined && grants !== undefined)
+      await checkServices(manifest.release, group, grants, services, signal)
     const actual = `${manifest.name}:${manifest.version}`
     if (version !== actual)
       throw new FleetError(

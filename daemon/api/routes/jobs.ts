@@ -1,6 +1,5 @@
 import { FleetError, grantsOf, isReachable, type JOB_ROUTES, runSettingsOf } from '../../../protocol/index.ts'
 import { appState } from '../../../rollout/index.ts'
-import { wallClock } from '../../base/clock.ts'
 import { readOrThrow } from '../../rollout/index.ts'
 import { jobViews } from '../../rollout/jobs/index.ts'
 import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
@@ -8,7 +7,7 @@ import type { Handlers, OpenTunnel } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
 interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'fleetTime'>
   readonly host: Pick<HostDeps, 'oneOffs'>
   readonly rollouts: Pick<RolloutDeps, 'groups' | 'appPeers'>
 }
@@ -23,7 +22,7 @@ export function jobHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       const state = appState(await readOrThrow(rollouts.groups, group, signal), app)
       const manifest = state.target === null ? undefined : await rollouts.appPeers.manifest(state.target.image, signal)
       const jobs = manifest?.release && runSettingsOf(manifest.release).jobs
-      return { group, app, jobs: jobViews(state, jobs, nameOf, wallClock()) }
+      return { group, app, jobs: jobViews(state, jobs, nameOf, cluster.fleetTime()) }
     },
   }
 }

@@ -98,16 +98,16 @@ export function forceLeave({ cluster }: MemberActionDeps, reference: string, pru
 }
 
 function dismiss(cluster: MemberActionDeps['cluster'], { id, name, status }: MemberSnapshot, prune: boolean): void {
-  const revoke = `revoke it permanently ("fleetctl revoke ${name} --reason ...")`
+  const revoke = `only if it must never rejoin, run "fleetctl revoke ${name} --reason ..."`
   if (isReachable({ status }))
     throw new FleetError(
       'refused',
-      `cannot mark ${name} as left: it is alive; run "fleetctl leave" on it, or ${revoke}`,
+      `cannot mark ${name} as left: it is alive; run "fleetctl leave" on it, or if it has just gone down, wait until "fleetctl members" lists it as failed; ${revoke}`,
     )
   if (status === 'away')
     throw new FleetError(
       'refused',
-      `cannot mark ${name} as left: it is away (offline), which is normal for an intermittent host; wait until "fleetctl members" lists it as overdue, or ${revoke}`,
+      `cannot mark ${name} as left: it is away (offline), which is normal for an intermittent host; wait until "fleetctl members" lists it as overdue; ${revoke}`,
     )
   if (status === 'left' && !prune) return
   memberFinder(cluster).members().dismiss(id, prune)

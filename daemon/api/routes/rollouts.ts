@@ -12,7 +12,7 @@ import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'
 import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
-import { findImage, lackingOf, lineageOf, memoryLimitOf } from '../../rollout/index.ts'
+import { findImage, lackingOf, memoryLimitOf } from '../../rollout/index.ts'
 import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { assertDeployerMayRun } from './deployer-checks.ts'
@@ -35,7 +35,7 @@ const FIRST_STATUS_TIMEOUT_MS = 60_000
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit'>
   readonly images: Pick<ImageDeps, 'images' | 'store'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'rollouts'>
+  readonly rollouts: Pick<RolloutDeps, 'appPeers' | 'groups' | 'rollouts'>
 }
 
 /** Routes that draft, start, control and watch rollouts. */
@@ -43,7 +43,7 @@ export function rolloutHandlers(deps: Deps) {
   const { trust } = deps.cluster
   const { images, store } = deps.images
   const { rollouts } = deps.rollouts
-  const { find } = memberFinder(deps.cluster)
+  const { find, members } = memberFinder(deps.cluster)
   /**
    * Resolves `name:version` using the group's own rollout history, because each group builds a separate release for the
    * same version. Among the matching releases, picks the newest that was fully rolled out, or else simply the newest.
@@ -73,7 +73,7 @@ export function rolloutHandlers(deps: Deps) {
       const selection = createsLayer
         ? { selects: await selectorOf(release), memory: memoryLimitOf(release) }
         : undefined
-      const { past, roster, ...draft } = await rollouts.draft(
+      const { roster, followsIrreversible, ...draft } = await rollouts.draft(
         group,
         {
           ...scope,
@@ -87,16 +87,22 @@ export function rolloutHandlers(deps: Deps) {
       return {
         ...draft,
         ...(select === undefined ? {} : { select }),
-        image: { digest: stored.digest, version: planVersionOf(stored.manifest), reversible },
+        image: {
+          digest: stored.digest,
+          version: planVersionOf(stored.manifest),
+          reversible: reversible && followsIrreversible === undefined,
+        },
+        ...(reversible && followsIrreversible !== undefined && { followsIrreversible }),
         ...(createsLayer && release.run.preDeploy !== undefined && { hasPreDeploy: true as const }),
-        lineage: await lineageOf(images, past, signal),
         lacking: lackingOf(roster, requires),
         roster: roster.map(({ layers: _, ...entry }) => entry),
       }
     },
     async 'POST /v1/rollouts'({ body: { statement } }, signal) {
       await yieldIfBusy()
-      await assertDeployerMayRun(deps.cluster, images, statement, signal)
+      const { groups, appPeers } = deps.rollouts
+      const services = { members: () => members().members(), ledger: groups.known, manifest: appPeers.manifest }
+      await assertDeployerMayRun(deps.cluster, images, services, statement, signal)
       trust.demand()
       return rollouts.submit(statement, signal)
     },

@@ -69,9 +69,10 @@ export function createCluster(
       enterGroup: host.enterGroup,
       services: host.shared.services.offered,
       followEvents: handlers.follow,
-      joined(group) {
+      async joined(group) {
         health.changed()
-        return ledger.start(group)
+        await ledger.start(group)
+        host.joined()
       },
     },
   })
@@ -85,6 +86,7 @@ export function createCluster(
     eventBus,
     audit: node.audit,
     auditor: context.auditor,
+    fleetTime: node.fleetClock.now,
     members: directory.members,
     events: lifecycle.events,
     enter: lifecycle.enter,

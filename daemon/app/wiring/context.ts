@@ -7,6 +7,7 @@ import type { DataDir } from '../../base/state/index.ts'
 import { createTrustedClock } from '../../base/trusted-clock.ts'
 import { type Auditor, createAuditor, createWitness, openAudit, type Witness } from '../../cluster/audit/index.ts'
 import { createEventBus, type EventBus } from '../../cluster/event-bus.ts'
+import { FleetClock } from '../../cluster/fleet-clock.ts'
 import { createFleetDocuments } from '../../cluster/fleet-documents.ts'
 import { createInviteRegistry, createInvites, type Invites } from '../../cluster/invites/index.ts'
 import { takeDeltas } from '../../cluster/legacy/whole-messages.ts'
@@ -57,7 +58,8 @@ export async function createDaemonContext(
   const latest = await createTrustedClock(dataDir, wallClock, log)
   const random = seededRandom(randomInt(2 ** 31))
   const directory = createMemberDirectory(random)
-  tuneForFleetOf((await dataDir.peers.load()).length)
+  const knownPeers = (await dataDir.peers.load()).length
+  tuneForFleetOf(knownPeers)
   const roll = await openRoll(dataDir, log)
   const refusals = createRefusalLog(now, log)
   const registry = createInviteRegistry()
@@ -85,6 +87,14 @@ export async function createDaemonContext(
   const syncRoll = createRollSync({ roll, network, random, log })
   subscriptions.links({ linkUp: syncRoll })
   createTimeCheck({ network, peers: directory.alivePeers, latest, wall: wallClock, log })
+  const fleetClock = new FleetClock({
+    network,
+    peers: directory.alivePeers,
+    expectsPeers: knownPeers > 0,
+    wall: wallClock,
+    monotonic: () => performance.now(),
+    log,
+  })
   let witness: Witness | undefined
   const { epoch } = dataDir
   const audit = await openAudit({
@@ -127,7 +137,21 @@ export async function createDaemonContext(
   eventBus.subscribe(({ type }) => type === 'members' && invites.membersChanged())
   const { labels } = live
   return {
-    node: { dataDir, network, subscriptions, trust, directory, documents, audit, labels, now, latest, random, log },
+    node: {
+      dataDir,
+      network,
+      subscriptions,
+      trust,
+      directory,
+      documents,
+      audit,
+      labels,
+      now,
+      latest,
+      fleetClock,
+      random,
+      log,
+    },
     config,
     live,
     version,

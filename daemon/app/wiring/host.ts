@@ -1,14 +1,17 @@
 import { AGENT_LAYER, RUNS_RELEASES } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
+import { createDataOwners, type DataOwners } from '../../host/drivers/index.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { usableAddresses } from '../../network/advertised.ts'
 import {
   type AppPeers,
   createAppPeers,
+  createIsolation,
   createPreflight,
   createProgramHost,
   createProgramUsers,
+  runningWorkload,
 } from '../../rollout/apps/index.ts'
 import {
   agentFeatures,
@@ -35,10 +38,12 @@ import {
   type LayerSet,
   type MemoryLimits,
   openBootRecord,
+  openFormerGroups,
   prepareLayerDirectories,
   type Reboots,
   type StopRequest,
   shutDown,
+  storedGroup,
   watchWriteOff,
 } from '../../rollout/index.ts'
 import { createJobs, createOneOffs, type OneOffs } from '../../rollout/jobs/index.ts'
@@ -64,6 +69,8 @@ export interface HostParts {
   start(): void
   /** Prepares the host for membership in `group`. Call it before the host joins its fleet. */
   enterGroup(group: string): Promise<void>
+  /** Call once the host has joined its fleet. */
+  joined(): void
   /** Drains the host, stops its programs, and returns any problems. Afterwards, only `stop` may be called. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
   /** Ends the host's jobs and releases its ledger permit. Call it before the host leaves the fleet. */
@@ -114,9 +121,25 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   }
 
   const acceptsReleases = config.releases ?? dataDir.acceptsReleases
+  const resources = createProgramHost({ config, labels: live.expectedLabels, images, secrets })
+  const running = runningWorkload(config.dataDir, layers.all)
+  const isolation = createIsolation({
+    ...{ authority: node.trust.authority, group: () => node.labels().group, images, host: resources, running },
+    services: {
+      members: directory.all,
+      ledger: ledger.known,
+      manifest: (image, signal) => appPeers.manifest(image, signal),
+    },
+    configuredServices: config.services,
+    layers: () => layers.all.map(({ name }) => name),
+    isConfigured: layer => config.layers[layer] !== undefined,
+  })
+  const dataOwners = await openDataOwners(context)
   const programHost = {
-    ...createProgramHost({ config, labels: live.expectedLabels, images, secrets }),
+    ...resources,
+    isolation,
     usableAddresses: () => usableAddresses(config),
+    dataOwners,
   }
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
   const memory: MemoryLimits = createMemoryLimits({
@@ -139,13 +162,15 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   if (agent.config !== undefined && agent.isInUse) await factory.add(AGENT_LAYER, agent.config)
   const builtIn = agent.config === undefined ? {} : { [AGENT_LAYER]: agent.config }
 
-  const appPeers = createAppPeers({
+  const appPeers: AppPeers = createAppPeers({
     network: memberNetwork,
     members: directory.all,
     store,
     layers: layers.all,
+    dataOwners,
     random,
-    programUsers: createProgramUsers({ configured: config.layers, host: programHost, layers: layers.all }),
+    programUsers: createProgramUsers({ configured: config.layers, host: programHost, layers: layers.all, running }),
+    forecast: isolation.forecast,
     preflight: createPreflight({
       node: network.self,
       config: { ...config, layers: { ...config.layers, ...builtIn } },
@@ -184,6 +209,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     network: memberNetwork,
     layers,
     consents,
+    isolation,
     manifestOf,
     redact: secrets.redact,
   })
@@ -201,6 +227,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const { replicator, hints } = imageServices
   health.setSources({ layers: layers.all, images, hints, replicator, services, promises, drift, ...maintenance })
   layers.markLoaded()
+  const formerGroups = await openFormerGroups(node, ledger)
   return {
     ...{ shared, logs, oneOffs, appPeers, memory, consents, hostLock, ...maintenance },
     name: config.name,
@@ -213,7 +240,11 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       services.start()
       promises.start()
     },
-    enterGroup: group => enterGroup(dataDir, group, hostLock.reason(), layers.all),
+    async enterGroup(group) {
+      await enterGroup(dataDir, group, formerGroups, layers.all)
+      await dataOwners.enter(group)
+    },
+    joined: formerGroups.start,
     async shutDown(onStep) {
       // Stop the rollout and drain state machines, so that they do not fail, replace or undrain a program during
       // shutdown. They start no new steps from here on; the later call to `stop` awaits those in progress.
@@ -235,6 +266,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     },
     async stop({ leave }) {
       downtime.stop()
+      formerGroups.stop()
       await jobs.stop()
       await releaseLayers.stop()
       await logs.stop()
@@ -247,6 +279,16 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       services.stop()
     },
   }
+}
+
+/** The data follows the stored group, and not the configured one: the old group's apps start once more before they stop. */
+async function openDataOwners({ node }: DaemonContext): Promise<DataOwners> {
+  const { dataDir, network, trust, log } = node
+  const fleet = (): string | undefined => trust.authority()?.fleet
+  const owners = createDataOwners({ dataDir: dataDir.path, node: network.self, fleet, log })
+  const group = await storedGroup(dataDir)
+  if (group !== undefined) await owners.enter(group)
+  return owners
 }
 
 function openConsents({ node, config }: DaemonContext, layers: LayerSet): Promise<Consents> {

@@ -45,7 +45,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     directory: dataDir.path,
     pins: await openPins(dataDir),
     limits: live.settings,
-    needed: () => neededImages(demand, store, () => replicator.kept()),
+    needed: () => neededImages(demand, store, replicator),
     now,
     log,
     onRemoved(removed) {
@@ -80,6 +80,10 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     tagged: reference => imageTagged(pushes, reference),
     endorsed: endorsements.counts,
     onServableChange: health.changed,
+    inDemand() {
+      const { own, spare } = demand.retained(replicator.isWhole)
+      return [...own, ...spare]
+    },
     onComplete(image, how) {
       health.changed()
       auditImageAdded(audit.note, image, how)
@@ -107,6 +111,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
   const replicator: Replicator = createReplicator({
     self: network.self,
     wanted: () => wantedReplicas(orders, pushes),
+    unordered: () => demand.forFailover(replicator.isWhole),
     images,
     has: store.has,
     hasRoom: retention.hasRoomForCopy,

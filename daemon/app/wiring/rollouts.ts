@@ -33,7 +33,8 @@ export async function createRolloutServices(
     hostName: host.name,
     holders,
     memory: host.memory,
-    manifestOf: image => images.get(image)?.manifest,
+    appPeers: host.appPeers,
+    images,
     audited: await lastAudited(audit),
   })
   documents.subscribe('plan', rollouts.acceptPlan)

@@ -1,4 +1,4 @@
-import { readdir, readFile } from 'node:fs/promises'
+import { open, readdir, readFile, stat, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { FleetError } from '../../../protocol/index.ts'
@@ -26,6 +26,8 @@ export interface OpenDatabase extends Database {
 }
 
 type Store = Level<string, Uint8Array>
+
+const OPEN_MARGIN_BYTES = 64 * 1024
 
 /** Opens the database and reads every key, because LevelDB detects a damaged table only when reading it. */
 async function openLevel(folder: string): Promise<Store | undefined> {
@@ -56,6 +58,23 @@ async function openOrReplace(folder: string, damage: DamageLog): Promise<Store |
   }
 }
 
+/** Throws unless the disk has room for what opening the database writes: its logs as a table, and a new manifest. */
+async function assertRoomToOpen(folder: string): Promise<void> {
+  let bytes = OPEN_MARGIN_BYTES
+  for (const name of await readdir(folder))
+    if (/\.log$|^MANIFEST/.test(name)) bytes += (await stat(join(folder, name))).size
+  // Write instead of asking for the free space, which says nothing of quotas or a read-only file system.
+  const path = join(folder, 'probe')
+  const file = await open(path, 'w', 0o600)
+  try {
+    await unlink(path)
+    await file.writeFile(Buffer.alloc(bytes))
+    await file.sync()
+  } finally {
+    await file.close()
+  }
+}
+
 /**
  * Opens the database, replacing a damaged one with an empty one. Returns undefined if another process has it open.
  * Throws `no-space` or `unavailable`.
@@ -63,35 +82,38 @@ async function openOrReplace(folder: string, damage: DamageLog): Promise<Store |
 export async function openDatabase(folder: string, damage: DamageLog): Promise<OpenDatabase | undefined> {
   const level = await openOrReplace(folder, damage)
   if (level === undefined) return undefined
-  let refused: FleetError | undefined
-  const writes = createSerialQueue()
+  const inTurn = createSerialQueue()
+  /**
+   * Set from a failed write until the database has been reopened. Until then, LevelDB would acknowledge writes but lose
+   * them at the next start, because its log has a gap.
+   */
+  let hasFailed = false
 
-  const read = async <T>(work: Promise<T>): Promise<T> => {
-    try {
-      return await work
-    } catch (error) {
-      throw asDatabaseError(error, folder)
-    }
+  const reopen = async (): Promise<void> => {
+    // Closing releases the lock and stops reads, so close only if opening is likely to succeed.
+    await assertRoomToOpen(folder)
+    await level.close()
+    await level.open()
+    hasFailed = false
   }
-  // After a failed write, LevelDB still acknowledges later writes, but loses them on reopening because its log has a
-  // gap. To prevent that, run writes one at a time and refuse all writes after a failure.
+  const translate = (error: unknown): never => {
+    throw asDatabaseError(error, folder)
+  }
+  const readInTurn = <T>(work: () => Promise<T>): Promise<T> =>
+    inTurn(async () => {
+      if (level.status !== 'open' && hasFailed) await reopen()
+      return work()
+    }).catch(translate)
   const write = (work: () => Promise<void>): Promise<void> =>
-    writes(async () => {
-      if (refused !== undefined) throw refused
-      try {
-        await work()
-      } catch (error) {
-        const { code, message } = asDatabaseError(error, folder)
-        refused = new FleetError(
-          code,
-          `the database in ${folder} is read-only after a failed write (${message}); fix the disk, then restart fleetd`,
-          { cause: error },
-        )
-        throw asDatabaseError(error, folder)
-      }
-    })
+    inTurn(async () => {
+      if (hasFailed) await reopen()
+      await work().catch(error => {
+        hasFailed = level.status === 'open'
+        throw error
+      })
+    }).catch(translate)
   return {
-    get: name => read(level.get(name) as Promise<Uint8Array | undefined>),
+    get: name => (hasFailed ? readInTurn(() => level.get(name)) : level.get(name).catch(translate)),
     put: (name, value) => write(() => level.put(name, value, { sync: true })),
     putAll: entries =>
       write(() =>
@@ -102,13 +124,14 @@ export async function openDatabase(folder: string, damage: DamageLog): Promise<O
       ),
     del: name => write(() => level.del(name, { sync: true })),
     list: async prefix => {
-      const entries = await read(level.iterator({ gte: prefix, lt: `${prefix}\uffff` }).all())
+      const entries = await readInTurn(() => level.iterator({ gte: prefix, lt: `${prefix}\uffff` }).all())
       return entries.map(([name, value]) => [name.slice(prefix.length), value])
     },
-    async close() {
-      await writes(async () => undefined)
-      await level.close()
-    },
+    close: () =>
+      inTurn(() => {
+        hasFailed = false
+        return level.close()
+      }),
   }
 }
 

@@ -227,7 +227,7 @@ export function createTrust(init: TrustInit): Trust {
         if (authority !== undefined)
           throw new FleetError(
             'refused',
-            `this daemon is a member of fleet ${short(authority.fleet)}, but the token is for fleet ${short(token.fleet)}; to change fleets, restart it with an empty data directory`,
+            `this daemon is a member of fleet ${short(authority.fleet)}, but the token is for fleet ${short(token.fleet)}; to change fleets, restart it with an empty data directory, and first move data/ elsewhere if you need the apps' data`,
           )
         const joined = authorityFrom(token.chain)
         await store.saveMembership({ chain: token.chain, certificate: made.bytes })

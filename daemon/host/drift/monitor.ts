@@ -39,10 +39,10 @@ export interface DriftMonitor {
   scan(signal: AbortSignal): Promise<void>
   /**
    * Collects evidence before a slot is replaced, including a drift scan if the slot is tainted. Returns undefined if
-   * nothing is installed.
+   * nothing is installed. The layer need not be watched yet.
    */
   evidence(
-    layer: string,
+    layer: MonitoredLayer,
     cause: Evidence['cause'],
     reason: string,
     signal: AbortSignal,
@@ -157,10 +157,8 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
       const either = AbortSignal.any([signal, stopping.signal])
       for (const slot of slots) await scanner.scan(slot, either)
     },
-    async evidence(layer, cause, reason, signal, left) {
-      const monitored = slots.find(({ name }) => name === layer)!
-      return collectEvidence(init, scanner, monitored, { cause, reason, ...left }, signal)
-    },
+    evidence: (layer, cause, reason, signal, left) =>
+      collectEvidence(init, scanner, layer, { cause, reason, ...left }, signal),
     taints: () => taintsOf(slots.flatMap(({ driver }) => driver.current().marks)),
     async stop() {
       stopping.abort()

@@ -97,6 +97,7 @@ export interface DriverRunner {
   settle?(failed: boolean): Promise<void>
   readonly system?: SystemSteps
   readonly tasks?: Driver['tasks']
+  readonly data?: Driver['data']
   /** Cleans up after an incomplete image switch by returning to the image that is still recorded as current. */
   resume?(): Promise<void>
   /** Prepares an image after it is unpacked and before its slot is made read-only. */
@@ -105,6 +106,8 @@ export interface DriverRunner {
   state(): ProgramState & { readonly run: number }
   warnings?(): Promise<string[]>
   output(bytes: number): Promise<string>
+  /** The output since the last flip. Needed if `output` also holds that of earlier images. */
+  outputSinceFlip?(bytes: number): Promise<string>
 }
 
 export interface PerImageSettings {
@@ -266,13 +269,17 @@ export function createBaseDriver(
     restoreSettings: () => inTurn(undefined, async () => runner.perImage?.restore()),
     system: runner.system,
     tasks: runner.tasks,
+    data: runner.data,
     settings: active,
     restartedFor: () => restartedFor,
     settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),
 
     current: () => slots.current(),
     warnings: async () => (await runner.warnings?.()) ?? [],
-    output: bytes => runner.output(bytes),
+    async output(bytes, of) {
+      if (of === undefined || runner.outputSinceFlip === undefined) return runner.output(bytes)
+      return slots.current().digest === of ? runner.outputSinceFlip(bytes) : ''
+    },
     mark: change => slots.mark(change),
     async open() {
       const { directory } = slots.current()

@@ -66,6 +66,8 @@ const bootCommands = z.strictObject({
   booted: stepOf(60_000),
   /** Makes the next boot, and only that one, use FLEET_SLOT. */
   try: stepOf(300_000),
+  /** Prints yes if the boot loader has started FLEET_SLOT since `try`, and otherwise no. */
+  tried: stepOf(60_000).optional(),
   /** Makes FLEET_SLOT, which the host has booted on trial, the permanent boot slot. */
   commit: stepOf(300_000),
   /** Rolls back: makes every boot use FLEET_SLOT, and stops the other slot from booting. */

@@ -2,6 +2,7 @@ import {
   type Digest,
   FleetError,
   type Health,
+  type LayerData,
   type Millis,
   type NodeId,
   type RunSettings,
@@ -171,6 +172,17 @@ export interface DriverSteps {
   readonly system?: SystemSteps | undefined
   /** Present only if the layer runs releases. */
   readonly tasks?: Tasks | undefined
+  /** Present only if fleetd runs the layer's program. */
+  readonly data?: DataSteps | undefined
+}
+
+/** The data that a layer's program has stored on this host. */
+export interface DataSteps {
+  report(): LayerData | undefined
+  /** If data that the program had is gone, says so and gives the remedy. The program does not start meanwhile. */
+  loss(): Promise<string | undefined>
+  /** Lets the program start on whatever data there is. */
+  forget(): Promise<void>
 }
 
 export interface SystemSteps {
@@ -229,8 +241,8 @@ export interface DriverHealth {
   onHealth(listener: () => void): void
   /** Returns warnings for the operator, which may apply even to a healthy program. */
   warnings?(): Promise<string[]>
-  /** The last `bytes` bytes of the program's output. */
-  output(bytes: number): Promise<string>
+  /** The last `bytes` bytes of the program's output. With `of`, only what that image wrote since the flip to it. */
+  output(bytes: number, of?: Digest): Promise<string>
 }
 
 /** Installs, runs and replaces one layer of this host. Consumers should depend only on the interfaces they need. */

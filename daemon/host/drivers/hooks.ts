@@ -11,14 +11,17 @@ const OUTPUT_TAIL_CHARS = 4 * 1024
 
 export type HookRun = Omit<CommandRun, 'stdin' | 'onOutput'>
 
-/** Runs a command line and reports how it ended. Kills the rest of its process group. Never throws. */
-export async function runHook(run: HookRun): Promise<HookAnswer & { readonly output: string }> {
+/** Runs a command line and reports how it ended. Kills the rest of its process group. Throws only if `execute` does. */
+export async function runHook(
+  run: HookRun,
+  execute: typeof runCommand = runCommand,
+): Promise<HookAnswer & { readonly output: string }> {
   const kept = OUTPUT_TAIL_CHARS + (run.redact === undefined ? 0 : SECRET_CONTEXT_BYTES)
   let lines = ''
   // Merge stdout and stderr by whole lines, so that interleaving cannot split a secret and defeat redaction.
   const unfinished = { stdout: '', stderr: '' }
   const decoders = { stdout: new StringDecoder('utf8'), stderr: new StringDecoder('utf8') }
-  const ended = await runCommand({
+  const ended = await execute({
     ...run,
     onOutput(stream, chunk) {
       const text = unfinished[stream] + decoders[stream].write(chunk)

@@ -2,8 +2,8 @@
 // then run and check the new program. Each step is idempotent, and is triggered by the replacement state machine.
 // Drivers do not use the fleet's network or the ledger.
 //
-// The drivers are in this folder. Their shared code is in slots/, checks/, process/ (supervision), container/, logs/,
-// tasks/ and variables/.
+// The drivers are in this folder. Their shared code is in slots/, checks/, process/ (supervision), container/, data/,
+// logs/, tasks/ and variables/.
 import { createAgentDriver } from './agent.ts'
 import type { LayerConfig } from './config.ts'
 import type { Driver } from './driver.ts'
@@ -16,9 +16,11 @@ import { configuredWorkload } from './workload.ts'
 
 export type { DriverInit, Succession } from './base-driver.ts'
 export { isLocalAddress } from './checks/listeners.ts'
-export { type PortUser, sharedPort } from './checks/ports.ts'
+export { endpointOf, type PortUser, sharedPort } from './checks/ports.ts'
 export { type LayerConfig, layerSchema } from './config.ts'
+export { mayBeHostPath } from './container/mounts.ts'
 export { canPinVolumes } from './container/volume-pins.ts'
+export { createDataOwners, type DataOwners } from './data/data-owners.ts'
 export {
   type ActiveSettings,
   type Driver,
@@ -33,15 +35,17 @@ export {
 } from './driver.ts'
 export { describeCommandEnd } from './hooks.ts'
 export { countLines, LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
-export { DEFAULT_USER, findAccount, isRoot } from './process/accounts.ts'
+export { stopLostPrograms } from './lost-programs.ts'
+export { DEFAULT_USER, findAccount, isOwnUser, isRoot, OWN_USER } from './process/accounts.ts'
 export { LimitGroup } from './process/limits.ts'
 export { stopOrphanedPrograms } from './process/orphans.ts'
-export type { ProgramHost } from './runtime.ts'
+export { createOwnUsers } from './process/own-users.ts'
+export type { Isolation, ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'
 export { PINNED_SETTINGS, readPins } from './slots/pinned-settings.ts'
 export type { TaskStreams } from './tasks/task.ts'
 export { type JobTask, jobLogOf, type Task, type Tasks, type Terminal } from './tasks/tasks.ts'
-export { configuredWorkload, expandRun, releaseWorkload } from './workload.ts'
+export { configuredWorkload, expandRun, releaseWorkload, type Workload } from './workload.ts'
 
 /** Creates a layer's driver. Without `config`, the layer runs releases, which bring their own settings. */
 export function createDriver(config: LayerConfig | undefined, init: SupervisedInit): Driver {

@@ -1,6 +1,8 @@
 import type { Logger } from 'pino'
 import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/index.ts'
-import type { Shell } from '../../base/command.ts'
+import type { CheckShell } from './checks/health.ts'
+import type { DataOwners } from './data/data-owners.ts'
+import type { OwnUsers } from './process/own-users.ts'
 import type { Invocation } from './process/program.ts'
 import type { Variables } from './process/program-record.ts'
 import type { ExitCause } from './process/supervisor.ts'
@@ -19,14 +21,37 @@ export interface ProgramHost {
   usableAddresses?(): readonly string[]
   /** Returns a layer's data directory (FLEET_DATA). */
   dataDirectory(layer: string): string
+  /** Absent in standby, where only the installed programs start. */
+  readonly dataOwners?: DataOwners
   manifestOf(image: Digest): Manifest | undefined
   /** The users that releases may run as. If undefined, any user without root-equivalent privileges is allowed. */
   readonly releaseUsers: readonly string[] | undefined
+  readonly ownUsers: OwnUsers
+  /** Absent while the daemon is in standby, and so installs no release. */
+  readonly isolation?: Isolation
   readonly secrets: {
     /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
     resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
     redact(text: string): string
   }
+}
+
+/** A release that is about to be installed in a layer. */
+export interface Installation {
+  readonly layer: string
+  readonly image: Digest
+  readonly workload: Workload
+}
+
+/** Limits what a release can take from other apps, depending on who signed it. */
+export interface Isolation {
+  /** Throws `unauthorized` if the release takes more than the layer's `installed` workloads have, and may not. */
+  verify(
+    release: Installation & { readonly installed: readonly (Workload | undefined)[] },
+    signal: AbortSignal,
+  ): Promise<void>
+  /** Whether the release must run as the app's own user. `current` is what the layer runs now. */
+  needsOwnUser(release: Installation, current: Workload | undefined): Promise<boolean>
 }
 
 /** One image in its slot, with all that is needed to run it. */
@@ -81,8 +106,12 @@ export interface Runtime {
    * while no program runs in it.
    */
   activate(instance: ProgramInstance, slot?: { readonly mayHavePrivateFiles: boolean }): Promise<void>
+  /** Called when the daemon starts, for a program that may still be running. */
+  adopt?(instance: ProgramInstance): Promise<void>
   /** Builds the program's command and environment. Called before each start, while none of its processes run. */
   invocation(instance: ProgramInstance): Promise<Invocation>
+  /** Lists the paths outside FLEET_DATA that the program may keep data in. */
+  hostVolumes?(workload: Pick<Workload, 'run' | 'fromRelease'>): string[]
   /** Creates a one-off command. `id` must be unique, and `directory` must not be shared with other commands. */
   oneOff(id: string, directory: string): OneOff
   /** Called before each start of the supervised program. Returns the cgroup that enforces `run.resources`, if any. */
@@ -90,10 +119,8 @@ export interface Runtime {
   /** Explains why `run.resources` cannot be enforced on this host, or is not enforced for the running process `pid`. */
   limitProblem?(run: RunSettings, pid?: number): Promise<string | undefined>
   /** Returns the environment in which hooks and `exec` checks run. Must not disturb a running program. */
-  shell(instance: ProgramInstance): Promise<Shell>
-  /**
-   * Returns the image's built-in health checks, which run alongside the release's. Must not disturb a running program.
-   */
+  shell(instance: ProgramInstance): Promise<CheckShell>
+  /** Returns the checks that run alongside the release's, such as the image's. Must not disturb a running program. */
   checks?(instance: ProgramInstance): Promise<RunSettings['checks']>
   /**
    * Stops the program, even an adopted one, through the runtime instead of by signalling the supervised process.

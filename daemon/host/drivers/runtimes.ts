@@ -1,5 +1,6 @@
 import { type Digest, FleetError, settings } from '../../../protocol/index.ts'
 import { createContainerRuntime } from './container/container-runtime.ts'
+import { isOwnUser, isRoot, OWN_USER, withOwnId } from './process/accounts.ts'
 import { createProcessRuntime } from './process/process-runtime.ts'
 import type { ProgramInstance, Runtime, RuntimeInit, Variables } from './runtime.ts'
 import { fillTemplates, inheritedByContainer, inheritedByProgram } from './variables/env-templates.ts'
@@ -34,6 +35,16 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
   })
   const inherited = async (runtime: Workload['runtime'], slot: string): Promise<NodeJS.ProcessEnv> =>
     runtime === 'container' ? inheritedByContainer(slot) : inheritedByProgram(host.dataDirectory(layer))
+
+  /** Returns the user to run as. If that is the app's own, records its id first. */
+  async function userOf({ runtime, run, hasOwnUser }: Workload): Promise<string | undefined> {
+    const user = hasOwnUser ? OWN_USER : run.user
+    if (!isOwnUser(user) || (runtime === 'process' && !isRoot())) return user
+    const id = await host.ownUsers.claim(layer)
+    // The process runtime resolves `auto` itself, since releaseUsers is matched against the name.
+    return runtime === 'container' ? withOwnId(user, id) : user
+  }
+
   return {
     of: ({ runtime }) => runtimes[runtime],
     async verify({ runtime, run, secrets, fromRelease }) {
@@ -56,7 +67,10 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
       const problem = await runtimes[runtime]?.limitProblem?.(run, pid)
       return problem === undefined ? [] : [`fleetd cannot enforce run.resources: ${problem}`]
     },
-    async instance({ runtime, run: template, secrets, fromRelease }, { image, slot, variables, given }, signal) {
+    async instance(workload, { image, slot, variables, given }, signal) {
+      const { runtime, secrets, fromRelease } = workload
+      const user = await userOf(workload)
+      const template = user === undefined ? workload.run : { ...workload.run, user }
       const ofHost = { ...(await hostVariables()), ...given }
       const run = expandRun(template, { ...ofHost, ...variables })
       const overriding = { ...(await host.secrets.resolve(secrets, signal)), ...variables }

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readlink, rename, rm, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { wallClock } from '../../base/clock.ts'
 import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import { createBaseDriver, type DriverInit } from './base-driver.ts'
@@ -34,6 +35,7 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
       invocation: '',
     }
     let run = 0
+    let flippedAt: number | undefined
     let unanswered = 0
     let watching: Promise<void> = Promise.resolve()
 
@@ -77,6 +79,8 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
       await rename(next, link)
       await syncDirectory(dirname(link))
     }
+    const journal = async (bytes: number, sinceMs?: number): Promise<string> =>
+      (await unit.journal(Math.max(1, Math.ceil(bytes / 80)), sinceMs)).slice(-bytes)
     const restarted = (): Promise<void> => rm(due, { force: true })
 
     return {
@@ -111,6 +115,7 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
       async flip(image) {
         await poll()
         const before = { slot: slots.current().slot ?? null, ...seen }
+        flippedAt = wallClock()
         await slots.use(image)
         try {
           await point()
@@ -148,6 +153,7 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
         throw refused
       },
       state: () => ({ state: seen.state, reason: seen.reason, pid: seen.pid, run }),
-      output: async bytes => (await unit.journal(Math.max(1, Math.ceil(bytes / 80)))).slice(-bytes),
+      output: bytes => journal(bytes),
+      outputSinceFlip: bytes => journal(bytes, flippedAt),
     }
   })

@@ -3,8 +3,6 @@ import { rm } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { type CheckConfig, type Digest, FleetError, type Health, type RunSettings } from '../../../protocol/index.ts'
 import { span } from '../../../protocol/input/duration.ts'
-import { erase } from '../../../rollout/index.ts'
-import type { Shell } from '../../base/command.ts'
 import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import {
@@ -14,8 +12,10 @@ import {
   type PerImageSettings,
   type RunnerContext,
 } from './base-driver.ts'
+import type { CheckShell } from './checks/health.ts'
 import { foreignAnswer } from './checks/port-owner.ts'
 import { ENGINE_FILES } from './container/container-runtime.ts'
+import { ProgramData } from './data/program-data.ts'
 import type { Driver, FlipOptions } from './driver.ts'
 import { createProgram, type Program, type ProgramSpec } from './process/program.ts'
 import { DEFAULT_STOP } from './process/stop-order.ts'
@@ -30,7 +30,7 @@ import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmedi
 /** Once a program has been healthy for this long, its run settings count as known to work. See `healthChanged`. */
 const PROVEN_AFTER_MS = 10_000
 const SECRETS_TIMEOUT_MS = 10_000
-const VARIABLES_POLL_MS = 2_000
+const POLL_MS = 2_000
 const RESOLVE_RETRY_MS = 15_000
 /** A marker file that exists during a removal, so that a restarted daemon neither adopts nor restarts the program. */
 const REMOVAL_FILE = 'removing'
@@ -51,7 +51,7 @@ const changeablePaths = ({ writable, drift }: RunSettings): string[] =>
 
 interface Started {
   readonly instance: ProgramInstance
-  readonly shell: Shell
+  readonly shell: CheckShell
   readonly given: Variables
   readonly imageChecks: RunSettings['checks']
 }
@@ -59,6 +59,7 @@ interface Started {
 class SupervisedRunner implements DriverRunner, PerImageSettings {
   readonly perImage = this
   readonly tasks: Tasks | undefined
+  readonly data: ProgramData
   private readonly pins
   private readonly program: Program
   private readonly runtimes: Runtimes
@@ -79,15 +80,22 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     this.pins = createPinnedSettings(join(directory, PINNED_SETTINGS), files)
     this.program = createProgram({ directory, files, random, now, log, onChange: context.changed })
     this.runtimes = createRuntimes(init)
+    this.data = new ProgramData({
+      ...init,
+      data: init.host.dataDirectory(init.layer),
+      owners: configured === undefined ? init.host.dataOwners : undefined,
+      onChange: context.changed,
+    })
     this.follower = new VariableFollower(init.host, now)
     this.tasks = configured === undefined ? new Tasks(directory, this.taskSource(), log) : undefined
   }
 
   async start(): Promise<void> {
     await this.pins.load()
+    await this.data.load()
     await this.pinMissing()
     await this.tasks?.load()
-    this.following = setTimeout(() => void this.pollVariables(), VARIABLES_POLL_MS).unref()
+    this.following = setTimeout(() => void this.poll(), POLL_MS).unref()
     if (existsSync(join(this.init.directory, REMOVAL_FILE))) {
       await this.program.endLeftover(this.active().stopTimeout, this.spec())
       return this.empty()
@@ -121,6 +129,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   async verify(image: Digest, signal: AbortSignal): Promise<void> {
     const workload = this.desired(image)
     await this.runtimes.verify(workload)
+    const installed = [this.current(), this.pinned(image)]
+    await this.init.host.isolation?.verify({ layer: this.init.layer, image, workload, installed }, signal)
     await this.init.host.secrets.resolve(workload.secrets, signal)
     const { slots } = this.context
     await this.tasks?.vacate([slots.current().directory, slots.directoryOf(image)], signal)
@@ -158,10 +168,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.runtimes.of(this.desired(image))?.load(image, directory, signal)
   }
 
-  flip(image: Digest, _signal: AbortSignal, { keepSettings = false, within }: FlipOptions): Promise<void> {
+  async flip(image: Digest, _signal: AbortSignal, { keepSettings = false, within }: FlipOptions): Promise<void> {
     const pin = this.pins.get(image)
     const had = this.pinned(image)
-    const wanted = keepSettings && had !== undefined ? had : this.desired(image)
+    const wanted = keepSettings && had !== undefined ? had : await this.isolated(image)
     // Ignore a release's `purge` flag when rolling back to that release, or when installing it on a host that is new to
     // the app. In both cases, any app data was added after the original purge and must be kept.
     const sparesData = keepSettings || (within === undefined && this.pins.isEmpty())
@@ -198,9 +208,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (workload?.runtime === 'nothing' && this.tasks?.isPreDeploying() !== true) {
       await this.tasks?.stopAll()
       await this.context.slots.clearOthers()
+      await this.data.forget()
     }
     if (workload?.purge === true) {
-      await erase(this.init.host.dataDirectory(this.init.layer))
+      await this.data.purge()
       // Clear the flag so that the data is purged only once: the operator may restore a backup before the next deploy.
       await this.pins.set(digest, { workload: { ...workload, purge: false }, proven: true })
     }
@@ -259,7 +270,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     }
   }
 
-  shell(image: Digest): Shell | undefined {
+  shell(image: Digest): CheckShell | undefined {
     if (this.current()?.runtime === 'nothing') return { cwd: this.init.directory, env: {} }
     const shell = this.started?.shell
     return shell && { ...shell, env: { ...shell.env, FLEET_IMAGE: image } }
@@ -285,12 +296,21 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     return this.program.output(bytes, this.init.host.secrets.redact)
   }
 
+  outputSinceFlip(bytes: number): Promise<string> {
+    return this.program.outputSinceStart(bytes, this.init.host.secrets.redact)
+  }
+
   /** Prepares the environment for the checks and hooks of an adopted program, which skips the normal start. */
   private async resolveAdopted(): Promise<void> {
     const recorded = await this.program.leftoverVariables()
-    await this.resolve(recorded).catch(error =>
-      this.init.log.error({ err: error }, "cannot prepare the program's environment from its run settings; will retry"),
-    )
+    await this.resolve(recorded)
+      .then(instance => this.runtimes.of(this.current()!)?.adopt?.(instance))
+      .catch(error =>
+        this.init.log.error(
+          { err: error },
+          "cannot prepare the program's environment from its run settings; will retry",
+        ),
+      )
     this.resolveAgainAt = performance.now() + RESOLVE_RETRY_MS
   }
 
@@ -302,13 +322,14 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     this.context.changed()
   }
 
-  private async pollVariables(): Promise<void> {
+  private async poll(): Promise<void> {
     await this.context
       .inTurn(async () => {
         await this.retryResolve()
         await this.followVariables()
+        await this.data.poll()
       })
-      .catch(error => this.init.log.warn({ err: error }, "cannot check for or apply changes to the host's variables"))
+      .catch(error => this.init.log.warn({ err: error }, "cannot check the host's variables or the program's data"))
     this.following?.refresh()
   }
 
@@ -344,6 +365,17 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     )
   }
 
+  /** Like `desired`, but with the app's own user if the release may not have the one that it asks for. */
+  private async isolated(image: Digest): Promise<Workload> {
+    const { layer, host } = this.init
+    const [workload, current] = [this.desired(image), this.current()]
+    // A restart never takes away the user that a release already runs as.
+    const isRestart = current !== undefined && this.context.slots.current().digest === image
+    if (isRestart && current.hasOwnUser === undefined) return workload
+    const needsOwnUser = await host.isolation?.needsOwnUser({ layer, image, workload }, current)
+    return needsOwnUser ? { ...workload, hasOwnUser: true } : workload
+  }
+
   private pinned(image: Digest): Workload | undefined {
     const workload = this.pins.get(image)?.workload
     // Ignore settings left by a layer that was removed from the configuration, in case an app now has the same name.
@@ -365,7 +397,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     for (const image of [digest, previous]) {
       if (image === undefined || this.pins.get(image) !== undefined) continue
       try {
-        await this.pins.set(image, { workload: this.desired(image), proven: false })
+        await this.pins.set(image, { workload: await this.isolated(image), proven: false })
       } catch (error) {
         this.init.log.error({ err: error, image }, 'failed to save the run settings of an installed image')
       }
@@ -399,8 +431,9 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
         }
       },
       instance: async (image, command) => {
-        const workload = workloadOf(image)
+        const workload = image === slots.current().digest ? workloadOf(image) : await this.isolated(image)
         const slot = slots.directoryOf(image)!
+        await this.data.prepare()
         const instance = await this.instanceOf({ ...workload, run: { ...workload.run, command } }, image, slot)
         if (slot !== slots.current().directory) await this.runtimes.of(workload)!.activate(instance)
         return instance
@@ -418,6 +451,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const runtime = this.runtimes.of(workload)!
     const shell = await runtime.shell(instance)
     const imageChecks = (await runtime.checks?.(instance)) ?? []
+    await this.data.watch(runtime.hostVolumes?.(instance) ?? [])
     this.started = { instance, given, imageChecks, shell: { ...shell, redact: this.init.host.secrets.redact } }
     return instance
   }
@@ -429,6 +463,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (cwd === undefined || workload === undefined || runtime === undefined) return undefined
     const { stopSignal: signal = DEFAULT_STOP.signal, killMode: mode = DEFAULT_STOP.mode } = workload.run
     const invocation: ProgramSpec['invocation'] = async () => {
+      await this.data.prepare()
       // Give the slot its own copies of hard-linked files if the program could modify them. That happens, for example,
       // if the layer was added to the host's configuration after the slot was staged.
       if (!(await this.isConfined(workload))) await this.context.slots.unshare()
@@ -464,6 +499,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { slots } = this.context
     await this.halt()
     await slots.correct(null)
+    await this.data.forget()
     this.context.changed()
     const held = slots.list().flatMap(({ digest }) => digest ?? [])
     await slots.clearOthers()

@@ -18,8 +18,8 @@ export interface Unit {
   stop(): Promise<void>
   /** The unit's state. `invocation` changes with each start. */
   poll(): Promise<UnitState>
-  /** The last lines of the unit's journal. Empty if it cannot be read. */
-  journal(lines: number): Promise<string>
+  /** The last lines of the unit's journal, from the wall-clock time `sinceMs` on. Empty if it cannot be read. */
+  journal(lines: number, sinceMs?: number): Promise<string>
 }
 
 export interface UnitState extends ProgramState {
@@ -50,10 +50,20 @@ export function createUnit(name: string, scope: 'system' | 'user', timeout: numb
         name,
         await run('systemctl', [`--${scope}`, 'show', '--property', PROPERTIES.join(','), name], QUERY_TIMEOUT_MS),
       ),
-    journal: lines =>
+    journal: (lines, sinceMs) =>
       run(
         'journalctl',
-        [`--${scope}`, '--unit', name, '--lines', `${lines}`, '--output', 'cat', '--no-pager'],
+        [
+          `--${scope}`,
+          '--unit',
+          name,
+          '--lines',
+          `${lines}`,
+          '--output',
+          'cat',
+          '--no-pager',
+          ...(sinceMs === undefined ? [] : ['--since', `@${(sinceMs / 1000).toFixed(3)}`]),
+        ],
         QUERY_TIMEOUT_MS,
       ).catch(() => ''),
   }

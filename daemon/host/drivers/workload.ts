@@ -17,6 +17,8 @@ export interface Workload {
   /** The version of each secret. */
   readonly secrets: Readonly<Record<string, Digest>>
   readonly fromRelease: boolean
+  /** Set if the host runs the program as the app's own user, whatever `run.user` asks for. */
+  readonly hasOwnUser?: true
   /** Whether an undeploy (runtime `nothing`) also deletes FLEET_DATA. */
   readonly purge?: boolean
 }

@@ -32,6 +32,8 @@ export interface Replicator extends ReplicaLookup, LocalReplicas {
 
 export interface ReplicatorInit extends PlacementInit {
   readonly images: Pick<ImageLookup, 'get'> & Pick<ImageFetcher, 'learn' | 'fetch'>
+  /** The images that this node must fetch although no replicas of them were ordered. */
+  readonly unordered?: () => readonly Digest[]
   /** Whether a chunk is on this disk. */
   readonly has: (chunk: Digest) => boolean
   /** Whether the store would have room for another `bytes` bytes after garbage collection. */
@@ -137,16 +139,24 @@ export function createReplicator(init: ReplicatorInit): Replicator {
     for (const image of completeAt.keys()) if (images.get(image) === undefined) completeAt.delete(image)
     // A node that ran out of space tries again after FULL_RETRY_MS: it fetches the replicas that it would be assigned
     // if it had room.
-    const tried = fullUntil !== undefined && now() >= fullUntil ? placement.assignment(false) : holdersOf
+    const mayTry = fullUntil === undefined || now() >= fullUntil
+    const tried = fullUntil !== undefined && mayTry ? placement.assignment(false) : holdersOf
     // Compute the assignment as if this node had room, so that lacking space for one image does not cancel other
     // downloads.
     const withRoom = fullUntil === undefined ? holdersOf : placement.assignment(false)
+    const unordered = init.unordered?.() ?? []
     for (const [image, { drop }] of fetching) {
-      const wanted = byImage.get(image)
-      if (wanted === undefined || !placement.isMine(wanted, withRoom)) drop()
+      const wanted = byImage.get(image) ?? []
+      if (!placement.isMine(wanted, withRoom) && !unordered.includes(image)) drop()
     }
-    for (const [image, wanted] of byImage) {
-      if (fetching.has(image) || !placement.isMine(wanted, tried) || isWhole(image)) continue
+    const ordered = [...byImage].flatMap(([image, wanted]) => (placement.isMine(wanted, tried) ? [image] : []))
+    const missing = [...ordered, ...(mayTry ? unordered : [])].filter(image => !isWhole(image))
+    if (mayTry && fullUntil !== undefined && missing.length === 0) {
+      fullUntil = undefined
+      changed()
+    }
+    for (const image of missing) {
+      if (fetching.has(image)) continue
       const dropped = new AbortController()
       fetching.set(image, {
         done: limit(() => fetch(image, dropped.signal)),

@@ -24,6 +24,7 @@ import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { linkedFirst } from './neighbours.ts'
 import { isSlowFailure, overloadPauseMs } from './peer-backoff.ts'
+import { createResponsivePeers } from './responsive-peers.ts'
 import {
   decodeManifestResponse,
   encodeManifestRequest,
@@ -156,6 +157,8 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
     let timedOut = 0
     /** Orders providers by how recently they timed out: maps each to the value of `timedOut` at its last timeout. */
     const lastTimeouts = new Map<NodeId, number>()
+    const responsive = createResponsivePeers(network, () => performance.now())
+    const anyResponsive = (): boolean => init.providers(digest).some(responsive.has)
     for (;;) {
       const known = store.image(digest)
       if (known !== undefined && (known.endorsement !== undefined || init.vouched(digest))) return known
@@ -165,13 +168,21 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
       )
       // Move timed-out providers to the end, even if still connected: a connection can look open during a partition.
       providers.sort((a, b) => (lastTimeouts.get(a) ?? 0) - (lastTimeouts.get(b) ?? 0))
+      if (timedOut > 0) providers.sort((a, b) => Number(responsive.has(b)) - Number(responsive.has(a)))
       for (const peer of providers) {
         const timeoutMs = timeouts.get(digest) ?? INITIAL_TIMEOUT_MS
         const startedAt = performance.now()
         let parts: ImageMetadata | undefined
+        // Do not wait out a long timeout for a silent provider if another one is responsive.
+        const abandoned = new AbortController()
+        const watch = setInterval(() => {
+          if (network.silentFor(peer) > performance.now() - startedAt && anyResponsive()) abandoned.abort()
+        }, INITIAL_TIMEOUT_MS)
         try {
-          parts = await describe(peer, digest, timeoutMs, signal, onPart)
+          const either = AbortSignal.any([signal, abandoned.signal])
+          parts = await describe(peer, digest, timeoutMs, either, onPart).finally(() => clearInterval(watch))
         } catch (error) {
+          responsive.failed(peer)
           const { code, message } = toFleetError(error)
           if (message !== lastError)
             log.warn(
@@ -182,10 +193,10 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
           if (code === 'timeout' || isSlowFailure(performance.now() - startedAt)) {
             timeouts.set(digest, Math.min(MAX_TIMEOUT_MS, timeoutMs * 2))
             lastTimeouts.set(peer, ++timedOut)
-            await pause(overloadPauseMs(timedOut), signal)
-            // If repeated timeouts caused a pause, list the image's providers again: a neighbour may have got the image
-            // meanwhile.
-            if (overloadPauseMs(timedOut) > 0) break
+            for (let left = overloadPauseMs(timedOut); left > 0 && !anyResponsive(); left -= RETRY_MS)
+              await pause(RETRY_MS, signal)
+            // List the providers again, to put a responsive one first, or a neighbour that got the image in the pause.
+            if (overloadPauseMs(timedOut) > 0 || anyResponsive()) break
           }
         }
         signal.throwIfAborted()

@@ -1,4 +1,4 @@
-import { CHUNK, FleetError } from '../../../protocol/index.ts'
+import { CHUNK, FleetError, type Millis } from '../../../protocol/index.ts'
 import type { Channel } from '../../network/index.ts'
 import type { Pacer } from './pacer.ts'
 import type { Throttle } from './throttle.ts'
@@ -16,6 +16,8 @@ const MAX_PART_BYTES = 64 * 1024
 const FRAMING_BYTES = 64
 /** The largest message that may arrive in parts. */
 const MAX_MESSAGE_BYTES = CHUNK.max + FRAMING_BYTES
+/** A sender that has credit but sends nothing for this long gets no more, which bounds its burst when it resumes. */
+const PAUSED_AFTER_MS = 500
 
 /** Sends one message at a time: split into parts if a rate limit applies, otherwise as one frame. */
 export interface PartSender {
@@ -132,15 +134,26 @@ export function createCreditGranter(init: {
   readonly pacer: Pacer
   /** The chunks requested from this sender that have not arrived yet. */
   readonly asked: () => { readonly bytes: number; readonly chunks: number }
+  readonly now: () => Millis
   readonly signal: AbortSignal
 }): CreditGranter {
-  const { channel, throttle, pacer } = init
+  const { channel, throttle, pacer, now } = init
   const lane = pacer.lane()
   const closing = new AbortController()
   const signal = AbortSignal.any([init.signal, closing.signal])
-  /** The credit that the sender has not used yet. Undefined while the sender needs no credit. */
+  /**
+   * The credit that the sender has not used yet, or less. Negative if parts were in flight when flow control began.
+   * Undefined while the sender needs no credit.
+   */
   let unused: number | undefined
+  /** When the sender last sent a part or had no credit. */
+  let activeAt = now()
+  let wake = (): void => {}
+  signal.addEventListener('abort', () => wake(), { once: true })
   let giving = false
+
+  const hasCredit = (): boolean => unused !== undefined && unused > 0
+  const isPaused = (): boolean => hasCredit() && throttle.limits(channel.peer) && now() - activeAt > PAUSED_AFTER_MS
 
   const lacks = (): number => {
     const { bytes, chunks } = init.asked()
@@ -163,7 +176,9 @@ export function createCreditGranter(init: {
       // Congestion control allows all `paced` bytes at once, but the rate limit may allow fewer at a time, so grant
       // them to the peer in steps.
       for (let left = paced; left > 0; ) {
+        if (isPaused()) await new Promise<void>(resolve => (wake = resolve))
         const bytes = await throttle.take(channel.peer, left, signal)
+        if (!hasCredit()) activeAt = now()
         left -= bytes
         unused += bytes
         await channel.send(encodeMessage({ type: 'credit', bytes }))
@@ -196,15 +211,17 @@ export function createCreditGranter(init: {
     consider,
     came(bytes) {
       lane.came(bytes)
-      if (unused !== undefined) unused = Math.max(0, unused - bytes)
+      throttle.received(channel.peer, bytes)
+      if (unused !== undefined) unused -= bytes
+      activeAt = now()
+      wake()
       consider()
     },
     starves: () => unused !== undefined && unused <= 0,
     close() {
       // With compression, the peer sends fewer bytes than it was allowed to. Return the unused bytes to the rate
       // limiter, unless a chunk may still be in flight.
-      if (!closing.signal.aborted && unused !== undefined && init.asked().bytes === 0)
-        throttle.refund(channel.peer, unused)
+      if (!closing.signal.aborted && hasCredit() && init.asked().bytes === 0) throttle.refund(channel.peer, unused!)
       closing.abort()
       lane.settled(0)
     },

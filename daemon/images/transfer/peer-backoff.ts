@@ -33,6 +33,8 @@ export const isSlowFailure = (tookMs: number): boolean => tookMs > 0.9 * CONNECT
 /** Backoff and connect timeouts for the providers of one image. */
 export interface PeerBackoff {
   isBackedOff(peer: NodeId, now: Millis): boolean
+  /** Whether the peer is backed off for what it did, rather than for a timeout. */
+  isStalled(peer: NodeId, now: Millis): boolean
   /**
    * Whether the last connection attempt to the peer timed out, or the peer was disconnected to make room for another.
    */
@@ -66,6 +68,7 @@ export function createPeerBackoff(): PeerBackoff {
     )
   return {
     isBackedOff: (peer, now) => Math.max(pausedUntil, late.get(peer)?.until ?? 0, stalls.get(peer)?.until ?? 0) > now,
+    isStalled: (peer, now) => (stalls.get(peer)?.until ?? 0) > now,
     wasLate: peer => late.has(peer),
     connectTimeout,
     reached(peer) {

@@ -4,6 +4,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { Channel, Network } from '../../network/index.ts'
 import { createPeerBackoff, isSlowFailure } from './peer-backoff.ts'
 import { createPeerSelector, MAX_PEERS, PICK_INTERVAL_MS } from './peer-selection.ts'
+import { createResponsivePeers } from './responsive-peers.ts'
 import type { PeerSource, SourcesInit } from './source.ts'
 import { SERVICE } from './wire.ts'
 
@@ -63,6 +64,7 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
   const connecting = new Set<NodeId>()
   const backoff = createPeerBackoff()
   const selectPeers = createPeerSelector({ ...init, backoff, isSeed })
+  const responsive = createResponsivePeers(network, init.now)
   const banned = new Set<NodeId>()
   let pollTimer: NodeJS.Timeout | undefined
   let startupPolls: NodeJS.Timeout[] = []
@@ -105,6 +107,11 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
       paced: !init.pacer.free,
     }
     for (const peer of selectPeers(init.now(), state)) void connect(peer)
+    // A stuck download that hears from none of its peers skips the backoff for a provider that it does hear.
+    if (found.idle <= ROTATE_AFTER_POLLS || [...sources.keys(), ...connecting].some(responsive.isActive)) return
+    const heard = state.providers.filter(peer => responsive.has(peer) && !backoff.isStalled(peer, init.now()))
+    const peer = heard.find(isSeed) ?? heard[0]
+    if (peer !== undefined && sources.size < MAX_PEERS) void connect(peer)
   }
   const connect = async (peer: NodeId): Promise<void> => {
     const timeoutMs = backoff.connectTimeout(peer)
@@ -119,6 +126,7 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
       connecting.delete(peer)
       poll()
     } catch (error) {
+      responsive.failed(peer)
       if ((limit.aborted || isSlowFailure(init.now() - startedAt)) && !signal.aborted) backoff.late(peer, init.now())
       else backoff.unavailable(peer, init.now())
       log.debug({ peer, reason: (error as Error).message }, 'failed to connect to image provider')

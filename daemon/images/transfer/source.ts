@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type FleetError, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { type FleetError, type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import {
   type ChunkReader,
   type ChunkWriter,
@@ -52,6 +52,7 @@ export interface SourcesInit {
   readonly pacer: Pacer
   readonly writeWindow: WriteWindow
   readonly log: Logger
+  readonly now: () => Millis
   /** Aborted when the download ends. */
   readonly signal: AbortSignal
   /** The chunks requested from a peer that have not arrived yet. */

@@ -37,6 +37,8 @@ export interface Throttle {
    * allowed. Rejects with the signal's reason when aborted.
    */
   take(peer: NodeId, bytes: number, signal: AbortSignal): Promise<number>
+  /** Reports the arrival of bytes that `take` allowed, so that a late burst is followed by a pause. */
+  received(peer: NodeId, bytes: number): void
   /** Credits the budget for bytes that were granted but will never be transferred. */
   refund(peer: NodeId, bytes: number): void
 }
@@ -86,6 +88,9 @@ export function createThrottle(init: ThrottleInit): Throttle {
 
   return {
     limits: isLimited,
+    received(peer, bytes) {
+      if (isLimited(peer)) limiter.received(init.now(), init.limits(), init.zoneOf(peer), wireSize(bytes))
+    },
     refund(peer, bytes) {
       if (isLimited(peer) && isMetered(peer)) init.tracker.refund(bytes)
     },

@@ -23,8 +23,10 @@ import {
 } from '../../../protocol/index.ts'
 import type { ImageStore } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import type { DataOwners } from '../../host/drivers/index.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer/layer.ts'
+import { type AppIsolation, type Forecast, forecastSchema } from './isolation.ts'
 import { createManifestLookup } from './manifest-lookup.ts'
 import { type ProgramUsers, programUsersSchema } from './program-users.ts'
 import { createProgressFeed, type ProgressFeed } from './progress-feed.ts'
@@ -59,6 +61,10 @@ const reportSchema = z.object({
 })
 export type LayerReport = z.infer<typeof reportSchema>
 
+/** A preflight question, and the deployer key that will sign the release. The key is null for an operator. */
+const inquirySchema = z.object({ question: preflightSchema, deployer: fields.publicKey.nullable() })
+export type Inquiry = z.infer<typeof inquirySchema>
+
 /** RPCs about apps, which every member serves. A call to this node skips the network. */
 export interface AppPeers {
   /** Fetches a host's report on a layer. Null if the host has no such layer. */
@@ -66,11 +72,15 @@ export interface AppPeers {
   /** The rollout progress that hosts push to this node. Only hosts with the `deltas` feature can push progress. */
   readonly progress: ProgressFeed
   preflight(node: NodeId, question: Preflight, signal: AbortSignal): Promise<HostVerdict>
+  /** Asks which user and volumes a host would allow a release. Rejects if the host runs fleetd 0.3 or older. */
+  forecast(node: NodeId, inquiry: Inquiry, signal: AbortSignal): Promise<Forecast>
   /**
    * Fetches the OS users that a host's programs run as, or would run as once `candidate` is deployed. Rejects if the
    * host runs fleetd 0.2.
    */
   programUsers(node: NodeId, candidate: Preflight | null, signal: AbortSignal): Promise<ProgramUsers>
+  /** Asks a host whether an operator has put data of an app on its disk. Needs the feature `app-data`. */
+  hasRestoredData(node: NodeId, app: string, signal: AbortSignal): Promise<boolean>
   /**
    * Looks up an image's manifest. Returns undefined if no responding member has the image. Unlike an image fetch, this
    * stores nothing and does not rely on signatures.
@@ -84,7 +94,9 @@ export interface AppPeersInit {
   readonly store: Pick<ImageStore, 'image' | 'manifestBytes'>
   readonly layers: readonly LayerView[]
   readonly preflight: (question: Preflight, signal: AbortSignal) => Promise<HostVerdict>
+  readonly forecast: AppIsolation['forecast']
   readonly programUsers: (candidate: Preflight | null) => Promise<ProgramUsers>
+  readonly dataOwners: Pick<DataOwners, 'inspect'>
   readonly random: Random
 }
 
@@ -149,10 +161,20 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
       { question: preflightSchema, answer: hostVerdictSchema, timeoutMs: PREFLIGHT_TIMEOUT_MS },
       preflight,
     ),
+    forecast: rpc(
+      'isolation-forecast',
+      { question: inquirySchema, answer: forecastSchema, timeoutMs: USERS_TIMEOUT_MS },
+      ({ question, deployer }) => init.forecast(question, deployer),
+    ),
     programUsers: rpc(
       'program-users',
       { question: preflightSchema.nullable(), answer: programUsersSchema, timeoutMs: USERS_TIMEOUT_MS },
       programUsers,
+    ),
+    hasRestoredData: rpc(
+      'restored-data',
+      { question: fields.label, answer: z.boolean(), timeoutMs: USERS_TIMEOUT_MS },
+      async app => (await init.dataOwners.inspect(app)) === 'restored',
     ),
     manifest: async (image, signal) => store.image(image)?.manifest ?? lookUp(image, signal),
   }

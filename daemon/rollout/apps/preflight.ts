@@ -12,6 +12,7 @@ import {
 import { LAYERS } from '../../base/state/index.ts'
 import {
   createRuntimes,
+  isOwnUser,
   isRoot,
   type LayerConfig,
   type ProgramHost,
@@ -59,11 +60,13 @@ export function createPreflight(
     const directory = join(config.dataDir, LAYERS, layer)
     const runtimes = createRuntimes({ node: init.node, layer, directory, host, log: init.log })
     await runtimes.verify(workload)
+    const foreignData = await host.dataOwners?.conflict(layer)
+    if (foreignData !== undefined) refuse(foreignData)
     const conflict = await portConflict(workload, { layers: others, configured: config.layers, host })
     if (conflict !== undefined) refuse(conflict)
     await host.secrets.resolve(workload.secrets, signal)
     const { user } = workload.run
-    const isIgnored = user !== undefined && workload.runtime === 'process' && !isRoot()
+    const isIgnored = user !== undefined && !isOwnUser(user) && workload.runtime === 'process' && !isRoot()
     const notes = isIgnored
       ? [`fleetd is not running as root, so the program runs as fleetd's user and not as ${user}`]
       : []
@@ -87,16 +90,19 @@ export function createPreflight(
 
   return async (question, signal) => {
     const configured = config.layers[question.layer]
-    const hasLayer = layers.some(({ name }) => name === question.layer)
+    const layer = layers.find(({ name }) => name === question.layer)
+    const hasLayer = layer !== undefined
     try {
-      if (configured !== undefined) return { problem: null, hasLayer, notes: verifyConfigured(configured, question) }
       const { release } = question
-      return {
-        problem: null,
-        hasLayer,
-        notes:
-          release === undefined || release.undeploy !== undefined ? [] : await verifyRelease(question, release, signal),
-      }
+      const isUndeploy = release?.undeploy !== undefined
+      const notes =
+        configured !== undefined
+          ? verifyConfigured(configured, question)
+          : release === undefined || isUndeploy
+            ? []
+            : await verifyRelease(question, release, signal)
+      const dataLoss = isUndeploy ? undefined : (await layer?.dataLoss())?.slice(0, LIMITS.reason)
+      return { problem: null, hasLayer, notes, ...(dataLoss && { dataLoss }) }
     } catch (error) {
       return { problem: toFleetError(error).message.slice(0, LIMITS.reason), hasLayer, notes: [] }
     }

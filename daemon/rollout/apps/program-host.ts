@@ -4,6 +4,7 @@ import { settings } from '../../../protocol/index.ts'
 import { APP_DATA } from '../../base/state/index.ts'
 import type { NodeLabels } from '../../cluster/trust/index.ts'
 import type { ProgramHost } from '../../host/drivers/index.ts'
+import { createOwnUsers } from '../../host/drivers/index.ts'
 import type { Secrets } from '../../host/secrets/index.ts'
 import type { Images } from '../../images/index.ts'
 import { endpointOf, expandWildcard, parseAddress } from '../../network/index.ts'
@@ -41,6 +42,7 @@ export function createProgramHost(init: {
     dataDirectory: layer => join(config.dataDir, APP_DATA, layer),
     manifestOf: image => images.get(image)?.manifest,
     releaseUsers: config.releaseUsers,
+    ownUsers: createOwnUsers(config.dataDir),
     secrets,
   }
 }

@@ -5,9 +5,12 @@ import {
   canPinVolumes,
   DEFAULT_USER,
   findAccount,
+  isOwnUser,
   isRoot,
   type LayerConfig,
+  OWN_USER,
   type ProgramHost,
+  type Workload,
 } from '../../host/drivers/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 
@@ -39,8 +42,10 @@ export type ProgramUsers = z.infer<typeof programUsersSchema>
 
 export interface ProgramUsersInit {
   readonly configured: Readonly<Record<string, LayerConfig>>
-  readonly host: Pick<ProgramHost, 'manifestOf' | 'dataDirectory'>
+  readonly host: Pick<ProgramHost, 'manifestOf' | 'dataDirectory' | 'ownUsers'>
   readonly layers: readonly LayerView[]
+  /** The workload that a layer runs now. */
+  running(layer: string): Promise<Workload | undefined>
 }
 
 /** Placeholder for a container that has no user setting, and so runs as its image's default user. */
@@ -93,6 +98,7 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
 
   async function uidOf({ app, user, isContainer }: Program): Promise<number> {
     if (!isRoot()) return process.geteuid!()
+    if (isOwnUser(user)) return host.ownUsers.find(app)
     if (!isContainer || /^\d+$/.test(user)) return (await findAccount(user)).uid
     // A container's user name can be resolved only inside its image. Take the uid from the owner of the app's data
     // directory instead, which is set when the container first runs.
@@ -109,12 +115,14 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
       .map(program => ({ ...program, hasUnpinnedVolumes: program.hasUnpinnedVolumes && !canPinVolumes() }))
     if (!programs.some(program => program.hasSecrets || program.hasUnpinnedVolumes))
       return { isRoot: isRoot(), programs: [] }
-    const resolved = programs.map(program =>
-      uidOf(program).then(
+    const resolved = programs.map(async asked => {
+      const running = asked.app === candidate?.layer ? undefined : await init.running(asked.app)
+      const program = running?.hasOwnUser ? { ...asked, user: OWN_USER } : asked
+      return uidOf(program).then(
         uid => [{ ...program, uid }],
         () => [],
-      ),
-    )
+      )
+    })
     return { isRoot: isRoot(), programs: (await Promise.all(resolved)).flat() }
   }
 }

@@ -1,5 +1,6 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Preflight, SharedUser } from '../../../protocol/index.ts'
+import { isOwnUser } from '../../host/drivers/index.ts'
 import type { AppPeers } from './peers.ts'
 import { type Program, type ProgramUsers, programOf } from './program-users.ts'
 
@@ -38,8 +39,11 @@ export async function sharedUsersOn(
 
 export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] {
   // Do not report containers that run as root, which is the default for most images. Only a non-container program with
-  // the same user could attack them, and the only such programs are the host's own.
-  const relevant = programs.filter(({ isContainer, uid }) => !(isContainer && uid === 0))
+  // the same user could attack them, and the only such programs are the host's own. Where only names are known, `auto`
+  // is a different user for each app.
+  const relevant = programs.filter(
+    ({ isContainer, uid, user }) => !(isContainer && uid === 0) && !(uid === null && isOwnUser(user)),
+  )
   const byName = relevant.toSorted((a, b) => a.app.localeCompare(b.app))
   const users = new Set(byName.map(({ uid, user }) => uid ?? user))
   return [...users].flatMap(id => {
@@ -88,7 +92,7 @@ function describe(sharing: Program[], secrets: Exposure, volumes: Exposure, isRo
     unprivileged: !isRoot,
     message: `${listed(appsOf(involved))} run as ${who}, so ${effect}${basis}`,
     remedy: isRoot
-      ? 'set run.user in deploy.yaml to a user that no other app runs as, or to an unused uid, and deploy again'
+      ? 'set run.user in deploy.yaml to auto, and deploy again'
       : 'run fleetd as root, and give each app its own run.user',
   }
 }

@@ -22,6 +22,7 @@ import { leadMs } from '../../base/clock.ts'
 import { mapInTurns } from '../../base/turns.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
 import { labelsOf } from '../host-labels.ts'
+import { dataOf, dataProblemOf } from '../placement/data.ts'
 import { hostsAtLayerLimit } from '../placement/hosts.ts'
 import { type MemoryLimits, memoryLimitOf } from '../placement/memory-limits.ts'
 import { memoryShortage } from '../placement/memory-report.ts'
@@ -66,14 +67,13 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
   const { reason, blocked, remedy } = group.statusOf(app)
   const hosts = await mapInTurns(involved, (seen): AppHost => {
     const { member, layer, standing, report } = seen
+    const isAbsent = isOffline(member, seen.isSilent === true, group.now())
     return {
       ...{ node: member.id, name: member.name, reachable: isReachable(member) },
       ...{ digest: layer?.digest ?? null, version: layer?.version ?? null },
       // A dead device stays listed as alive for minutes, with the health that it last reported.
-      health: seen.isSilent === true && isFenced(value, member.id) ? 'unknown' : healthOf(member, layer),
-      ...(isOffline(member, seen.isSilent === true, group.now())
-        ? absenceOf(seen, value, group)
-        : { problem: problemOf(seen, value, group.members) }),
+      health: isAbsent || (seen.isSilent === true && isFenced(value, member.id)) ? 'unknown' : healthOf(member, layer),
+      ...(isAbsent ? absenceOf(seen, value, group) : { problem: problemOf(seen, value, group.members) }),
       ...(report?.warnings?.length ? { warnings: report.warnings } : {}),
       ...(standing === undefined ? {} : { standing }),
     }
@@ -105,15 +105,24 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
             ...(remedy === undefined ? {} : { remedy }),
           },
     earlier: earlierOf(value, group, involved),
-    pace: paceOf(value, group),
+    pace: paceOf(value, group, involved),
     onTarget: onTarget.length,
     healthy: onTarget.filter(({ health }) => health === 'passing').length,
     hosts,
     ...(value.placement === null ? {} : { placement: value.placement }),
     ...(value.assignment === null ? {} : { assigned: value.assignment.length }),
+    ...dataViewOf(value, group),
     ...(memory === undefined ? {} : { memory }),
     ...(value.assignment === null ? {} : layerLimitOf(value, group)),
   }
+}
+
+function dataViewOf(app: AppState, { value, members, plan: plans }: GroupState): Pick<AppView, 'data'> {
+  const view = { value, members, labelsOf, plans }
+  const { hosts } = dataOf(view, app)
+  const [problem, hidden] = [dataProblemOf(view, app, hosts), hosts.every(host => host.hidden)]
+  if (hosts.length === 0 && problem === undefined) return {}
+  return { data: { hosts: hosts.map(({ name }) => name), ...(hidden && { hidden }), ...(problem && { problem }) } }
 }
 
 function layerLimitOf(app: AppState, { value, members, now }: GroupState): Pick<AppView, 'atLayerLimit'> {
@@ -150,17 +159,21 @@ function earlierOf(
   return isUsable && !isUndeployment(previous.version) ? [previous] : []
 }
 
-function paceOf(value: AppState, { plan }: GroupState): AppView['pace'] {
+function paceOf(value: AppState, { plan, members }: GroupState, hosts: readonly Observed[]): AppView['pace'] {
   const plans = value.history.filter(past => !isUndeployment(past.version)).flatMap(past => plan(past.plan)?.body ?? [])
   const last = plans.findLast(({ purpose }) => purpose === undefined) ?? plans.at(-1)
   if (last === undefined) return null
   const { strategy, minHealthy, deadline, maxUnavailable, zones, orderBy } = last
+  const isSteady = ({ member, layer, standing }: Observed): boolean =>
+    member.class !== 'intermittent' && (layer !== undefined || standing?.state !== 'unselected')
+  const isLocal = last.coordination === 'local' && (members.length === 1 || !hosts.some(isSteady))
   return {
     maxUnavailable: strategy === 'at-once' ? 1 : maxUnavailable,
     ...(zones && { maxPerZone: zones.cap }),
     ...(orderBy && { orderBy }),
     minHealthy,
     deadline,
+    ...(isLocal && { coordination: 'local' }),
   }
 }
 

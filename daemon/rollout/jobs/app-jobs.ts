@@ -10,10 +10,10 @@ import {
   type LedgerAction,
   type ProposerOutcome,
 } from '../../../rollout/index.ts'
-import { wallClock } from '../../base/clock.ts'
 import { pause, unlessAborted, withDeadline } from '../../base/time-limit.ts'
 import { createWakeTimer } from '../../base/wake-timer.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { FleetClock } from '../../cluster/fleet-clock.ts'
 import type { JobTask, Tasks } from '../../host/drivers/index.ts'
 import { createEffectRunner } from '../effect-runner.ts'
 
@@ -34,19 +34,20 @@ export interface AppJobsInit {
   readonly tasks: Tasks
   propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   readonly note: AuditWriter
+  readonly clock: FleetClock
   readonly random: Random
   readonly log: Logger
 }
 
-export function createAppJobs({ node, layer, tasks, propose, note, random, log }: AppJobsInit): AppJobs {
+export function createAppJobs({ node, layer, tasks, propose, note, clock, random, log }: AppJobsInit): AppJobs {
   const started = new Map(tasks.takeRecovered().map(task => [task.run.id, task]))
   const machine = createJobScheduler({ node, layer, random, runs: [...started.values()].map(({ run }) => run) })
   const { signal, spawn, stop } = createEffectRunner(input, err => log.error({ err }, 'unexpected error in a job'))
-  const timer = createWakeTimer(wallClock, () => input({ type: 'wake' }))
+  const timer = createWakeTimer(clock.now, () => input({ type: 'wake' }))
 
   function input(next: JobInput): void {
     if (signal.aborted) return
-    for (const effect of machine.step(wallClock(), next)) perform(effect)
+    for (const effect of machine.step(clock.now(), next)) perform(effect)
   }
 
   async function awaitEnd({ run: { job, due, id }, result: ended }: JobTask): Promise<JobInput | undefined> {
@@ -66,6 +67,9 @@ export function createAppJobs({ node, layer, tasks, propose, note, random, log }
       case 'propose':
         return spawn(async () => {
           const { action } = effect
+          const isScheduled = action.type === 'claim' && action.job !== PRE_DEPLOY
+          if (isScheduled && !((await clock.confirm()) && action.due <= clock.now()))
+            return { type: 'answered', action, app: null }
           const outcome = await withDeadline(signal, PROPOSE_TIMEOUT_MS, limit => propose(action, limit)).catch(
             () => undefined,
           )

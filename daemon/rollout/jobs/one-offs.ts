@@ -6,6 +6,7 @@ import {
   type Digest,
   describeResult,
   FleetError,
+  grantsOf,
   LIMITS,
   type Manifest,
   type NodeId,
@@ -14,6 +15,7 @@ import {
   RUN_ORDER,
   type RunOrder,
   type Statement,
+  signaturesMissing,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
@@ -21,6 +23,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Tasks } from '../../host/drivers/index.ts'
 import type { Channel, Network } from '../../network/index.ts'
+import type { AppIsolation } from '../apps/isolation.ts'
 import type { Consents } from '../layer/consents.ts'
 import type { LayerSet } from '../layer/layer-set.ts'
 import { type StartCommand, serveSession } from './session.ts'
@@ -51,6 +54,7 @@ export interface OneOffsInit {
   readonly network: Network
   readonly layers: Pick<LayerSet, 'drivers'>
   readonly consents: Pick<Consents, 'current'>
+  readonly isolation: Pick<AppIsolation, 'assertMayEnter'>
   readonly manifestOf: (image: Digest) => Manifest | undefined
   readonly redact: (text: string) => string
 }
@@ -109,6 +113,9 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     try {
       const order = open(RUN_ORDER, trust.demand().fleet, bytes)
       const run = validate(order, caller)
+      const { policy } = trust.demand()
+      if (signaturesMissing(policy, order) > 0)
+        for (const { key } of grantsOf(policy, order.signers)) await init.isolation.assertMayEnter(order.body.app, key)
       await use(order)
       return [order, run]
     } catch (error) {

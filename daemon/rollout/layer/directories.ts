@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { LAYERS, share, shareWithPrograms } from '../../base/state/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
-import { isRoot, type LayerConfig, stopOrphanedPrograms } from '../../host/drivers/index.ts'
+import { isRoot, type LayerConfig, stopLostPrograms, stopOrphanedPrograms } from '../../host/drivers/index.ts'
 import { storedReleaseLayers } from './release-layers.ts'
 
 /** The layers' directories in the data directory. */
@@ -22,6 +22,7 @@ export async function prepareLayerDirectories(
   configured: Readonly<Record<string, LayerConfig>>,
   acceptsReleases: boolean,
 ): Promise<LayerDirectories> {
+  await stopLostPrograms(dataDir.path, log)
   const root = join(dataDir.path, LAYERS)
   const released = acceptsReleases
     ? (await storedReleaseLayers(root)).filter(name => configured[name] === undefined)

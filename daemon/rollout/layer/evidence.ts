@@ -1,5 +1,5 @@
 import type { Digest } from '../../../protocol/index.ts'
-import type { DriftMonitor } from '../../host/drift/index.ts'
+import type { DriftMonitor, MonitoredLayer } from '../../host/drift/index.ts'
 import type { EvidenceStore } from '../../host/evidence/index.ts'
 import { type Secrets, withoutSecrets } from '../../host/secrets/index.ts'
 
@@ -27,7 +27,7 @@ export interface EvidenceSources {
 
 export function createLayerEvidence(
   { drift, evidence, secrets }: EvidenceSources,
-  layer: string,
+  layer: MonitoredLayer,
   labelOf: (image: Digest) => string | null,
 ): LayerEvidence {
   return {

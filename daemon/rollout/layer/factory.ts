@@ -10,6 +10,7 @@ import type { Downtime } from '../maintenance/downtime.ts'
 import { appsOn } from '../maintenance/host-permits.ts'
 import type { Evacuation } from '../placement/evacuation.ts'
 import type { Consents } from './consents.ts'
+import { createDataGate } from './data-gate.ts'
 import type { LayerDirectories } from './directories.ts'
 import { createLayerEvidence, type EvidenceSources } from './evidence.ts'
 import { createLayerImages } from './images.ts'
@@ -103,6 +104,12 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
     const driver = init.downtime.add(name, bare)
     const intents = await openIntentStore(node, name, directories.pathOf(name), driver, consents)
     await driver.start()
+    const entry: MonitoredLayer = {
+      name,
+      driver,
+      labelOf: () => layer.status().version,
+      marked: () => layer.marksChanged(),
+    }
     const layer: Layer = createLayer({
       layer: name,
       removable: layerConfig === undefined,
@@ -114,7 +121,8 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       ledger: ledger.host.of(name),
       images,
       members: createLayerMembers(node, ledger, position, name),
-      evidence: createLayerEvidence(shared, name, images.labelOf),
+      evidence: createLayerEvidence(shared, entry, images.labelOf),
+      dataGate: createDataGate(node, name, driver, init.programHost),
       consents,
       intents,
       hostLock,
@@ -143,7 +151,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       log,
     })
     layers.add(layer, driver)
-    monitored.set(name, { name, driver, labelOf: () => layer.status().version, marked: layer.marksChanged })
+    monitored.set(name, entry)
     return layer
   }
 

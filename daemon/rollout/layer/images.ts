@@ -1,6 +1,7 @@
 import {
   agentImageProblem,
   assertMayRun,
+  barriersOf,
   type Digest,
   FleetError,
   type Millis,
@@ -96,8 +97,7 @@ export function createLayerImages(
 }
 
 /** Whether hosts must install this image before they can install the plan's target image. */
-const isBarrier = ({ lineage }: Plan, image: Digest): boolean =>
-  lineage.some(past => past.barrier && past.image === image)
+const isBarrier = (plan: Plan, image: Digest): boolean => barriersOf(plan).some(past => past.image === image)
 
 /** Whether the plan installs this image, either as its target or as a required intermediate image (a barrier). */
 const installs = (plan: Plan, image: Digest): boolean =>
@@ -118,5 +118,5 @@ export function imagesBeingRolledOut(ledger: Pick<Ledger, 'known' | 'plans'>, no
   return ledger.plans
     .newest()
     .filter(plan => now <= plan.body.notAfter && !isFinished(plan))
-    .flatMap(({ body }) => [body, ...body.lineage.filter(({ barrier }) => barrier)].map(({ image }) => image))
+    .flatMap(({ body }) => [body, ...barriersOf(body)].map(({ image }) => image))
 }

@@ -7,6 +7,7 @@ import type { EffectiveLedger, FollowedLedger } from '../../ledger/index.ts'
 import type { HostLock, LockMode } from '../host-lock.ts'
 import type { Downtime } from '../maintenance/downtime.ts'
 import type { Consents } from './consents.ts'
+import type { DataGate } from './data-gate.ts'
 import type { LayerEvidence } from './evidence.ts'
 import type { LayerImages } from './images.ts'
 import type { IntentStore } from './intent-store.ts'
@@ -31,6 +32,7 @@ export interface LayerInit {
   readonly images: LayerImages
   readonly members: LayerMembers
   readonly evidence: LayerEvidence
+  readonly dataGate?: DataGate
   readonly consents: Pick<Consents, 'current'>
   readonly intents: IntentStore
   readonly hostLock: HostLock

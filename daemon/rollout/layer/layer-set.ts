@@ -36,9 +36,11 @@ export interface LayerSet {
   holdsPermit(layer: string): boolean
   /**
    * Lists the images that the layers need, with the reasons. Returns undefined until `markLoaded` is called, so that no
-   * image is garbage-collected too early.
+   * image is garbage-collected too early. An image that has failed is not needed once its layer has gone back.
    */
-  imagesInUse(): Iterable<readonly [Digest, RetentionReason]> | undefined
+  imagesInUse(
+    hasFailed: (layer: string, image: Digest) => boolean,
+  ): Iterable<readonly [Digest, RetentionReason]> | undefined
   /** Stops all layers. Their programs keep running unless `leave` is set. */
   stop(options: { leave: boolean }): Promise<void>
 }
@@ -56,14 +58,16 @@ export function createLayerSet(): LayerSet {
     if (ledger !== undefined) layer.observe(ledger)
   }
 
-  function* imagesInUse(): Generator<readonly [Digest, RetentionReason]> {
-    for (const driver of drivers.values()) {
+  function* imagesInUse(
+    hasFailed: (layer: string, image: Digest) => boolean,
+  ): Generator<readonly [Digest, RetentionReason]> {
+    for (const layer of all) {
+      const driver = drivers.get(layer.name)!
       const { digest, previous } = driver.current()
       if (digest !== undefined) yield [digest, 'running']
-      if (previous !== undefined) yield [previous, 'previous']
-      for (const image of driver.holds()) if (image !== digest && image !== previous) yield [image, 'staged']
-    }
-    for (const layer of all) {
+      for (const image of new Set([...driver.holds(), ...(previous === undefined ? [] : [previous])]))
+        if (image !== digest && !(layer.idle() && hasFailed(layer.name, image)))
+          yield [image, image === previous ? 'previous' : 'staged']
       const wanted = layer.wanted()
       if (wanted !== null) yield [wanted, 'wanted']
     }
@@ -106,7 +110,7 @@ export function createLayerSet(): LayerSet {
       for (const layer of others(name)) if (layer.wanted() !== null) layer.siblingsChanged()
     },
     holdsPermit: name => all.some(layer => layer.name === name && layer.holdsPermit() && !layer.awaitsContact()),
-    imagesInUse: () => (isLoaded ? imagesInUse() : undefined),
+    imagesInUse: hasFailed => (isLoaded ? imagesInUse(hasFailed) : undefined),
     async stop({ leave }) {
       for (const layer of all) await layer.stop()
       await Promise.all([...drivers.values()].map(driver => driver.stop({ leaveRunning: !leave })))

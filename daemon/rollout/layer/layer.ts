@@ -240,7 +240,8 @@ export function createLayer(init: LayerInit): Layer {
         input({ type: 'forgotten', permit })
     },
     async evict(reason) {
-      if (init.removable !== true || driver.current().digest === undefined) return
+      if (init.removable !== true) return
+      if (driver.current().digest === undefined) return input({ type: 'removed' })
       const result = await activation.remove(reason)
       if (result.type === 'remove-failed') throw new FleetError('unavailable', `cannot stop ${layer}: ${result.reason}`)
       input(result)

@@ -12,6 +12,7 @@ import { lockModeFor, permitOfLayer } from '../host-lock.ts'
 import { NO_MEMBER_LIST } from '../member-list.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
+import type { LayerProgress } from './progress.ts'
 import { conditionOf } from './system.ts'
 
 type Effect<Type extends ReplacementEffect['type']> = Extract<ReplacementEffect, { type: Type }>
@@ -48,7 +49,7 @@ export interface LayerLedger {
 export function createLayerLedger(
   init: LayerInit,
   shared: Readonly<SharedLayerState>,
-  audit: LayerAudit,
+  { audit, progress }: { readonly audit: LayerAudit; readonly progress: Pick<LayerProgress, 'blocked'> },
   signal: AbortSignal,
 ): LayerLedger {
   const { layer, node, driver, ledger, now, log } = init
@@ -107,8 +108,12 @@ export function createLayerLedger(
         if (intent?.fallsBack === true && driver.current().digest !== undefined) await driver.remove(signal)
         await driver.settle(outcome === 'rolledback' || inconclusive === true)
       } catch (error) {
-        return { type: 'not-released', gone: false, reason: toFleetError(error).message }
+        const { message } = toFleetError(error)
+        log.warn({ layer, token }, `layer ${layer}: cannot finish the update, and will retry: ${message}`)
+        progress.blocked(message)
+        return { type: 'not-released', gone: false, reason: message }
       }
+      progress.blocked(undefined)
       if (!isLocalToken(token) && driver.surge === undefined) init.hostLock.markReleasing(layer)
       // Log before releasing the permit, so that logs never show the next host going down before this one is back.
       if (loggedToken !== token)

@@ -1,4 +1,5 @@
 import {
+  type Digest,
   describeMissing,
   type HostProgress,
   type HostStage,
@@ -22,8 +23,6 @@ const STAGES: Partial<Record<LayerState, HostStage>> = {
 
 const MAX_REASON = 1024
 const OUTPUT_LINES = 20
-/** How many trailing bytes of the old program's output are kept to locate where the new program's output starts. */
-const BOUNDARY_BYTES = 512
 
 /** Records what a layer has done for one plan, for clients that follow the rollout. */
 export interface LayerProgress {
@@ -33,17 +32,12 @@ export interface LayerProgress {
   unpacking(): void
   /** Records how much of an operating system image is written. Clients see it in the text of the `unpacking` step. */
   written(fraction: number): void
-  /** Records why the image could not be fetched or unpacked. Pass undefined to clear the problem. */
+  /** Records why the host cannot fetch or unpack the image, or finish the update. Undefined clears the problem. */
   blocked(problem: string | undefined): void
-  /**
-   * Marks where the old program's output ends, so that those lines are not attributed to the new program. Call this
-   * before switching to the new slot.
-   */
-  flipping(): Promise<void>
   /** Records the first time that the new program exits, with its last lines of output. */
   exited(reason: string): Promise<void>
-  /** Records the first failure, with the program's last lines of output. */
-  failed(reason: string): Promise<void>
+  /** Records the first failure, with the last lines that `image` wrote. */
+  failed(reason: string, image: Digest | undefined): Promise<void>
   /**
    * Returns the recorded progress. `missing` describes an image that no live member has in full. If set, it is reported
    * instead of any other problem.
@@ -51,16 +45,17 @@ export interface LayerProgress {
   report(missing: MissingImage | undefined): HostProgress
 }
 
-export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => Millis): LayerProgress {
+/** `onTrial` returns the new image that the layer is updating to. That is none while it returns to an earlier image. */
+export function createLayerProgress(
+  driver: Pick<Driver, 'output'>,
+  now: () => Millis,
+  onTrial: () => Digest | undefined,
+): LayerProgress {
   let progress: HostProgress = { steps: [], problem: null, failure: null }
-  let earlierOutput = ''
-  const output = (bytes: number): Promise<string> => driver.output(bytes).catch(() => '')
 
-  async function withOutput(reason: string): Promise<{ reason: string; output: string }> {
-    const all = await output(MAX_OUTPUT)
-    const boundary = all.indexOf(earlierOutput)
-    const own = boundary < 0 ? all : all.slice(boundary + earlierOutput.length)
-    const lines = own.trimEnd().split('\n').slice(-OUTPUT_LINES).join('\n').slice(-MAX_OUTPUT)
+  async function withOutput(reason: string, image: Digest | undefined): Promise<{ reason: string; output: string }> {
+    const all = image === undefined ? '' : await driver.output(MAX_OUTPUT, image).catch(() => '')
+    const lines = all.trimEnd().split('\n').slice(-OUTPUT_LINES).join('\n').slice(-MAX_OUTPUT)
     return { reason: reason.slice(0, MAX_REASON), output: lines }
   }
 
@@ -94,17 +89,15 @@ export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => M
     blocked(problem) {
       progress = { ...progress, problem: problem?.slice(0, MAX_REASON) ?? null }
     },
-    async flipping() {
-      earlierOutput = await output(BOUNDARY_BYTES)
-    },
     async exited(reason) {
-      if (progress.firstExit !== undefined) return
-      const firstExit = await withOutput(reason)
+      const image = onTrial()
+      if (image === undefined || progress.firstExit !== undefined) return
+      const firstExit = await withOutput(reason, image)
       progress = { firstExit, ...progress }
     },
-    async failed(reason) {
+    async failed(reason, image) {
       if (progress.failure !== null) return
-      const failure = await withOutput(reason)
+      const failure = await withOutput(reason, image)
       progress = { ...progress, failure }
     },
     report: missing =>

@@ -35,7 +35,12 @@ interface Attempt {
 
 export function createStaging(
   init: LayerInit,
-  parts: { audit: LayerAudit; progress: LayerProgress; keepMarked: (signal: AbortSignal) => Promise<void> },
+  parts: {
+    audit: LayerAudit
+    progress: LayerProgress
+    keepMarked: (signal: AbortSignal) => Promise<void>
+    checkData: (image: Digest) => Promise<void>
+  },
   signal: AbortSignal,
 ): LayerStaging {
   const { driver } = init
@@ -93,6 +98,8 @@ export function createStaging(
         progress = 0
         if (image !== INSTALLED_SYSTEM) {
           await fetch(mine, plan, either)
+          step = 'start'
+          await parts.checkData(image)
           step = isMachine ? 'install' : 'unpack'
           init.images.authorize(image, plan)
         }

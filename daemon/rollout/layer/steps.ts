@@ -1,4 +1,4 @@
-import { toFleetError } from '../../../protocol/index.ts'
+import { type Digest, toFleetError } from '../../../protocol/index.ts'
 import {
   type Intent,
   isLocalLedger,
@@ -15,6 +15,7 @@ import { createLayerProgress, type LayerProgress } from './progress.ts'
 import { createStaging, type LayerStaging } from './staging.ts'
 import { hadPeers } from './system.ts'
 
+type ReplaceIntent = Extract<Intent, { act: 'replace' }>
 type Step = Exclude<ReplacementEffect, { type: 'wakeAt' | 'state' }>
 
 /** Performs the replacement state machine's effects on the disk, the driver and the ledger. */
@@ -36,16 +37,22 @@ export function createLayerSteps(
   const { layer, driver, intents, now, log } = init
   const audit = createLayerAudit(init, shared)
   const keepMarked = createMarkedSlot(init)
-  const progress = createLayerProgress(driver, now)
-  const staging = createStaging(init, { audit, progress, keepMarked }, signal)
-  const ledger = createLayerLedger(init, shared, audit, signal)
+  const progress = createLayerProgress(driver, now, () => {
+    const update = updateOf(shared.intent, shared)
+    return update?.kind === 'revert' ? undefined : update?.to
+  })
+  const checkData = async (image: Digest): Promise<void> =>
+    shared.value && init.dataGate?.(image, { value: shared.value, plans: shared.planOf })
+  const staging = createStaging(init, { audit, progress, keepMarked, checkData }, signal)
+  const ledger = createLayerLedger(init, shared, { audit, progress }, signal)
   const activation = createActivation(init, shared, audit, keepMarked, onFlipped, signal)
 
   const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
     try {
       if (intent === null) await driver.settle()
       const failure = failureIn(intent)
-      if (failure !== null) await progress.failed(failure)
+      const update = updateOf(intent?.act === 'release' ? shared.intent : intent, shared)
+      if (failure !== null && update !== undefined) await progress.failed(failure, update.to)
       await intents.save(intent)
       shared.intent = intent
       onIntent()
@@ -79,7 +86,6 @@ export function createLayerSteps(
         if (stage === 'handing-over') await activation.evacuate(token)
         return ledger.reread(token, step.asked, stage === 'resuming')
       case 'flip':
-        await progress.flipping()
         return activation.flip(step.image, step.actBy)
       case 'remove':
         return activation.remove(step.reason)
@@ -99,7 +105,7 @@ export function createLayerSteps(
         const isCutOff = await init.members.isCutOff(signal)
         if (isCutOff && !isLocalLedger(shared.value)) return { type: 'cut-off' }
         log.warn({ layer, reason: step.reason }, `layer ${layer}: became unhealthy after its update: ${step.reason}`)
-        await progress.failed(step.reason)
+        await progress.failed(step.reason, driver.current().digest)
         return ledger.report({ ...step, reason: step.reason.slice(0, 512), ...(isCutOff && { inconclusive: true }) })
       }
       case 'retire':
@@ -112,7 +118,13 @@ export function createLayerSteps(
   return { audit, progress, staging, activation, perform }
 }
 
+/** Returns the update that an intent describes, unless it belongs to an earlier plan than the one being reported. */
+function updateOf(intent: Intent | null, { plan }: SharedLayerState): ReplaceIntent | undefined {
+  return intent?.act === 'replace' && (intent.converges === true || intent.plan === plan?.id) ? intent : undefined
+}
+
 function failureIn(intent: Intent | null): string | null {
+  if (intent?.interrupted === true) return null
   if (intent?.act === 'release') return intent.outcome === 'rolledback' ? intent.reason : null
   return intent?.inconclusiveAt === undefined ? (intent?.failure ?? null) : null
 }

@@ -19,6 +19,8 @@ export interface LayerView {
   health(): { health: Health; reason: string }
   /** Warnings for the operator about the layer's program, which may exist even if the program is healthy. */
   warnings(): Promise<string[]>
+  /** If data that the layer's program had on this host is gone, says so. */
+  dataLoss(): Promise<string | undefined>
   /** Explains what the layer is waiting for, or why it is idle. */
   explain(): string
   missingImage(): MissingImage | undefined
@@ -72,6 +74,7 @@ export function createLayerView(
     name: layer,
     status() {
       const digest = driver.current().digest ?? null
+      const data = driver.data?.report()
       return {
         ...{ layer, digest, state: shared.state, progress: staging.progress(), health: driver.health().health },
         version: digest === null ? null : images.labelOf(digest),
@@ -79,6 +82,7 @@ export function createLayerView(
         ...(init.lockMode === 'system' ? { wholeHost: true } : {}),
         ...(driver.system?.isRestorable === true ? { restorable: true } : {}),
         ...(driver.settings().changed ? { settingsChanged: true } : {}),
+        ...(data === undefined ? {} : { data }),
       }
     },
     progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report(missingImage()) }),
@@ -95,6 +99,7 @@ export function createLayerView(
         ? { health: 'passing', reason: 'fleetd is running from its installed package' }
         : driver.health(),
     warnings: async () => (await driver.warnings?.()) ?? [],
+    dataLoss: async () => driver.data?.loss(),
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
     updatedHosts() {

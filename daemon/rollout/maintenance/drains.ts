@@ -201,14 +201,15 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       const stays = intent?.act === 'leave' || intent?.act === 'stay'
       const isUnrecorded = held === undefined ? !isFenced(value, node) : held.kind === 'recover'
       if (!isUnrecorded || !stays || renewing || isLeaving) return
-      // This host is drained, but its drain permit was lost in a ledger recovery or when it left the fleet. Take a new
-      // one, or rollouts would wait for this host.
+      // This host is drained, but its drain permit was lost in a ledger recovery, or when it left the fleet or its
+      // group. Take a new one, or rollouts would wait for this host.
       renewing = true
       spawn(async () => {
-        await permits.take({ drain: true, renew: true }, timeLimit(LEDGER_TIMEOUT_MS, effects.signal)).finally(() => {
+        const limit = timeLimit(LEDGER_TIMEOUT_MS, effects.signal)
+        const { permit } = await permits.take({ drain: true, renew: true }, limit).finally(() => {
           renewing = false
         })
-        return undefined
+        return permit && { type: 'renewed', permit }
       })
     },
     async leave(signal) {

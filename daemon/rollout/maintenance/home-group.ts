@@ -1,32 +1,31 @@
 import * as z from 'zod'
-import { decode, encode, FleetError, LIMITS } from '../../../protocol/index.ts'
+import { decode, encode, LIMITS } from '../../../protocol/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import type { Layer } from '../layer/layer.ts'
+import type { FormerGroups } from './former-groups.ts'
 
 const FILE = 'group'
 
-/**
- * Stores this host's group. If the group has changed, stops the old group's apps. Throws `conflict` if the group
- * changed while the host is out of service (`busyWith` gives the reason), because the host must first release its
- * permit in the old group's ledger.
- */
+/** Returns the group whose apps this host has installed. It changes only once they have all been stopped. */
+export async function storedGroup(store: Pick<DataDir, 'readFile'>): Promise<string | undefined> {
+  const bytes = await store.readFile(FILE)
+  return bytes === undefined ? undefined : z.string().parse(decode(bytes, LIMITS.record))
+}
+
+/** Stores this host's group. If the group has changed, stops the old group's apps. */
 export async function enterGroup(
   store: Pick<DataDir, 'readFile' | 'writeDurably'>,
   group: string,
-  busyWith: string | undefined,
+  formerGroups: Pick<FormerGroups, 'moved'>,
   layers: readonly Pick<Layer, 'evict'>[],
 ): Promise<void> {
-  const bytes = await store.readFile(FILE)
-  const before = bytes === undefined ? undefined : z.string().parse(decode(bytes, LIMITS.record))
+  const before = await storedGroup(store)
   if (before === group) return
-  if (before !== undefined && busyWith !== undefined)
-    throw new FleetError(
-      'conflict',
-      `cannot move to group ${group} while this host holds a permit of group ${before} (${busyWith}); start fleetd in group ${before}, put the host back into service, and then change its group`,
-    )
   // Stop the old group's apps before saving the new group's name. If the daemon is killed in between, it then detects
   // the change of group again on restart.
-  if (before !== undefined)
+  if (before !== undefined) {
     await Promise.all(layers.map(layer => layer.evict(`the host has moved from group ${before} to ${group}`)))
+    await formerGroups.moved(before, group)
+  }
   await store.writeDurably(FILE, encode(group))
 }

@@ -6,6 +6,7 @@ import {
   hostText,
   isReachable,
   type LayerState,
+  type Millis,
   type NodeId,
   type Plan,
   reclaimAfterOf,
@@ -47,6 +48,8 @@ export interface BlockerScope {
   readonly value: AppState
   readonly plan: Plan
   readonly members: BlockerLookup
+  /** The wall clock. */
+  readonly now: Millis
   /**
    * Whether hosts that fail other layers' checks also count against this layer's budget. Treated as false if unknown.
    */
@@ -62,6 +65,17 @@ const PREPARING: readonly LayerState[] = ['fetching', 'staged', 'waiting']
 const isBusy = (members: BlockerLookup, permit: Permit): boolean =>
   (permit.app !== undefined || !isHostPermit(permit)) && isReachable(members.find(permit.node))
 
+/** Whether an update of the layer takes the host's daemon down, so that the host is listed as failed for a while. */
+export const restartsDaemon = (members: Pick<BlockerLookup, 'find'>, node: NodeId, layer: string): boolean =>
+  layer === AGENT_LAYER || members.find(node)?.layers.some(each => each.layer === layer && each.wholeHost) === true
+
+/** Whether a permit's holder may be down for this rollout, and is not overdue. */
+const isDueBack = ({ value, plan, members, now }: BlockerScope, { node, kind, generation, since }: Permit): boolean =>
+  (kind === 'replace' || kind === 'revert') &&
+  generation === value.generation &&
+  now < since + plan.deadline &&
+  restartsDaemon(members, node, value.layer)
+
 const holdersOf = ({ permits }: AppState): Set<NodeId> => new Set(permits.map(({ node }) => node))
 
 /** Returns the hosts that block an active or paused rollout. Undefined if any host can make progress. */
@@ -70,7 +84,7 @@ export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   if (isOver(value.phase) || value.local) return undefined
   if (activePhase(value) === 'soaking')
     return describe('the new image may have taken hosts down', soakBlockers(value, plan, members), value, members)
-  if (value.permits.some(permit => isBusy(members, permit))) return undefined
+  if (value.permits.some(permit => isBusy(members, permit) || isDueBack(scope, permit))) return undefined
   const waiting = awaited(value, plan)
   const holders = holdersOf(value)
   const live = waiting.filter(node => isReachable(members.find(node)) && !holders.has(node))

@@ -1,75 +1,65 @@
-// Searches a layer's earlier plans for images that cannot be rolled back or must not be skipped (barriers), but that
-// are missing from a new plan's list of earlier images (`lineage`).
+// Drafts the parts of a plan that follow from the layer's earlier images.
 
-import { type Digest, INSTALLED_SYSTEM, type RolloutDraft } from '../../../protocol/index.ts'
+import { barriersOf, type Digest, isReachable, type Manifest, type RolloutDraft } from '../../../protocol/index.ts'
 import type { AppState, PlanLookup } from '../../../rollout/index.ts'
+import type { MemberLookup } from '../../cluster/members/lookup.ts'
+import { lineageOf } from './lineage.ts'
+import { irreversibleSince, irreversibleSinceTarget, milestonesOf } from './milestones.ts'
 
-/**
- * Warn about a barrier (an image that hosts must not skip) once it is this many generations old. That leaves a few
- * rollouts before it drops out of the ledger's history.
- */
-const WARN_AFTER_GENERATIONS = 12
+export type Constraints = Pick<
+  RolloutDraft,
+  'lineage' | 'milestones' | 'followsIrreversible' | 'lostBarriers' | 'abortedIrreversible' | 'goesBackPast'
+>
 
-export function constraintsOf(
+/** What the fleet still has of a layer's earlier images. */
+export interface PastImages {
+  manifestOf(image: Digest): Promise<Pick<Manifest, 'barrier' | 'reversible'> | undefined>
+  /** Whether a reachable member has the whole image. */
+  isHeld(image: Digest): boolean
+}
+
+export async function constraintsOf(
   app: AppState,
   plans: PlanLookup,
   image: Digest | undefined,
-  hosts: readonly Host[],
-): Pick<RolloutDraft, 'goesBackPast' | 'expiringBarriers'> {
-  const goesBackPast = abortedSince(app, plans, image)
-  const expiringBarriers = expiringBarriersOf(app, plans, hosts)
+  members: ReturnType<MemberLookup['all']>,
+  images: PastImages,
+): Promise<Constraints> {
+  const past = pastOf(app)
+  const flags = new Map(
+    await Promise.all(past.map(async ({ image }) => [image, await images.manifestOf(image)] as const)),
+  )
+  const milestones = milestonesOf(app, plans, image => flags.get(image))
+  const lineage = lineageOf(past, milestones ?? [], image => flags.get(image))
+  const lostBarriers = barriersOf({ lineage, milestones }).flatMap(({ image }) => (images.isHeld(image) ? [] : image))
+  const aborted = irreversibleSinceTarget(app, plans, milestones ?? [])
+  const isTarget = image === app.target?.image
+  // fleetctl checks the hosts of its plan against `abortedIrreversible`. The others would follow when they return.
+  const goesBackPast = isTarget
+    ? hasAbsentHostOnAborted(app, members) && aborted
+    : image !== undefined && irreversibleSince(app, plans, milestones ?? [], image)
   return {
-    ...(goesBackPast !== undefined && { goesBackPast }),
-    ...(expiringBarriers.length > 0 && { expiringBarriers }),
+    lineage,
+    ...(milestones && { milestones }),
+    ...(lostBarriers.length > 0 && { lostBarriers }),
+    ...(aborted !== undefined && !isTarget && { followsIrreversible: aborted }),
+    ...(app.target?.hold && { abortedIrreversible: app.target.hold.irreversible }),
+    ...(typeof goesBackPast === 'string' && { goesBackPast }),
   }
 }
 
-const completedAt = ({ history, phase }: AppState, image: Digest | undefined): number =>
-  history.findLastIndex(past => past.image === image && (past.end?.phase ?? phase) === 'done')
-
-/**
- * Returns the version of an irreversible image whose rollout was aborted after the rollout of `image` completed. The
- * aborted rollout counts even if the ledger records no updated host, because a host may have been in the middle of its
- * update, or may have run a local plan while offline.
- */
-function abortedSince(app: AppState, plans: PlanLookup, image: Digest | undefined): string | undefined {
-  const at = completedAt(app, image)
-  if (at < 0 || image === app.target?.image) return undefined
-  return app.history
-    .slice(at + 1)
-    .filter(past => past.image !== image && (past.end?.phase ?? app.phase) === 'aborted')
-    .findLast(past => plans(past.plan)?.body.reversible === false)?.version
-}
-
-export interface Host {
-  readonly name: string
-  readonly digest: Digest | null
-  /**
-   * Whether the host is reachable and listed in the plan. If so, this rollout also installs on it any barrier images
-   * (earlier versions that may not be skipped).
-   */
-  readonly updatesNow: boolean
+function hasAbsentHostOnAborted({ group, layer, target }: AppState, members: ReturnType<MemberLookup['all']>): boolean {
+  const aborted: readonly (Digest | null)[] = target?.hold?.irreversible.filter(image => image !== target.image) ?? []
+  return members
+    .filter(member => member.group === group && member.status !== 'left' && !isReachable(member))
+    .some(({ layers }) => layers.some(each => each.layer === layer && aborted.includes(each.digest)))
 }
 
 /**
- * Lists the barriers (images that an upgrade must not skip) that have dropped out of the ledger's history or soon will,
- * each with the hosts that may still need to install it.
+ * Lists the images of the layer's completed generations, oldest first. An image that was rolled out twice keeps only its
+ * last entry.
  */
-function expiringBarriersOf(
-  app: AppState,
-  plans: PlanLookup,
-  hosts: readonly Host[],
-): NonNullable<RolloutDraft['expiringBarriers']> {
-  const listed = app.history.flatMap(({ plan }) => plans(plan)?.body.lineage ?? [])
-  const order = new Map([...listed, ...app.history].map(({ image }, at) => [image, at]))
-  const barriers = new Map(listed.filter(({ barrier }) => barrier).map(({ image, version }) => [image, version]))
-  return [...barriers].flatMap(([image, version]) => {
-    const at = completedAt(app, image)
-    const expired = at < 0
-    if (!expired && app.history.length - 1 - at < WARN_AFTER_GENERATIONS) return []
-    const isBehind = ({ digest }: Host): boolean =>
-      digest !== null && digest !== INSTALLED_SYSTEM && (order.get(digest) ?? -1) < order.get(image)!
-    const behind = hosts.filter(host => isBehind(host) && (expired || !host.updatesNow))
-    return behind.length === 0 ? [] : [{ version, expired, hosts: behind.map(({ name }) => name) }]
-  })
+function pastOf({ history, phase }: AppState): AppState['history'] {
+  const kept = history.filter(past => (past.end?.phase ?? phase) === 'done')
+  return kept.filter(({ image }, at) => kept.findLastIndex(other => other.image === image) === at)
 }

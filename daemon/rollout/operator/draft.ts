@@ -25,14 +25,16 @@ import { mapInTurns } from '../../base/turns.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { failingLayers } from '../../cluster/members/member-index.ts'
 import { type EffectiveLedger, mayConvert, readsAppLedger } from '../../ledger/index.ts'
+import { expiringBarriersOf } from '../legacy/expiring-barriers.ts'
 import type { PlacementDraft, ReleaseNeeds } from '../placement/draft.ts'
-import { constraintsOf, type Host } from './constraints.ts'
+import { type Constraints, constraintsOf, type PastImages } from './constraints.ts'
 
 export type Member = ReturnType<MemberLookup['all']>[number]
 
 export interface Draft
   extends Pick<Plan, 'placement' | 'assignment'>,
-    Pick<RolloutDraft, 'goesBackPast' | 'expiringBarriers'> {
+    Pick<RolloutDraft, 'expiringBarriers'>,
+    Constraints {
   readonly group: string
   readonly layer: string
   readonly generation: number
@@ -41,9 +43,6 @@ export interface Draft
   readonly waitsFor?: { app: string; generation: number; cause: string }
   readonly stopping?: readonly { node: NodeId; name: string }[]
   readonly denied: readonly Digest[]
-  readonly abortedIrreversible?: readonly Digest[]
-  /** The images that the layer has run in this group, oldest first. */
-  readonly past: readonly { image: Digest; version: string }[]
   readonly roster: readonly {
     node: NodeId
     name: string
@@ -77,6 +76,7 @@ export interface DraftScope {
   readonly image?: Digest
   /** The requested placement. Defaults to the app's current placement. */
   readonly placement?: Plan['placement']
+  readonly allowDataLoss?: 'true' | undefined
   /** Set when deploying a release, in which case the layer is created on selected hosts that lack it. */
   readonly release?: ReleaseNeeds | undefined
 }
@@ -90,6 +90,7 @@ export async function draftOf(
   members: readonly Member[],
   selected: ReadonlySet<NodeId>,
   placed: PlacementDraft,
+  images: PastImages,
 ): Promise<Draft> {
   const value = settled(appState(ledger, layer, plans))
   const perApp = isPerApp(ledger) || mayConvert(ledger, layer, members)
@@ -162,6 +163,7 @@ export async function draftOf(
   const replacesAny = roster.some(({ digest }) => digest !== null)
   const usesBudget = (member: Member): boolean =>
     !perApp || (replacesAny && hasLayer(member) && placed.hosts.has(member.id))
+  const expiringBarriers = expiringBarriersOf(value, plans, members, roster)
   return {
     group,
     layer,
@@ -174,9 +176,8 @@ export async function draftOf(
     ...placed.change,
     ...(stopping.length === 0 ? {} : { stopping }),
     denied: image !== undefined && isDenied(value, image) ? [...new Set([image, ...value.denied])] : value.denied,
-    ...(value.target?.hold && { abortedIrreversible: value.target.hold.irreversible }),
-    ...constraintsOf(value, plans, image, hostsOf(value, members, roster)),
-    past: pastOf(value),
+    ...(await constraintsOf(value, plans, image, members, images)),
+    ...(expiringBarriers.length > 0 && { expiringBarriers }),
     roster,
     excluded,
     unselected,
@@ -186,17 +187,6 @@ export async function draftOf(
       .filter(member => !isFenced(value, member.id) && usesBudget(member))
       .map(({ id, name }) => ({ node: id, name })),
   }
-}
-
-function hostsOf({ group, layer }: AppState, members: readonly Member[], roster: Draft['roster']): Host[] {
-  const updated = new Set(roster.filter(({ drained }) => !drained).map(({ node }) => node))
-  return members
-    .filter(member => member.group === group && member.status !== 'left')
-    .map(member => ({
-      name: member.name,
-      digest: member.layers.find(each => each.layer === layer)?.digest ?? null,
-      updatesNow: isReachable(member) && updated.has(member.id),
-    }))
 }
 
 /**
@@ -210,16 +200,6 @@ function surgeExclusion(member: Member, byId: ReadonlyMap<NodeId, Member>): stri
   return replaced !== undefined && isReachable(replaced) && !isLeaving(replaced)
     ? `the host was launched to replace ${replaced.name}, which is still in service`
     : undefined
-}
-
-/**
- * Lists the images of the layer's completed generations. An image that was rolled out twice keeps only its last entry.
- */
-function pastOf({ history, phase }: AppState): Draft['past'] {
-  const kept = history.filter(past => (past.end?.phase ?? phase) === 'done')
-  return kept
-    .filter(({ image }, at) => kept.findLastIndex(other => other.image === image) === at)
-    .map(({ image, version }) => ({ image, version }))
 }
 
 /**

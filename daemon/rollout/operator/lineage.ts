@@ -1,8 +1,15 @@
-import { type Digest, fields, type Manifest, type RolloutDraft } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  fields,
+  type Manifest,
+  type Milestone,
+  type NodeId,
+  type RolloutDraft,
+} from '../../../protocol/index.ts'
 import type { StoredImage } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Images } from '../../images/index.ts'
-import type { Draft } from './draft.ts'
+import type { FlagsOf } from './milestones.ts'
 
 /** How long to wait for peers to send a manifest. */
 const MANIFEST_TIMEOUT_MS = 3_000
@@ -12,21 +19,17 @@ const MANIFEST_TIMEOUT_MS = 3_000
  */
 const OFFERED_TIMEOUT_MS = 8_000
 
-/**
- * Reads two flags from the manifest of each of a layer's past images: `barrier` (hosts may not skip this version) and
- * `reversible`. If a manifest is unavailable, they default to false and null.
- */
+/** Describes a layer's past images. `reversible` is null if neither the milestones nor a manifest can tell. */
 export const lineageOf = (
-  images: Pick<Images, 'get' | 'learn'>,
-  past: Draft['past'],
-  signal: AbortSignal,
-): Promise<RolloutDraft['lineage']> =>
-  Promise.all(
-    past.map(async ({ image, version }) => {
-      const manifest = await manifestOf(images, image, signal)
-      return { image, version, barrier: manifest?.barrier ?? false, reversible: manifest?.reversible ?? null }
-    }),
-  )
+  past: readonly { readonly image: Digest; readonly version: string }[],
+  milestones: readonly Milestone[],
+  flagsOf: FlagsOf,
+): RolloutDraft['lineage'] =>
+  past.map(({ image, version }) => {
+    const milestone = milestones.find(each => each.image === image)
+    const reversible = milestone === undefined ? (flagsOf(image)?.reversible ?? null) : !milestone.irreversible
+    return { image, version, barrier: milestone?.barrier === true, reversible }
+  })
 
 /**
  * Finds an image on this host. If `reference` is a full digest, peers are searched too. Throws `not-found` or
@@ -39,11 +42,12 @@ export async function findImage(
 ): Promise<StoredImage> {
   const digest = fields.digest.safeParse(reference).data
   if (digest !== undefined)
-    await manifestOf(images, digest, signal, images.isOffered(digest) ? OFFERED_TIMEOUT_MS : MANIFEST_TIMEOUT_MS)
+    await findManifest(images, digest, signal, images.isOffered(digest) ? OFFERED_TIMEOUT_MS : MANIFEST_TIMEOUT_MS)
   return images.resolve(reference)
 }
 
-async function manifestOf(
+/** Looks up an image's manifest, here or at a peer. Returns undefined if it cannot be found in time. */
+export async function findManifest(
   images: Pick<Images, 'get' | 'learn'>,
   image: Digest,
   signal: AbortSignal,
@@ -59,7 +63,10 @@ async function manifestOf(
 }
 
 /** The hosts whose other layers do not run the images that the new image requires. */
-export const lackingOf = (roster: Draft['roster'], requires: Manifest['requires']): RolloutDraft['lacking'] =>
+export const lackingOf = (
+  roster: readonly { node: NodeId; name: string; layers: Readonly<Record<string, Digest | null>> }[],
+  requires: Manifest['requires'],
+): RolloutDraft['lacking'] =>
   roster.flatMap(({ node, name, layers }) =>
     Object.entries(requires).flatMap(([layer, image]) => {
       const runs = layers[layer] ?? null

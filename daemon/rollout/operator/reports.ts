@@ -26,7 +26,7 @@ import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Holders } from '../../images/index.ts'
 import type { EffectiveLedger, Ledger } from '../../ledger/index.ts'
 import type { LedgerObserverInit } from '../observer.ts'
-import { blockerLookup, memberBlockers, rolloutBlockers } from './blockers.ts'
+import { blockerLookup, memberBlockers, restartsDaemon, rolloutBlockers } from './blockers.ts'
 import { createExplanations } from './explain.ts'
 import { archivedOutcome, historyOf, remediesOf, statusOf } from './status.ts'
 
@@ -94,15 +94,15 @@ export function createRolloutReports(
   function viewOf({ value: whole, plans }: EffectiveLedger, app?: string): RolloutStatusView {
     const value = app === undefined ? newestRollout(whole, plans) : appState(whole, app, plans)
     const plan = value.plan === null ? undefined : plans(value.plan)
-    const isWholeHostOn = (id: NodeId): boolean =>
-      members.find(id)?.layers.some(({ layer, wholeHost }) => layer === value.layer && wholeHost) === true
-    const status = { ...statusOf(value, plan, nameOf, isWholeHostOn), ...archivedOutcome(value, nameOf) }
+    const restarts = (id: NodeId): boolean => restartsDaemon(members, id, value.layer)
+    const status = { ...statusOf(value, plan, nameOf, restarts), ...archivedOutcome(value, nameOf) }
     const blocked =
       plan &&
       rolloutBlockers({
         value,
         plan: plan.body,
         members,
+        now: wallClock(),
         countsAllLayers,
         appOf: layer => appState(whole, layer, plans),
       })
@@ -150,7 +150,10 @@ export function createRolloutReports(
     return (
       value &&
       plan &&
-      memberBlockers({ value, plan, members, countsAllLayers, appOf: other => appState(whole!, other, plans) }, id)
+      memberBlockers(
+        { value, plan, members, now: wallClock(), countsAllLayers, appOf: other => appState(whole!, other, plans) },
+        id,
+      )
     )
   }
 

@@ -1,11 +1,9 @@
 import {
   assertMayOrder,
   assertNotFromTheFuture,
-  type Digest,
   FleetError,
   isDeployerPlan,
   isNodeVerb,
-  type Manifest,
   type Millis,
   type Order,
   openOrder,
@@ -34,14 +32,18 @@ import { timeLimit } from '../../base/time-limit.ts'
 import { nextTurn } from '../../base/turns.ts'
 import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Holders, Images } from '../../images/index.ts'
 import { orderAccepted, orderRefused, planRefused } from '../../ledger/audit-entries.ts'
 import { assertPerApp, refusalError } from '../../ledger/index.ts'
+import type { AppPeers } from '../apps/peers.ts'
 import { labelsOf } from '../host-labels.ts'
 import { serveConfirmations } from '../layer/confirmation.ts'
 import { assertKeepsPreDeploy } from '../legacy/pre-deploy.ts'
 import { createLedgerObserver, type LedgerObserverInit } from '../observer.ts'
-import { draftPlacement, type PlacementDraft, type ReleaseNeeds } from '../placement/draft.ts'
+import { draftPlacement, type PlacementDraft } from '../placement/draft.ts'
+import { hostsWithRestoredData } from '../placement/restored-data.ts'
 import { type Draft, type DraftScope, draftOf, selectedAmong } from './draft.ts'
+import { findManifest } from './lineage.ts'
 import {
   createRolloutReports,
   OPTIONAL_READ_TIMEOUT_MS,
@@ -54,20 +56,18 @@ import { repeatOf } from './status.ts'
 /** A plan that arrives already expired gets an audit entry only if it was signed less than this long ago. */
 const RECENT_MS = 60 * 60_000
 
+type PlacementScope = Pick<DraftScope, 'layer' | 'placement' | 'release' | 'allowDataLoss'>
+
 /** The operator's interface to rollouts: submitting plans and orders (such as pause or undo), and reading status. */
 export interface Rollouts extends RolloutReports {
   draft(group: string, scope: DraftScope, signal: AbortSignal): Promise<Draft>
   submit(plan: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
   order(order: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
   /**
-   * Computes the hosts that an app would run on under this placement. Throws `refused` if the placement cannot be met.
+   * Computes the hosts that an app would run on under this placement. Throws `refused` if the placement cannot be met,
+   * or leaves data behind that the scope does not give up.
    */
-  place(
-    value: LedgerValue,
-    layer: string,
-    placement: Plan['placement'],
-    release?: ReleaseNeeds,
-  ): Promise<PlacementDraft>
+  place(value: LedgerValue, scope: PlacementScope, signal: AbortSignal): Promise<PlacementDraft>
   /**
    * Stores a plan from a peer or from this node's disk. Throws if the plan has too few operator signatures. A plan that
    * fails validation is still stored, and the refusal is logged.
@@ -83,7 +83,9 @@ export interface Rollouts extends RolloutReports {
 }
 
 export interface RolloutsInit extends LedgerObserverInit, RolloutReportsInit {
-  readonly manifestOf: (image: Digest) => Manifest | undefined
+  readonly images: Pick<Images, 'get' | 'learn'>
+  readonly holders: Holders
+  readonly appPeers: Pick<AppPeers, 'hasRestoredData'>
 }
 
 export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts {
@@ -130,18 +132,21 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     throw refusalError(what, answer.refusal, isOver(status.phase) ? newestRollout(answer.value) : status)
   }
 
-  const place: Rollouts['place'] = async (value, layer, placement, release) => {
+  const place: Rollouts['place'] = async (value, { layer, placement, release, allowDataLoss }, signal) => {
     const { memory } = init
     if (placement !== undefined && release?.memory) await memory.load(value)
     const all = members.all()
     if (placement != null) assertPerApp('placement', value, all)
     const now = node.now()
-    return draftPlacement(
-      { value, members: all, labelsOf, memory, now, watchingSince: now },
-      appState(value, layer, plans.get),
-      placement,
-      release,
-    )
+    const view = { value, members: all, labelsOf, memory, now, watchingSince: now, plans: plans.get }
+    const app = appState(value, layer, plans.get)
+    const first = await draftPlacement(view, app, placement, release)
+    if (first.dataLoss === undefined) return first
+    const inGroup = all.filter(({ group }) => group === value.group)
+    const restored = await hostsWithRestoredData(inGroup, layer, init.appPeers, signal)
+    const draft = await draftPlacement({ ...view, restored }, app, placement, release)
+    if (draft.dataLoss !== undefined && allowDataLoss === undefined) throw draft.dataLoss
+    return draft
   }
 
   serveConfirmations(network, members)
@@ -159,7 +164,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       validator.logRefusal(plan, rejection)
       throw rejectionError(rejection, newestRollout(value))
     }
-    assertKeepsPreDeploy(plan.body, init.manifestOf(plan.body.image), appState(value, plan.body.layer))
+    assertKeepsPreDeploy(plan.body, init.images.get(plan.body.image)?.manifest, appState(value, plan.body.layer))
     // Store and gossip the plan first, so that it is available by the time the ledger refers to it.
     plans.add(plan)
     await members.spread('plan', plan.bytes)
@@ -235,9 +240,12 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
         scope,
         signal,
       )
-      const placed = await place(value, scope.layer, scope.placement, scope.release)
+      const placed = await place(value, scope, signal)
       await nextTurn()
-      return draftOf({ value, plans: plans.get }, scope, all, selected, placed)
+      return draftOf({ value, plans: plans.get }, scope, all, selected, placed, {
+        manifestOf: image => findManifest(init.images, image, signal),
+        isHeld: image => init.holders.live(image).length > 0,
+      })
     },
 
     async submit(bytes, signal) {

@@ -67,6 +67,7 @@ export function statusOf(
         reboots(permit) && { rebootBy: millis(Math.min(permit.since + plan.body.deadline, Number.MAX_SAFE_INTEGER)) }),
     })),
     ...(plan === undefined ? {} : { strategy: plan.body.strategy, repeat: repeatOf(value, plan.body) }),
+    ...(plan?.body.reversible === false && { irreversible: plan.body.followsIrreversible ?? plan.body.version }),
     waves: plan === undefined ? [] : wavesOf(value, plan.body),
     reason: describePhase(value, plan?.body, nameOf),
     cause: { code, detail, ...(node === undefined ? {} : { node, name: nameOf(node) }) },

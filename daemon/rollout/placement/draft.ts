@@ -4,6 +4,7 @@ import { FleetError, isReachable, LIMITS, type NodeId, type Placement, type Plan
 import { type App, assignReplicas, isFenced, isPlaced, type ReplicaHost } from '../../../rollout/index.ts'
 import { compileSelector } from '../apps/selector.ts'
 import { compileSelectors } from '../host-labels.ts'
+import { dataLossOf } from './data.ts'
 import { type PlacementView, replicaHosts } from './hosts.ts'
 import { lacksMemoryToDeploy } from './memory.ts'
 import { memoryRefusal } from './memory-report.ts'
@@ -13,6 +14,8 @@ export interface PlacementDraft {
   readonly change: Pick<Plan, 'placement' | 'assignment'>
   /** The members that run the app once the plan is done. */
   readonly hosts: ReadonlySet<NodeId>
+  /** Set if the plan would leave data of the app behind, which needs the operator's consent. */
+  readonly dataLoss?: FleetError | undefined
 }
 
 /** A release's requirements for the hosts that run it. */
@@ -53,7 +56,8 @@ export async function draftPlacement(
       lacksMemory(member) && isReachable(member) && !isFenced(view.value, member.id) && release?.selects(member.tags),
   )
   if (full.length > 0) throw memoryRefusal(view, app, need, full)
-  return { change, hosts: new Set(hosts.map(({ id }) => id)) }
+  const dataLoss = dataLossOf(view, stored, after, { hosts, changesPlacement: change.placement !== undefined })
+  return { change, hosts: new Set(hosts.map(({ id }) => id)), ...(dataLoss && { dataLoss }) }
 }
 
 function changeTo(view: PlacementView, app: App, placement: Placement | null, need: number): PlacementDraft['change'] {
@@ -130,7 +134,7 @@ function assertNotStranded({ value, members }: PlacementView, { layer }: App, as
   if (gone === undefined) return
   throw new FleetError(
     'refused',
-    `${layer} is assigned to a host that is no longer a member; to start it elsewhere without that host's data, run "fleetctl node write-off ${gone} --group ${value.group} --reason ...", and try again`,
+    `${layer} is assigned to a host that is no longer a member; if that host is gone for ever, run "fleetctl node write-off ${gone} --group ${value.group} --reason ...", and try again`,
   )
 }
 

@@ -8,6 +8,8 @@ import { reassignment } from './hosts.ts'
 import type { MemoryLimits } from './memory-limits.ts'
 
 const INTERVAL_MS = 500
+/** After a longer gap between two rounds, this voter was suspended or its clock has jumped. */
+const MAX_GAP_MS = 10_000
 const PROPOSE_TIMEOUT_MS = 5_000
 /**
  * Each live voter waits this much longer than the previous one before it moves a replica, so that voters with different
@@ -78,17 +80,19 @@ export function createFailover(
   async function watch(group: string): Promise<void> {
     const dueSince = new Map<string, Millis>()
     let watchingSince = now()
+    let lookedAt = watchingSince
     for (; !signal.aborted; await pause(INTERVAL_MS, signal)) {
       const value = ledger.known(group)
       if (!isResponsible(value)) break
       const live = value.voters.filter(voter => directory.find(voter)?.status === 'alive')
       // Restart the failover timer while a majority of the voters is unreachable. This voter may be partitioned, in
       // which case every other host would appear to be down.
-      if (live.length < majorityOf(value.voters.length)) watchingSince = now()
+      if (live.length < majorityOf(value.voters.length) || now() - lookedAt > MAX_GAP_MS) watchingSince = now()
       else
         await moveReplicas(value, watchingSince, TURN_MS * live.indexOf(network.self), dueSince).catch(error =>
           log.debug({ group, err: error }, 'failed to move replicas; will retry'),
         )
+      lookedAt = now()
     }
     watched.delete(group)
   }

@@ -7,17 +7,18 @@ import {
   assignReplicas,
   coversHost,
   isFenced,
+  isPinned,
   isSettled,
   matchesPlacement,
   type Permit,
   type ReplicaHost,
 } from '../../../rollout/index.ts'
 import { GOING_DOWN } from '../../host/services/index.ts'
+import { dataOf, type MembersView } from './data.ts'
 import { lacksMemoryFor, type MemoryView } from './memory.ts'
 
 /** A group as one node sees it. */
-export interface PlacementView extends MemoryView {
-  readonly members: readonly MemberSnapshot[]
+export interface PlacementView extends MemoryView, MembersView {
   readonly now: Millis
   /** The time since which this node has had a reliable view of which members are down. */
   readonly watchingSince: Millis
@@ -33,6 +34,9 @@ export function replicaHosts(
   const { layer, assignment } = app
   const { value, members } = view
   const assigned = new Set(assignment)
+  const withData = [...dataOf(view, app).hosts.map(({ node }) => node), ...(view.restored ?? [])]
+  const dataRankOf = (node: NodeId): number | undefined =>
+    withData.includes(node) ? withData.indexOf(node) : undefined
   const otherApps = new Map<NodeId, string[]>()
   for (const other of appsOf(value))
     for (const node of other.assignment ?? []) otherApps.set(node, [...(otherApps.get(node) ?? []), other.layer])
@@ -64,6 +68,7 @@ export function replicaHosts(
         ...{ node, zone, state: stateOf(view, member, placement, hostPermits.get(node)) },
         matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
+        dataRank: dataRankOf(node),
         load,
         atLayerLimit: taken >= LIMITS.layers && !layers.some(each => each.layer === layer),
         lacksMemory: lacksMemory(member),
@@ -79,7 +84,8 @@ export function replicaHosts(
     ...listed,
     ...unlisted.map((node): ReplicaHost => {
       const isLost = isFenced(value, node) || isOverdue(view, view.watchingSince, placement)
-      return { node, zone: '', matches, state: isLost ? 'lost' : 'down', replica: 'none', load: 0 }
+      const state = isLost ? 'lost' : 'down'
+      return { node, zone: '', matches, state, replica: 'none', dataRank: dataRankOf(node), load: 0 }
     }),
   ]
 }
@@ -106,18 +112,21 @@ function membersIn({ members }: PlacementView, nodes: readonly NodeId[]): Member
   return members.filter(({ id }) => wanted.has(id))
 }
 
+/** Like `replicaHosts`, but a pinned replica's host always matches: only a signed plan may move such a replica (D1). */
+const votersView = (view: PlacementView, app: App, placement: Placement): ReplicaHost[] =>
+  replicaHosts(view, app, placement).map(host =>
+    isPinned(placement) && app.assignment?.includes(host.node) ? { ...host, matches: true } : host,
+  )
+
 /** Returns the new replica assignment that the voters should commit for an app, or undefined if it is unchanged. */
 export function reassignment(view: PlacementView, app: App): NodeId[] | undefined {
   const { placement, assignment: current } = app
   if (placement?.replicas == null || current === null) return undefined
   const wanted = { replicas: placement.replicas, pinned: placement.failover === null }
   // Examine only the assigned hosts unless a replica needs a new host, because this runs twice a second.
-  const own = replicaHosts({ ...view, members: membersIn(view, current) }, app, placement)
-  const { assignment, outgoing } = assignReplicas(
-    wanted,
-    current,
-    isSettled(wanted, own) ? own : replicaHosts(view, app, placement),
-  )
+  const own = votersView({ ...view, members: membersIn(view, current) }, app, placement)
+  const hosts = isSettled(wanted, own) ? own : votersView(view, app, placement)
+  const { assignment, outgoing } = assignReplicas(wanted, current, hosts)
   const next = [...assignment, ...outgoing].sort()
   return next.join() === current.toSorted().join() ? undefined : next
 }
@@ -127,7 +136,7 @@ export function canVacate(view: PlacementView, app: App, node: NodeId): boolean 
   const { placement, assignment } = app
   if (placement?.replicas == null || assignment === null) return false
   const wanted = { replicas: placement.replicas, pinned: placement.failover === null }
-  const hosts = replicaHosts(view, app, placement).map(
+  const hosts = votersView(view, app, placement).map(
     (host): ReplicaHost => (host.node === node ? { ...host, state: 'vacating' } : host),
   )
   return !assignReplicas(wanted, assignment, hosts).assignment.includes(node)

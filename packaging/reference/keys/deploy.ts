@@ -20,7 +20,7 @@ const RUN: Notes = {
   ...PROGRAM,
   ...CONTAINER,
   user: {
-    text: "`USER` or `USER:GROUP`, as names or numbers. Apps that share a user can read each other's data and secrets, so give each its own; an unused number such as 60001 will do. A daemon that is not root runs every program as itself. For a container, this is a user inside it.",
+    text: "`auto` for a user that no other app has, or `USER` or `USER:GROUP`, as names or numbers. Apps that share a user can read each other's data and secrets. A daemon that is not root runs every program as itself. For a container, this is a user inside it.",
     default: "`nobody`, or a container image's user",
   },
   secrets:
@@ -53,7 +53,8 @@ const PLACEMENT: Notes = {
   hosts: { text: 'The names of the hosts that may run the app.', default: 'any host' },
   failover: {
     text: 'With `replicas`: how long a host is down before its replica starts on another. Data does not move with it.',
-    default: '`never` if the app has volumes or its settings mention `FLEET_DATA`, otherwise `1m`',
+    default:
+      '`never` if the app has volumes, its settings mention `FLEET_DATA` or a host has data of it, otherwise `1m`',
   },
 }
 

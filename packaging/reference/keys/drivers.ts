@@ -47,10 +47,13 @@ const EXEC: Notes = {
 const MACHINE: Notes = {
   slots: 'The two root partitions, each as `PARTLABEL=NAME`, `PARTUUID=ID` or the path of a device.',
   boot: {
-    text: 'The boot loader, or four commands that control another one.',
+    text: 'The boot loader, or commands that control another one.',
     keys: {
       booted: step('Prints the slot that has booted: `a` or `b`.'),
       try: step('Makes the next boot, and only that one, use `FLEET_SLOT`.'),
+      tried: step(
+        'Prints `yes` if the boot loader has started `FLEET_SLOT` since `try`, and otherwise `no`. Without it, a system that fails before fleetd starts is rolled back, but not denied.',
+      ),
       commit: step('Makes every boot use `FLEET_SLOT`, which is on trial.'),
       back: step('Makes every boot use `FLEET_SLOT`, and none the other slot.'),
     },

@@ -64,7 +64,7 @@ const REWORDED: Notes = {
     default: '`true`',
   },
   releaseUsers: {
-    text: 'The only users that deployed programs may run as. `root` also lets containers mount paths of the host.',
+    text: 'The only users that deployed programs may run as, besides `auto`. `root` also lets containers mount paths of the host.',
     default: 'any user but root and those with a privileged group, such as `docker` or `sudo`',
   },
   relay: 'Use and provide relays for members behind NAT. It is always off with `lanOnly`.',

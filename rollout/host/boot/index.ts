@@ -3,4 +3,4 @@
 // two steps (invariant B1).
 
 export { type BootState, bootStateSchema, holds, isOnTrial, otherSlot, reportOf, type SlotName } from './state.ts'
-export { afterStart, type BootStep, commit, disarm, flipTo, forgetTrial, write } from './steps.ts'
+export { afterStart, type BootStep, commit, disarm, flipTo, forgetTrial, type Tried, write } from './steps.ts'

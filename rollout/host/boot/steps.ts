@@ -41,14 +41,34 @@ const fail = (state: BootState, reason: string, isUnproven: boolean): BootStep[]
   backTo(state.good),
 ]
 
-/** Returns the steps that reconcile the stored state with the slot that booted. `boot` is the kernel's boot id. */
-export function afterStart(stored: BootState | undefined, booted: SlotName, boot: string, now: Millis): BootStep[] {
+/** Whether the boot loader has started the slot that it was last asked to try. */
+export type Tried = 'yes' | 'no' | 'unknown'
+
+/** What a starting daemon knows about this boot. */
+export interface BootFacts {
+  readonly booted: SlotName
+  /** The kernel's boot id. */
+  readonly boot: string
+  readonly tried: Tried
+}
+
+/** Why a machine can be back on its old system although no fleetd has run on the new one. */
+const MISSED_TRIAL: Readonly<Record<Tried, string>> = {
+  yes: 'the boot loader fell back to the old system: the new system failed before fleetd started',
+  no: "this host's boot loader never tried the new system; check that a reboot goes through the boot loader that fleetd configures, and roll the image out again",
+  unknown:
+    "the machine is back on the old system, and fleetd cannot tell whether its boot loader tried the new one; check the machine's console",
+}
+
+/** Returns the steps that reconcile the stored state with the slot that booted. */
+export function afterStart(stored: BootState | undefined, facts: BootFacts, now: Millis): BootStep[] {
+  const { booted, boot } = facts
   const state: BootState = { slots: { a: null, b: null }, good: booted, trial: null, ...stored, booted }
   const { trial } = state
   if (trial === null) return [save(accept(state))]
   if (trial.stage === 'committed')
     return booted === trial.slot ? [save(state), STOP_TIMER] : [save(accept({ ...state, trial: null }))]
-  return booted === trial.slot ? onNewSystem(state, trial, boot, now) : onOldSystem(state, trial, boot)
+  return booted === trial.slot ? onNewSystem(state, trial, boot, now) : onOldSystem(state, trial, facts)
 }
 
 function onNewSystem(state: BootState, { stage, reachedIn }: Trial, boot: string, now: Millis): BootStep[] {
@@ -65,7 +85,7 @@ function onNewSystem(state: BootState, { stage, reachedIn }: Trial, boot: string
   )
 }
 
-function onOldSystem(state: BootState, { stage, armedIn }: Trial, boot: string): BootStep[] {
+function onOldSystem(state: BootState, { stage, armedIn }: Trial, { boot, tried }: BootFacts): BootStep[] {
   switch (stage) {
     case 'arming':
       return disarm(state)
@@ -76,7 +96,7 @@ function onOldSystem(state: BootState, { stage, armedIn }: Trial, boot: string):
             'the machine is still on the old system: fleetd restarted, but the requested reboot did not happen',
             true,
           )
-        : fail(state, 'the boot loader fell back to the old system: the new system failed before fleetd started', false)
+        : fail(state, MISSED_TRIAL[tried], tried !== 'yes')
     case 'started':
     case 'committing':
       return fail(

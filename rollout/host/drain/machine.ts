@@ -34,6 +34,8 @@ export type DrainInput =
   | { readonly type: 'undrain' }
   | { readonly type: 'granted'; readonly permit: Permit }
   | { readonly type: 'not-granted' }
+  /** A quorum has granted a new permit for the drain in progress. In another group, its token may be lower. */
+  | { readonly type: 'renewed'; readonly permit: Permit }
   | { readonly type: 'persisted' }
   | { readonly type: 'not-persisted'; readonly reason: string }
   /** The layers' drain hooks have finished. */
@@ -170,10 +172,12 @@ export function createDrain(init: {
     // the host may also have taken one after leaving the fleet. Tokens only increase, so a stale value cannot trigger
     // this.
     const isForDrain = own.kind === 'recover' || own.kind === 'drain'
-    if (intent !== null && intent.act !== 'release' && isForDrain && own.token > intent.token) {
-      intent = { ...intent, token: own.token }
-      save()
-    }
+    if (intent !== null && isForDrain && own.token > intent.token) adopt(own)
+  }
+  const adopt = ({ token }: Permit): void => {
+    if (intent === null || intent.act === 'release') return
+    intent = { ...intent, token }
+    save()
   }
 
   const handle = (now: Millis, input: DrainInput): void => {
@@ -195,6 +199,8 @@ export function createDrain(init: {
         setIntent({ act: 'leave', token: input.permit.token, since: now, ...ordered, failure: '' })
         ordered = null
         return
+      case 'renewed':
+        return adopt(input.permit)
       case 'not-granted':
         ordered = null
         return

@@ -174,7 +174,9 @@ export function remedyForHeld(value: AppState, plans: PlanLookup, current: Diges
   if (isOnAborted && isReversible && last.end === null) return orderRemedy('undo', { group, app: layer })
   // An irreversible image cannot be rolled back, so roll it out to the remaining hosts instead.
   const image = isOnAborted && !isReversible ? last.image : target
+  const start = `fleetctl rollout start --group ${group} --layer ${layer} --image`
+  if (image !== target && isDenied(value, image))
+    return { advice: 'the image has failed and is irreversible; to replace it', command: `${start} FIXED_IMAGE` }
   const force = isDenied(value, image) ? ' --force' : ''
-  const command = `fleetctl rollout start --group ${group} --layer ${layer} --image ${image}${force}`
-  return { advice: 'to put all hosts on the same image', command }
+  return { advice: 'to put all hosts on the same image', command: `${start} ${image}${force}` }
 }

@@ -112,7 +112,7 @@ export async function openPackSet(init: PackSetInit, handles: Handles): Promise<
 function unreadable(name: string, error: unknown): never {
   throw new FleetError(
     'unavailable',
-    `cannot read pack ${name} of the image store (${toFleetError(error).message}); delete that one file, and its chunks will be fetched again from other members`,
+    `cannot read pack ${name} of the image store (${toFleetError(error).message}); if that cannot be fixed, move that one file out of the data directory, and its chunks will be fetched again from members that have them`,
     { cause: error },
   )
 }

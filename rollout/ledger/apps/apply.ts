@@ -17,6 +17,7 @@ import { stalled } from '../stall.ts'
 import { coversHost } from '../state.ts'
 import type { ActionOf, App, AppLedger, AppState, FormatAction, LedgerAction, PlanLookup, Refusal } from '../value.ts'
 import { operatorReason, stateOf, withState } from './app.ts'
+import { recordData } from './data.ts'
 import { isForHost, permitFor } from './grant.ts'
 import { claim, finish, withoutOldRuns } from './jobs.ts'
 import { abort, pause, promote, resume, undo } from './orders.ts'
@@ -40,7 +41,7 @@ import { APPS_BYTES, start } from './start.ts'
 /** The actions that apply to one rollout, identified by its generation. */
 type RolloutAction = Exclude<
   FormatAction,
-  { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'claim' | 'finish' }
+  { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'record-data' | 'claim' | 'finish' }
 >
 
 /**
@@ -75,6 +76,7 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
   switch (action.type) {
     case 'start':
     case 'assign':
+    case 'record-data':
     case 'readmit':
     case 'reconfigure':
     case 'close-epoch':
@@ -114,6 +116,8 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
       return start(ledger, action)
     case 'assign':
       return assign(ledger, action)
+    case 'record-data':
+      return recordData(ledger, action)
     case 'claim':
     case 'finish':
       return changeJob(ledger, action, rollouts[0]?.plan)
@@ -225,7 +229,7 @@ function changeJob(
 
 function refuseIfFull(after: AppLedger, action: FormatAction): Refusal | undefined {
   const { type } = action
-  if (type !== 'grant' && type !== 'start' && type !== 'claim') return undefined
+  if (type !== 'grant' && type !== 'start' && type !== 'claim' && type !== 'record-data') return undefined
   const limit =
     type === 'grant' || (type === 'claim' && action.job === PRE_DEPLOY)
       ? MAX_BYTES_TO_GRANT

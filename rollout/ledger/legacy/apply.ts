@@ -112,6 +112,7 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
             "this ledger's old format does not support reclaiming permits from lost hosts; a later rollout will convert it",
           )
     case 'assign':
+    case 'record-data':
       return refuse(
         'phase',
         "cannot assign replicas: the group's ledger still has the old format, which does not support placement",

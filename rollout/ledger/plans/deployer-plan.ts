@@ -1,6 +1,6 @@
 import type { NodeId, Plan } from '../../../protocol/index.ts'
 import { appState } from '../read.ts'
-import type { LedgerValue } from '../value.ts'
+import type { LedgerValue, PlanLookup } from '../value.ts'
 
 const HOUR_MS = 3_600_000
 /**
@@ -25,14 +25,21 @@ export function overDeployerLimits({ coordination, deadline, minHealthy, soak, a
  * Checks a deployer's plan for a generation, host or earlier image that fleetd would not have put in it, and describes
  * the first one found. `value` must be freshly read from a quorum.
  */
-export function unlikeDraft(plan: Plan, value: LedgerValue, members: readonly NodeId[]): string | undefined {
+export function unlikeDraft(
+  plan: Plan,
+  value: LedgerValue,
+  members: readonly NodeId[],
+  plans: PlanLookup,
+): string | undefined {
   if (plan.generation !== value.generation + 1) return `skip generations (expected ${value.generation + 1})`
   const known = new Set(members)
   const stranger = plan.roster.find(node => !known.has(node))
   if (stranger !== undefined) return `name ${stranger}, which is not a member of the group`
-  // The plan's list of earlier images (`lineage`) may name only images from the layer's history. Otherwise a deployer
-  // could make outdated hosts install any image, by marking it as a required intermediate step.
-  const past = appState(value, plan.layer).history
-  const foreign = plan.lineage.find(({ image }) => !past.some(each => each.image === image))
+  // The plan may name as earlier images only those in the layer's history and its plans. Otherwise a deployer could
+  // make outdated hosts install any image, by marking it as a required intermediate step.
+  const { history } = appState(value, plan.layer)
+  const listedBy = (body: Plan | undefined) => [...(body?.lineage ?? []), ...(body?.milestones ?? [])]
+  const past = [...history, ...history.flatMap(each => listedBy(plans(each.plan)?.body))]
+  const foreign = listedBy(plan).find(({ image }) => !past.some(each => each.image === image))
   return foreign && `list ${foreign.image.slice(0, 12)} as an earlier image of layer ${plan.layer}`
 }

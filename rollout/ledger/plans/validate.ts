@@ -10,7 +10,7 @@ import {
 } from '../../../protocol/index.ts'
 import { phaseOfPlan } from '../read.ts'
 import { isOver } from '../stages.ts'
-import type { LedgerValue } from '../value.ts'
+import type { LedgerValue, PlanLookup } from '../value.ts'
 import { overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
 
 /** Why a correctly signed plan may not start. */
@@ -36,6 +36,8 @@ export interface PlanValidationContext {
   readonly value: LedgerValue | undefined
   /** Whether `value` was just read from a quorum, and is therefore up to date. */
   readonly isCurrent?: boolean
+  /** Looks up the plans that `value` refers to. */
+  readonly plans?: PlanLookup
 }
 
 /**
@@ -72,14 +74,14 @@ export function validatePlan(plan: Statement<Plan>, around: PlanValidationContex
 
 function overGrant(
   plan: Statement<Plan>,
-  { policy, members, value, isCurrent }: PlanValidationContext,
+  { policy, members, value, isCurrent, plans = () => undefined }: PlanValidationContext,
 ): PlanRejection | undefined {
   if (!isDeployerPlan(policy, plan)) return undefined
   const { generation, group } = plan.body
   const ids = members.map(({ id }) => id)
   const what =
     overDeployerLimits(plan.body) ??
-    (isCurrent === true && value !== undefined ? unlikeDraft(plan.body, value, ids) : undefined)
+    (isCurrent === true && value !== undefined ? unlikeDraft(plan.body, value, ids, plans) : undefined)
   if (what === undefined) return undefined
   return {
     refused: 'not-granted',

@@ -79,6 +79,10 @@ test('does not warn about ordinary YAML anchors, tags, comments and merge keys',
   expect((await read(content)).warnings).toEqual([])
 })
 
+test('does not mistake the words of a command for repeated variables', async () => {
+  expect((await read(`${withEnv('A: 1')}preDeploy: [make, migrate, A=1, A=2]\n`)).warnings).toEqual([])
+})
+
 const nestedAliases = Array.from({ length: 30 }, (_, at) => `a${at + 1}: &a${at + 1} [*a${at}, *a${at}]\n`).join('')
 
 test.each([

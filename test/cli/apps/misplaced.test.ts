@@ -46,6 +46,14 @@ test("the message about a missing replica does not mention failover if the repli
   )
 })
 
+test('promises no move in a group without a quorum', () => {
+  for (const view of [worker(60_000, true, false), { ...worker(60_000, true), assigned: 2 }])
+    expect(missingReplicas(view, 'no-quorum')).toBe(
+      'worker in web has 1 of 2 replicas; no replica can move without a quorum',
+    )
+  expect(missingReplicas(worker(null, true, false), 'no-quorum')).toContain('failover is set to never')
+})
+
 test('advises adding a host if the host of a replica is no longer a member', () => {
   expect(missingReplicas({ ...worker(60_000, true), assigned: 2 })).toContain('add a host or scale the app down')
 })

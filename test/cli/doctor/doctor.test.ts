@@ -87,37 +87,59 @@ const rollout = (change: Partial<RolloutStatusView>): RolloutStatusView => ({
 test('on a healthy fleet, doctor finds no problems and summarizes each check', () => {
   const checked = diagnose(facts())
   expect(checked.flatMap(({ findings }) => findings)).toEqual([])
-  expect(checked.map(({ check, good }) => `${check}: ${good}`)).toEqual([
-    `fleet: this node is one of 4 members of fleet abababababab, with 2 open links`,
-    'identity: no two live members share a name or a key',
-    'members: 4 alive, none failed',
-    'ports: 3 other members reachable from this node',
-    'reachable: 3 other members can connect to this node',
-    'answers: 3 other members answered',
-    'clock: within a second of 3 other members',
-    'disk: 16.0 GiB free, 1.0 GiB reserved; images use 1.0 GiB of 8.0 GiB',
-    'images: no damaged chunk',
-    'load: the daemon responds promptly to probes from its peers',
-    'health: checks pass on 4 members',
-    'damage: no damaged or missing file was found in the data directory',
-    'quorum: all voters are available (1 group checked)',
-    'rollouts: none yet',
-    'versions: 0.1.0 everywhere',
-    'taints: no member is tainted',
-    'promises: none configured',
-    'targets: no rollout has completed yet',
-    'holders: no host is waiting for an unavailable image',
-    'releases: none is deployed',
-    'settings: no host needs a restart to apply changed run settings',
-    'names: DNS resolution was not checked on alpha',
-    'isolation: fleetd runs as root, which lets it run apps as a separate user; no app with secrets shares its user with another app',
-    'invites: this daemon is too old to list invites',
-  ])
+  expect(checked.map(({ check, good, skipped }) => `${check}${skipped ? ' skipped' : ''}: ${skipped ?? good}`)).toEqual(
+    [
+      `fleet: this node is one of 4 members of fleet abababababab, with 2 open links`,
+      'identity: no two live members share a name or a key',
+      'members: 4 alive, none failed',
+      'ports: 3 other members reachable from this node',
+      'reachable: 3 other members can connect to this node',
+      'answers: 3 other members answered',
+      'clock: within a second of 3 other members',
+      'disk: 16.0 GiB free, 1.0 GiB reserved; images use 1.0 GiB of 8.0 GiB',
+      'images: no damaged chunk',
+      'load: the daemon responds promptly to probes from its peers',
+      'health: checks pass on 4 members',
+      'damage: no damaged or missing file was found in the data directory',
+      'quorum: all voters are available (1 group checked)',
+      'rollouts: none yet',
+      'versions: 0.1.0 everywhere',
+      'taints: no member is tainted',
+      'promises: none configured',
+      'targets: no rollout has completed yet',
+      'holders: no host is waiting for an unavailable image',
+      'releases: none is deployed',
+      'settings: no host needs a restart to apply changed run settings',
+      'names skipped: DNS resolution was not checked on alpha',
+      'isolation: fleetd runs as root, which lets it run apps as a separate user; no app with secrets shares its user with another app',
+      'invites: this daemon is too old to list invites',
+    ],
+  )
+})
+
+const skippedIn = (given: Facts): string[] =>
+  diagnose(given).flatMap(({ check, good, skipped }) => (skipped !== undefined && good === '' ? [check] : []))
+
+test('a check that could not run is skipped, and does not count as passed', () => {
+  const offline = { group: 'web', epoch: 1, voters: [], recover: null, local: false, cutOff: true, offline: true }
+  expect(skippedIn(facts({ voters: [offline] }))).toEqual(expect.arrayContaining(['ports', 'answers', 'quorum']))
+  const unreadable = facts({
+    targets: { layers: [], unknown: ['web'] },
+    ledgers: [{ group: 'web', ledger: null, error: '' }],
+  })
+  expect(skippedIn(unreadable)).toEqual(expect.arrayContaining(['targets', 'releases']))
+  expect(skippedIn(facts({ checkup: { user: undefined } }))).toEqual(expect.arrayContaining(['releases', 'isolation']))
+  expect(skippedIn(facts({ checkup: { peers: [] } }))).toEqual(expect.arrayContaining(['clock']))
+})
+
+test('the last report of an offline device does not count as passing checks', () => {
+  const checked = diagnose(facts({ members: [ALPHA, { ...BETA, class: 'intermittent', status: 'away' }] }))
+  expect(checked.find(({ check }) => check === 'health')!.good).toBe('checks pass on 1 member')
 })
 
 test('reports that an old daemon cannot check whether apps share a Unix user', () => {
-  const { good } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
-  expect(good).toContain('too old to check whether apps share a user')
+  const { skipped } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
+  expect(skipped).toContain('too old to check whether apps share a user')
 })
 
 test('reports a host that cannot resolve .fleet names even though its resolver is enabled', () => {
@@ -132,7 +154,7 @@ test('the DNS check reports that the resolver is disabled and that two groups of
   const services = [{ name: 'db', port: 5432, protocol: 'tcp', health: 'passing', weight: 100 } as const]
   const members = [{ ...ALPHA, services }, { ...BETA, services, group: 'staging' }, GAMMA, DELTA]
   const checked = diagnose(facts({ members, checkup: { names: { resolver: false, error: null } } }))
-  expect(checked.find(({ check }) => check === 'names')!.good).toMatch(/is off on alpha.*several groups offer db,/)
+  expect(checked.find(({ check }) => check === 'names')!.skipped).toMatch(/is off on alpha.*several groups offer db,/)
 })
 
 test.each([
@@ -142,7 +164,7 @@ test.each([
   'with the resolver off, the DNS advice depends on whether fleetd runs with --dns (--dns $dns)',
   ({ dns, summary }) => {
     const checked = diagnose(facts({ checkup: { names: { resolver: false, error: null, dns } } }))
-    expect(checked.find(({ check }) => check === 'names')!.good).toMatch(summary)
+    expect(checked.find(({ check }) => check === 'names')!.skipped).toMatch(summary)
   },
 )
 
@@ -387,7 +409,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'warns about a live voter that cannot vote',
     facts({ voters: [asked([null, 'disk full', null], null)] }),
-    [/^quorum warning: group \S+ has 3 voters, and beta \(disk full\) cannot vote.*on beta: systemctl restart fleetd$/],
+    [/^quorum warning: group \S+ has 3 voters, and beta \(disk full\) cannot vote.*on beta: fleetctl doctor$/],
   ],
   [
     'suggests ledger recover when a majority of voters is gone',

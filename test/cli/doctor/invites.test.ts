@@ -17,7 +17,7 @@ function findings(invite: object, features = ['invites'], at = 0): string {
 
 test('reports a one-time invite used by two hosts', () => {
   const hosts = [host('x'), host('y')]
-  expect(findings({ once: true, hosts })).toMatch(/^problem: .* 2 hosts used it: x, y; fleetctl revoke id-y/)
+  expect(findings({ once: true, hosts })).toMatch(/^problem: .* 2 hosts used it: x, y; /)
   expect(findings({ hosts })).toBe('')
   expect(findings({ once: true, hosts: [host('x'), host('y', 0, true)] })).toBe('')
   expect(findings({ once: true, hosts }, ['invites'], LIMITS.inviteHistory + 101)).toBe('')
@@ -25,6 +25,12 @@ test('reports a one-time invite used by two hosts', () => {
 
 test('warns about a host that joined after its invite was revoked, but not one that joined before', () => {
   expect(findings({ revocation: { at: 5 }, hosts: [host('x', 4), host('y', 6)] })).toMatch(/^warning: y joined with/)
+})
+
+test('leaves the choice of a host to revoke to the operator', () => {
+  const hosts = [host('x', 4), host('y', 6)]
+  for (const invite of [{ once: true }, { revocation: { at: 5 } }])
+    expect(findings({ ...invite, hosts })).toMatch(/; fleetctl members --wide$/)
 })
 
 test('warns about fleetd 0.1 members when one-time or revoked invites exist', () => {

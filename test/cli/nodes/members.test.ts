@@ -1,6 +1,6 @@
 import { readFile, rm, stat } from 'node:fs/promises'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { CERTIFICATE, certify, type Millis, open, parseToken } from '../../../protocol/index.ts'
+import { CERTIFICATE, certify, FleetError, type Millis, open, parseToken } from '../../../protocol/index.ts'
 import { type Fake, keptPromise, member, nodeId } from '../../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from '../support.ts'
 
@@ -267,14 +267,24 @@ test('leave asks the daemon to leave the fleet', async () => {
   expect(fake.left).toBe(true)
 })
 
-test('fleetctl leave advises keeping the data directory until the replicas have moved to other hosts', async () => {
-  fake.handlers['POST /v1/leave'] = async () => ({ moving: ['shop'] })
-  expect((await ctl.run(['leave'])).stdout).toMatch(/once other hosts have taken over shop.*Keep the data directory/s)
+const KEPT = { keptVotes: [{ group: 'web', reason: 'too few voters responded' }] }
+const MOVING = { moving: ['shop'] }
+
+test.each([
+  ['hands over its ledgers after its replicas have moved', [MOVING, { handingOff: true }, {}], 0, /stopping\n$/],
+  ['cannot hand over a ledger', [KEPT], 1, /too few voters responded.*Keep the data directory/s],
+  ['fails to hand over a ledger later', [MOVING, KEPT], 1, /too few voters responded.*Keep the data directory/s],
+  ['stops before it reports the outcome', [MOVING], 1, /see the daemon log.*Keep the data directory/s],
+])('fleetctl leave reports the outcome if the daemon %s', async (_, answers, code, text) => {
+  const left = [...answers]
+  fake.handlers['POST /v1/leave'] = async () => left.shift() ?? Promise.reject(new FleetError('unavailable', 'stopped'))
+  expect(await ctl.run(['leave'])).toMatchObject({ code, stdout: expect.stringMatching(text) })
 })
 
 test('fleetctl leave on the last member does not suggest running a command on another member', async () => {
   fake.handlers['POST /v1/leave'] = async () => ({ keptVotes: [{ group: 'web', reason: 'alone' }], lastMember: true })
-  const { stdout } = await ctl.run(['leave'])
+  const { code, stdout } = await ctl.run(['leave'])
+  expect(code).toBe(0)
   expect(stdout).toContain('This node was the last member')
   expect(stdout).not.toContain('another member')
 })

@@ -350,6 +350,22 @@ test('requires --force to revert an irreversible image even if no host runs it',
   expect(() => composePlan(drafted, { force: true }, CONTEXT)).not.toThrow()
 })
 
+test('requires --force to go back past an irreversible image to one that the history has forgotten', () => {
+  expect(() => composePlan(draft(3, { goesBackPast: 'shop:c' }), {}, CONTEXT)).toThrow(/irreversible image shop:c,/)
+})
+
+test('requires --force to skip a barrier that no member has, and only if a host of the plan needs it', () => {
+  const milestone = { image: image('c'), version: 'shop:c', barrier: true, irreversible: false, followers: [] }
+  const behind = draft(3).roster.map(host => ({ ...host, digest: image('d') }))
+  const drafted = draft(3, { milestones: [milestone], lostBarriers: [image('c')], roster: behind })
+  expect(() => composePlan(drafted, {}, CONTEXT)).toThrow(/n0 must first install the barrier shop:c, .*--force/)
+  const forced = composePlan(drafted, { force: true }, CONTEXT)
+  expect(forced.milestones).toEqual([{ ...milestone, barrier: false }])
+  expect(warnings(forced, drafted)).toContainEqual(expect.stringContaining('all hosts will skip it'))
+  const roster = drafted.roster.map(host => ({ ...host, digest: image('c') }))
+  expect(composePlan({ ...drafted, roster }, { force: true }, CONTEXT).milestones).toEqual([milestone])
+})
+
 test('warns about hosts that may skip an image built with --barrier', () => {
   const expiringBarriers = [true, false].map(expired => ({ version: 'shop:c', expired, hosts: ['n1'] }))
   expect(warnings(compose(9, {}), draft(9, { expiringBarriers }))).toEqual([

@@ -12,9 +12,10 @@ function followWithout(
   missing: string[],
   rebootBy: number | undefined,
   state = { mayBeSlow: false, isLost: true },
+  app = 'os',
 ): string[] {
   const voters = missing.map(name => ({ node: name, name, problem: 'does not answer' }))
-  const permits = [{ token: 1, node: 'm1', name: 'm1', rebootBy }]
+  const permits = [{ token: 1, node: 'm1', name: 'm1', app, rebootBy }]
   const status = { group: 'machines', generation: 1, phase: 'rolling', image: null, permits, reason: '' }
   const finished = new Promise<void>(resolve => onTestFinished(() => resolve()))
   const client = {
@@ -42,6 +43,12 @@ test("does not report a lost quorum during a voter's planned reboot until the re
   expect(lines.slice(1)).toEqual(['m1 is rebooting'])
   await vi.advanceTimersByTimeAsync(30_000)
   expect(lines.slice(2)).toEqual([expect.stringContaining(ALARM)])
+})
+
+test('says that a voter restarts its daemon during an upgrade, and advises nothing', async () => {
+  const lines = followWithout(['m1'], 60_000, undefined, 'agent')
+  await vi.advanceTimersByTimeAsync(59_000)
+  expect(lines.slice(1)).toEqual(['m1 is restarting fleetd'])
 })
 
 test.each([

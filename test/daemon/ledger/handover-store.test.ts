@@ -56,13 +56,25 @@ test("the fleet's first node stops creating ledgers once it starts to hand that 
 
 test("the fleet's first node creates no ledger if it cannot write or parse its voter handover file", async () => {
   const { peers, founder, heir } = await threePeers()
-  vi.spyOn(founder.disk, 'set').mockImplementationOnce(() => {
+  vi.spyOn(founder.disk, 'set').mockImplementation(() => {
     throw new Error('disk full')
   })
   await expect(handOver(founder, heir)).rejects.toThrow('disk full')
   await expect(begin(founder, 'db')).rejects.toThrow('disk full')
   await founder.stop()
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
+})
+
+test('a handover whose write failed after reaching the disk is undone once the disk works again', async () => {
+  const { peers, founder, heir } = await threePeers()
+  vi.spyOn(founder.disk, 'set').mockImplementationOnce((name, bytes) => {
+    founder.disk.set(name, bytes)
+    throw new Error('sync failed')
+  })
+  await expect(handOver(founder, heir)).rejects.toThrow('sync failed')
+  expect(await begin(founder, 'db')).toEqual({ type: 'installed' })
+  await founder.stop()
+  expect(await (await peers.start(0, founder.disk)).handovers.read()).toEqual([])
 })
 
 test("an existing ledger keeps its voters even if the handover from the fleet's first node omits it", async () => {

@@ -95,6 +95,7 @@ export function ledgerPeers(policy = {}) {
         plans,
       ),
       validator: { checkStart: () => undefined, auditForged: () => undefined },
+      fleetClock: { now: () => init.now(), offset: () => 0, confirm: async () => true },
       hasHadPeers: async () => false,
       onValue: () => undefined,
       takesDeltas: () => old.announced.size === 0,

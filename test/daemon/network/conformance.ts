@@ -116,6 +116,16 @@ export function conforms({ name, create }: Implementation): void {
       expect(b.events.heardFrom).toEqual(new Set([a.id]))
     })
 
+    test('reports how long a peer has been silent', async () => {
+      const [a, b] = [await member(), await member()]
+      expect(b.network.silentFor(a.id)).toBe(Number.POSITIVE_INFINITY)
+      const began = performance.now()
+      await linked(a, b)
+      a.network.send(b.id, bytes('hello'))
+      await eventually('the frame', () => b.events.frames.length === 1, { everyMs: 2 })
+      expect(b.network.silentFor(a.id)).toBeLessThanOrEqual(performance.now() - began)
+    })
+
     test('sends a maximum-size frame and refuses an oversized or empty frame', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)

@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { deployOf, startsOf } from './support.ts'
 
@@ -15,4 +16,21 @@ test('a deploy succeeds right after a device of another group stops answering', 
   const result = await deploy('v2').finally(() => ship.kill('SIGCONT'))
   expectExit(result, 0)
   expect(startsOf(web, 'shop').map(({ version }) => version)).toEqual(['v1', 'v2'])
+})
+
+test('a device that does not answer is not counted as healthy', { timeout: 240_000 }, async () => {
+  const box = await sandbox()
+  onTestFinished(() => box.close())
+  const [web, ship] = await webFleet(box, 2, index => (index === 0 ? {} : { class: 'intermittent' }))
+  expectExit(await web.ctl(...deployOf(box, 'shop', 'v1')), 0)
+  ship.kill('SIGKILL')
+  const app = await eventually(
+    'the device to be missed',
+    async () => {
+      const [app] = (await web.json('status', 'shop')).apps
+      return app.hosts.some(({ lastSeen }) => lastSeen !== undefined) && app
+    },
+    { seconds: 90 },
+  )
+  expect(app).toMatchObject({ onTarget: 2, healthy: 1, hosts: [{ reachable: true }, { reachable: true }] })
 })

@@ -1,8 +1,10 @@
+import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { isRunning } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { expectExit, IMPATIENT, untilAlive, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { deployOf, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
 
@@ -35,6 +37,22 @@ test('an earlier undeploy --purge does not delete app data that is later restore
 
   expectExit(await ctl('undeploy', 'db', '--purge'), 0)
   expect(backups.filter(existsSync)).toEqual([])
+})
+
+test.skipIf(lacks('root', 'mount'))('undeploy --purge names a file that it cannot delete, and retries', async () => {
+  expectExit(await deploy('files', 'v1', { placement: { hosts: ['n1'] } }), 0)
+  const locked = writeFiles(join(hosts[1]!.dir, 'data/files/locked'), { rows: 'rows' })
+  execFileSync('mount', ['--bind', '--read-only', locked, locked])
+  const purge = ctl('undeploy', 'files', '--purge')
+  try {
+    await purge.prints('n1: cannot delete')
+    await purge.prints(locked)
+    expect(hosts[1]!.log()).toContain('cannot delete')
+  } finally {
+    execFileSync('umount', [locked])
+  }
+  expectExit(await purge, 0)
+  expect(existsSync(locked)).toBe(false)
 })
 
 test('can move or undeploy an app whose only host is down', async () => {

@@ -197,6 +197,11 @@ describe("a deployer's signature", () => {
       () => ({ lineage: [{ image: billing, version: 'x', barrier: true }] }),
       /earlier image/,
     ],
+    [
+      "another app's image as an older barrier",
+      () => ({ milestones: [{ image: billing, version: 'x', barrier: true, irreversible: false, followers: [] }] }),
+      /earlier image/,
+    ],
     ['a huge generation', () => ({ generation: Number.MAX_SAFE_INTEGER }), /skip generations/],
     ['a non-member in its roster', () => ({ roster: [nodeIdOf(generateKeyPair().publicKey)] }), /not a member/],
     ['a deadline of a year', () => ({ deadline: 365 * 86_400_000 }), /more than 1h/],

@@ -102,6 +102,10 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     writeApp(checkout, 'shop', 'curious')
     writeFileSync(file, readFileSync(file, 'utf8').replace('run:\n', 'run:\n  secrets: [ROOT_TOKEN]\n'))
     expect((await runner('deploy')).stderr).toContain('may not use the secret ROOT_TOKEN')
+    // The daemon hides other secrets from a deployer, so fleetctl cannot tell whether this one is set.
+    const { stderr } = await runner('deploy', '--dry-run')
+    expect(stderr).toContain('may not use the secret ROOT_TOKEN')
+    expect(stderr).not.toContain('secret set')
   })
 
   test('a deployer key can restart and undeploy its own app', async () => {

@@ -1,16 +1,17 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { readFile, writeFile } from 'node:fs/promises'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll } from 'vitest'
 import { busyboxImage, type Files, privatePodman, tarOf, writeFiles } from '../../support/containers.ts'
-import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { type Daemon, type DaemonOptions, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { startDocker } from '../../support/docker.ts'
 import { eventually } from '../../support/wait.ts'
 import { deploy, PATIENT, webFleet } from './fleet.ts'
 
-export type EngineKind = 'podman' | "podman's socket" | 'docker' | 'docker with userns-remap'
+export const ENGINE_KINDS = ['podman', "podman's socket", 'docker', 'docker with userns-remap'] as const
+export type EngineKind = (typeof ENGINE_KINDS)[number]
 
 export interface ContainerRelease {
   /**
@@ -58,7 +59,7 @@ async function startEngine(kind: EngineKind, dir: string): Promise<RunningEngine
 }
 
 /** Sets up a one-host fleet with the given engine for a `describe` block. Each app gets the volume `state:/state`. */
-export function useEngineHost(kind: EngineKind) {
+export function useEngineHost(kind: EngineKind, options: Partial<DaemonOptions> = {}) {
   let box: Sandbox
   let host: Daemon
   let closeEngine: () => Promise<void>
@@ -66,7 +67,7 @@ export function useEngineHost(kind: EngineKind) {
     box = await sandbox()
     const { within, close } = await startEngine(kind, box.dir)
     closeEngine = close
-    ;[host] = await webFleet(box, 1, () => ({ within }))
+    ;[host] = await webFleet(box, 1, () => ({ within, ...options }))
   }, 180_000)
   afterAll(async () => {
     // Stop the daemon first, or it would restart its containers.
@@ -79,11 +80,12 @@ export function useEngineHost(kind: EngineKind) {
 
   return {
     daemon: () => host,
-    async restartDaemon(): Promise<void> {
-      host = await host.restart()
+    async restartDaemon(changes?: Partial<DaemonOptions>): Promise<void> {
+      host = await host.restart(changes)
     },
     state: (app: string, file: string) => readFile(inState(app, file), 'utf8'),
     touch: (app: string, file: string) => writeFile(inState(app, file), ''),
+    remove: (app: string, file: string) => rm(inState(app, file)),
     async deploy(name: string, release: ContainerRelease, ...flags: string[]) {
       const { script = '', files = {}, config, run, rollout = PATIENT, ...keys } = release
       const Cmd = ['/bin/busybox', 'sh', '-ec', `trap 'exit 0' TERM\n${script}\nsleep 3600 & wait`]

@@ -5,19 +5,31 @@ import { PODMAN_NEEDS } from '../../support/containers.ts'
 import { DOCKER_NEEDS } from '../../support/docker.ts'
 import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
-import { type EngineKind, useEngineHost } from './engine-host.ts'
+import {
+  testCheckProcesses,
+  testFailedStart,
+  testImageVolumes,
+  testShellCommands,
+  testTcpChecks,
+} from './engine-cases.ts'
+import { ENGINE_KINDS, useEngineHost } from './engine-host.ts'
 import { expectExit, httpCheck } from './fleet.ts'
 
-const KINDS: EngineKind[] = ['podman', "podman's socket", 'docker', 'docker with userns-remap']
 const DOOMED = { minHealthy: '200ms', deadline: '10s' }
 
-describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)(
+describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)(
   'container engine %s',
   { timeout: 240_000 },
   kind => {
     const host = useEngineHost(kind)
     const ctl = (...args: string[]) => host.daemon().ctl(...args)
     const untilState = (app: string, file: string) => eventually(`${file} of ${app}`, () => host.state(app, file))
+
+    testImageVolumes(host)
+    testShellCommands(host)
+    testCheckProcesses(host)
+    testFailedStart(host)
+    if (kind.startsWith('docker')) testTcpChecks(host)
 
     test('a HEALTHCHECK runs without a shell, triggers a rollback when it fails, and can be disabled', async () => {
       const config = { Healthcheck: { Test: ['CMD', 'cat', '/the page'], Interval: 3600e9 } }

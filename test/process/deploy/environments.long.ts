@@ -155,6 +155,9 @@ test('releases with the same name and version can be exported and removed by dig
     code: 6,
     stderr: expect.stringContaining('releases of the same files with different settings or secrets'),
   })
+  // After one more release, no rollback needs production's first one.
+  await setToken('third-token')
+  await outputOf(productionPipeline('deploy', '--version', 'c1'))
   const { images } = await fleet.daemons[STAGING]!.json<{ images: ImageView[] }>('image', 'list')
   const unused = images.find(({ version, kept }) => version === 'c1' && kept.length === 0)!
   await outputOf(operator('image', 'rm', unused.digest))

@@ -74,7 +74,7 @@ test('refuses to remove a replicated image until its replication is turned off',
   const keeper = alive.find(({ name }) => name === keepers[0]!.name)!
   const refused = await keeper.ctl('image', 'rm', image)
   expect(refused.code).toBe(5)
-  expect(refused.stderr).toContain('this node holds a replica of it for the fleet')
+  expect(refused.stderr).toContain('this node keeps a copy for the fleet')
 
   await alive[0]!.json('image', 'replicate', 'let-go:v1', '--copies', '0')
   await eventually('the keeper to know', async () => (await copiesAt(keeper, image)) === null)

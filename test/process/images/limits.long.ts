@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { lacks } from '../../support/needs.ts'
@@ -66,6 +67,26 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer bandwidth limits', () => {
     await configure(1, { downloadLimit: '500KiB' })
     expectWithin(await chunkRate(site.hosts[1]!, 'in', () => fetched), 500 * KIB)
     expect(await verify(site.daemons[1]!, image)).toBe(0)
+  }, 600_000)
+
+  test('enforces --download-limit when the sender pauses and then catches up', async () => {
+    const image = await site.build(0, 'paused', noise(6))
+    const [sender, receiver] = [site.daemons[0]!, site.daemons[1]!]
+    await configure(1, { downloadLimit: '400KiB' })
+    const rate = await chunkRate(site.hosts[1]!, 'in', async () => {
+      const fetched = isFetched(1, image)
+      for (const [share, pauseMs] of [
+        [0.2, 300],
+        [0.5, 1_500],
+      ] as const) {
+        await toHold(receiver, image, share)
+        sender.kill('SIGSTOP')
+        await sleep(pauseMs)
+        sender.kill('SIGCONT')
+      }
+      await fetched
+    })
+    expectWithin(rate, 400 * KIB)
   }, 600_000)
 
   test('enforces a per-zone upload limit without slowing other zones', async () => {

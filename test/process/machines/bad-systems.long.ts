@@ -68,6 +68,24 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       }),
   )
 
+  test.for(['systemd-boot', 'commands'] as const)(
+    'denies an image that panics, but not one that the boot loader never tried (%s)',
+    (kind, { expect }) =>
+      withMachine(kind, async ({ machines: [machine], rollOut, start }) => {
+        machine.skipsBootLoader = true
+        const skipped = await rollOut('good')
+        expectExit(skipped, 3)
+        expect(skipped.stdout + skipped.stderr).toContain("this host's boot loader never tried the new system")
+        machine.skipsBootLoader = false
+        expectExit(await start('good', '--deadline', '90s'), 0)
+        expect(machine.boots).toEqual(['installed', 'installed', 'good'])
+
+        expectExit(await rollOut('panic', 'panic'), 3)
+        expect((await start('panic')).stderr).toContain('os:panic failed in group web before')
+        expect(machine.boots.slice(3)).toEqual(['panic', 'good'])
+      }),
+  )
+
   test('gives up on an OS that panics twice, even if the driver script cannot tell which image booted', ({ expect }) =>
     withMachine('script', async ({ machines: [machine], rollOut, status }) => {
       expectExit(await rollOut('panic', 'panic'), 3)

@@ -31,7 +31,13 @@ function layerOf(kind: Kind, disk: PretendDisk): object {
   if (kind === 'commands' || kind === 'serf')
     return {
       ...machine,
-      boot: { booted: `cat ${at}/slot`, try: `echo $FLEET_SLOT > ${at}/next`, commit: makeDefault, back: makeDefault },
+      boot: {
+        booted: `cat ${at}/slot`,
+        try: `echo $FLEET_SLOT > ${at}/next`,
+        tried: `test -e ${at}/next && echo no || echo yes`,
+        commit: makeDefault,
+        back: makeDefault,
+      },
     }
   const booted = `cat ${at}/$(cat ${at}/slot).image 2>/dev/null || true`
   const begin = `if [ "$(${booted})" = "$FLEET_IMAGE" ]; then cp ${at}/slot ${at}/default; exit; fi; other=$(tr ab ba < ${at}/slot)`
@@ -50,6 +56,8 @@ export class PretendMachine {
   daemon!: Daemon
   /** True from the start of a reboot until the new daemon is ready. */
   isDown = true
+  /** Whether a reboot starts the running system again without the boot loader, as kexec does. */
+  skipsBootLoader = false
   private isOff = false
   private life: Promise<void> | undefined
   private byHand: Slot | undefined
@@ -105,13 +113,18 @@ export class PretendMachine {
     return Number(readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8'))
   }
 
-  private async boot(invite: string, port: number): Promise<void> {
+  private chooseSystem(): { slot: Slot; options: string } {
     const { disk, byHand } = this
     this.byHand = undefined
-    rmSync(disk.path('reboot'), { force: true })
+    if (this.skipsBootLoader) return { slot: this.slot(), options: readFileSync(disk.path('cmdline'), 'utf8') }
     if (byHand !== undefined) writeFileSync(disk.path('next'), byHand)
-    const { slot, options } =
-      this.kind === 'systemd-boot' ? disk.bootByEntries(byHand && `fleetd-${byHand}`) : disk.bootByVariables()
+    return this.kind === 'systemd-boot' ? disk.bootByEntries(byHand && `fleetd-${byHand}`) : disk.bootByVariables()
+  }
+
+  private async boot(invite: string, port: number): Promise<void> {
+    const { disk } = this
+    rmSync(disk.path('reboot'), { force: true })
+    const { slot, options } = this.chooseSystem()
     const system = disk.systemIn(slot)
     this.boots.push(system.name)
     if (this.boots.length > 40) throw new Error(`${this.name} is in a boot loop: ${this.boots}`)

@@ -114,11 +114,11 @@ test("draining the host of an app's only replica drops no requests, and a pendin
   expect(await worker.settlesOn(1)).not.toContain(from)
 })
 
-test('an app moves when its placement tag moves to another host, and DNS returns only one instance', async () => {
+test('an app with a failover time follows its placement tag to another host, and DNS returns only one instance', async () => {
   expectExit(await hosts[1]!.ctl('tags', '--set', 'role=db'), 0)
   await expect.poll(() => ctl('members', '--tag', 'role=db'), SOON).toContain('n1')
   const run = { ...database.run, command: `echo row >> "$FLEET_DATA/rows"; ${database.run.command}` }
-  expectExit(await database.deploy({ run, placement: { tags: { role: 'db' } } }), 0)
+  expectExit(await database.deploy({ run, placement: { tags: { role: 'db' }, failover: '1m' } }), 0)
   expect(await database.settlesOn(1)).toEqual([1])
 
   expectExit(await hosts[1]!.ctl('tags', '--delete', 'role'), 0)
@@ -132,14 +132,15 @@ test('an app moves when its placement tag moves to another host, and DNS returns
   expect(dataOn(1)).toBe('row\n')
 })
 
-test('status explains that a replica with "failover: never" is down while no host has its required tag', async () => {
+test('status explains that a replica with "failover: never" stays on a host that has lost its required tag', async () => {
   const pinned = await testApp(box, hosts, 'pinned')
   expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
   await expect.poll(() => ctl('members', '--tag', 'disk=ssd'), SOON).toContain('n3')
   expectExit(await pinned.deploy({ placement: { replicas: 1, tags: { disk: 'ssd' }, failover: 'never' } }), 0)
 
   expectExit(await hosts[3]!.ctl('tags', '--delete', 'disk'), 0)
-  await expect.poll(() => ctl('status', 'pinned'), SOON).toContain('0 of 1 replica; too few available hosts match')
+  await expect.poll(() => ctl('status', 'pinned'), SOON).toContain('pinned stays on n3, which no longer matches')
+  expect(await pinned.answering()).toEqual([3])
   expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
   expect(await pinned.settlesOn(1)).toEqual([3])
   await ctl('undeploy', 'pinned')

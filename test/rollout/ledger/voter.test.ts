@@ -75,25 +75,28 @@ test("handles a group's requests in order, so a read waits for the previous writ
   expect(store.writes).toHaveLength(2)
 })
 
-test('stops voting after a failed disk write until it is restarted', async () => {
+test('answers nothing after a failed disk write, until it has stored that state', async () => {
   const store = disk()
   const voter = createVoter(context, store, () => null)
-  const first = voter.answer(install)
-  await soon()
-  store.writes[0]!.land()
-  await first
-  const second = voter.answer(prepare(1))
-  await soon()
-  store.writes[1]!.fail(new Error('no space left on device'))
-  await expect(second).rejects.toThrow('no space left')
-  await expect(voter.answer(prepare(2))).rejects.toThrow('stopped voting after a failed disk write')
-  await expect(voter.answer({ type: 'read', group: 'web', epoch: 1 })).rejects.toThrow('stopped voting')
+  const read: VoterRequest = { type: 'read', group: 'web', epoch: 1 }
+  /** Sends a request, and completes or fails the one write that it starts with. */
+  const ask = async (request: VoterRequest, isFull: boolean) => {
+    const reply = voter.answer(request)
+    await soon()
+    const write = store.writes.shift()
+    if (isFull) write?.fail(new Error('no space left on device'))
+    else write?.land()
+    return reply
+  }
+  await ask(install, false)
+  await expect(ask(prepare(2), true)).rejects.toThrow('no space left')
+  await expect(ask(prepare(3), true)).rejects.toThrow('no space left')
+  await expect(ask(read, true)).rejects.toThrow('no space left')
 
-  const again = createVoter(context, store, () => null)
-  const reply = again.answer(prepare(1))
-  await soon()
-  store.writes[2]!.land()
-  expect(await reply).toMatchObject({ type: 'promised' })
+  // The failed write may have reached the disk, so the voter keeps that promise, now and after a restart.
+  expect(await ask(prepare(1), false)).toMatchObject({ type: 'rejected', promised: { round: 2 } })
+  expect(await createVoter(context, store, () => null).answer(read)).toMatchObject({ promised: { round: 2 } })
+  expect(await ask(prepare(3), false)).toMatchObject({ type: 'promised' })
 })
 
 test('fails requests if its stored state cannot be decoded', async () => {

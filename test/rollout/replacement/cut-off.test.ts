@@ -93,6 +93,31 @@ test('denylists an image that fails while the host is online, despite an earlier
   expect(ledger.value.denied).toEqual([image('v2')])
 })
 
+const EXITED = { type: 'exited', exit: { reason: 'the program ended (exit 3)', ranFor: 20_000 } } as const
+const BACKOFF = { ...FAILING, reason: 'the program ended (exit 3); restarting in 4.9 s' }
+const TOO_BRIEF = 'its checks have not passed for 5 s in a row'
+
+test.each([
+  ['is down', [BACKOFF, EXITED, DEADLINE_MS], 'the program ended (exit 3)'],
+  [
+    'has just been restarted',
+    [BACKOFF, EXITED, DEADLINE_MS - 1, PASSING, 1],
+    `${TOO_BRIEF}; before that: the program ended (exit 3)`,
+  ],
+  [
+    'fails a check after a restart',
+    [BACKOFF, EXITED, FAILING, DEADLINE_MS],
+    'no database; before that: the program ended (exit 3)',
+  ],
+  [
+    'passes its checks now and then',
+    [PASSING, FAILING, DEADLINE_MS - 1, PASSING, 1],
+    `${TOO_BRIEF}; before that: no database`,
+  ],
+])('names what went wrong with a program that %s at the deadline', (_, inputs, cause) => {
+  expect(firstHost().attempt([...inputs, IN_CONTACT]).reason).toBe(`not healthy within 40 s: ${cause}`)
+})
+
 test('if health checks start passing just before the deadline, rolls back and says they passed too briefly', () => {
   expect(firstHost().attempt([FAILING, DEADLINE_MS - 1, PASSING, 1, IN_CONTACT])).toMatchObject({
     outcome: 'rolledback',

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { countSettled } from '../../../rollout/index.ts'
 import { createWorld, type Host, image, planFor } from './world.ts'
 
 const v1 = image('v1')
@@ -34,6 +35,17 @@ test('rolls back all hosts if the image fails on the last host', () => {
   world.submit(planFor(world, { image: v2, maxUnavailable: 1 }))
   expect(world.run(() => world.rollout.phase === 'rolled-back', 900)).toBe(true)
   expect(world.hosts.map(host => host.current)).toEqual(world.hosts.map(() => v1))
+  expect(world.violations).toEqual([])
+})
+
+test('hosts that a rollback interrupts go back without counting as failed', () => {
+  const world = createWorld(4, 5, { healthy: () => true, faults: QUIET, initial: v1 })
+  world.submit(planFor(world, { image: v2, maxUnavailable: 3, minHealthy: 60_000, deadline: 120_000 }))
+  expect(world.run(() => world.hosts.filter(({ current }) => current === v2).length === 3, 30)).toBe(true)
+  world.act({ type: 'undo', reason: 'wrong release', now: world.now })
+  expect(world.run(() => world.rollout.phase === 'rolled-back', 600)).toBe(true)
+  expect(world.hosts.map(host => host.current)).toEqual(world.hosts.map(() => v1))
+  expect(countSettled(world.rollout)).toEqual({ ok: 0, failed: 0 })
   expect(world.violations).toEqual([])
 })
 

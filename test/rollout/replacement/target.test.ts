@@ -87,6 +87,16 @@ describe('a host that the plan does not list', () => {
   })
 })
 
+test.each([
+  ['scale', { placement: null }, false, 'already'],
+  ['scale', { placement: null }, true, 'replace'],
+  ['restart', { purpose: 'restart', placement: null }, false, 'replace'],
+  ['a rollout of the same image', {}, false, 'replace'],
+] as const)('%s and a hotfix (%j, expired: %s): %s', (_, change, due, type) => {
+  const mark = { reason: 'hotfix: by hand', due, ordered: due }
+  expect(moveOf(group().roll('v1').start('v1', change), 'v1', { node: NODES[0], mark })).toMatchObject({ type })
+})
+
 describe('conditions that block convergence', () => {
   test('a host that the latest plan does not select installs its image only if an earlier plan assigned it', () => {
     expect(moveOf(group().roll('v1').roll('v2', RACK_B), 'v1')).toMatchObject(stays(/does not select this node/))

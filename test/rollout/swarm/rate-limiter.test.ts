@@ -115,3 +115,33 @@ test('pauses only metered traffic once the data allowance is spent, until the ne
   // The spent budget survives a restart.
   expect(createBudgetTracker(tracker.spent()).left(budget, millis(60_001))).toBe(6_000)
 })
+
+test.each([
+  ['the total limit', { total: 100_000, zones: {} }],
+  ['a zone limit', { zones: { a: 100_000 } }],
+])('data that arrives late and in a burst is deducted from later grants under %s', (_, given) => {
+  /** Runs a sender that uses each grant at once, except during its pause, and returns the bytes of its fastest second. */
+  const fastestSecond = (pauseMs: number): number => {
+    const { allot, received } = createRateLimiter()
+    const arrivals: { at: number; bytes: number }[] = []
+    let credit = 0
+    for (let at = 0; at < 4_000; at += 25) {
+      credit += allot(millis(at), given, [{ id: 0, zone: 'a', metered: false, bytes: 1e9 }], 0).get(0) ?? 0
+      if (at >= 1_000 && at < 1_000 + pauseMs) continue
+      received(millis(at), given, 'a', credit)
+      arrivals.push({ at, bytes: credit })
+      credit = 0
+    }
+    const from = (start: number) => arrivals.filter(({ at }) => at >= start && at < start + 1_000)
+    return Math.max(...arrivals.map(({ at }) => from(at).reduce((sum, { bytes }) => sum + bytes, 0)))
+  }
+  expect(fastestSecond(0)).toBe(100_000)
+  for (const pauseMs of [50, 100, 300, 500]) expect(fastestSecond(pauseMs)).toBeLessThanOrEqual(110_000)
+})
+
+test('a flood from one peer delays further grants by at most a second', () => {
+  const { allot, received } = createRateLimiter()
+  const given = { total: 100_000, zones: {} }
+  received(millis(0), given, 'a', 1e9)
+  expect(allot(millis(1_025), given, [{ id: 0, zone: 'b', metered: false, bytes: 1e9 }], 0).has(0)).toBe(true)
+})

@@ -3,7 +3,7 @@ import { startPlan } from './deploys.ts'
 import { NODES } from './fleet.ts'
 import { boot, look } from './hosts.ts'
 import { input, reportHealth } from './layers.ts'
-import { say } from './operator.ts'
+import { say } from './orders.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { handOnVote, install, withdraw } from './voter-changes.ts'
@@ -27,6 +27,8 @@ export function startChurn(world: World, until: number): void {
   startPlan(world)
   repeat(700, () => (random.int(10) === 0 ? say(world, 'undo') : startPlan(world)))
   if (schedule.apps.some(({ isRelease }) => isRelease)) repeat(6_000, () => retag(world, random.pick(world.all)!))
+  if (schedule.data) repeat(2_000, () => retag(world, random.pick(world.all)!))
+  if (schedule.data) repeat(4_000, () => changeGroup(world, random.pick(members(world))!))
   repeat(schedule.churn!.everyMs, () => {
     const host = random.pick(members(world).filter(({ alive, pausedUntil }) => alive && pausedUntil <= world.now))
     const change = random.pick([join, join, leave, leave, terminate, switchOff, failChecks, failChecks])!
@@ -40,7 +42,6 @@ function retag(world: World, host: Host): void {
   const { member } = host
   world.tally.retagged += 1
   member.disk = member.disk === 'ssd' ? 'hdd' : 'ssd'
-  member.wasRetagged = true
   world.at(host, 0, () => host.heard && look(world, host, host.heard))
 }
 
@@ -66,7 +67,7 @@ function restartLater(world: World, host: Host, delayMs: number): void {
   const { generation } = world.watch.newest()
   world.agenda.add(world.now + delayMs, () => {
     if (world.watch.newest().generation >= generation + 2) world.tally['missed-generations'] += 1
-    host.member.off = false
+    Object.assign(host.member, { off: false, group: 'web' })
     boot(world, host)
   })
   world.calmSince = Math.max(world.calmSince, world.now + delayMs)
@@ -76,6 +77,21 @@ function switchOff(world: World, host: Host): void {
   world.tally['switched-off'] += 1
   stop(world, host)
   restartLater(world, host, 1_000 + world.random.int(11_000))
+}
+
+/** Moves an idle host to another group and back, which stops its apps. Sometimes it loses its data meanwhile. */
+function changeGroup(world: World, host: Host): void {
+  const isIdle = host.layers.every(({ machine, intent }) => intent === null && machine.view().needsNoPermit)
+  if (!host.alive || host.pausedUntil > world.now || !isIdle || host.drain.view().intent !== null) return
+  const losesDisk = world.random.int(3) === 0
+  world.tally[losesDisk ? 'data-disk-lost' : 'changed-group'] += 1
+  for (const layer of host.layers) {
+    Object.assign(layer, { current: null, faulty: false, failingSince: Number.POSITIVE_INFINITY })
+    if (losesDisk) layer.dataSince = undefined
+  }
+  stop(world, host)
+  host.member.group = 'other'
+  restartLater(world, host, 500 + world.random.int(4_000))
 }
 
 /**

@@ -2,9 +2,11 @@ import { replicaHosts } from '../../../daemon/rollout/placement/hosts.ts'
 import type { Placement, Plan } from '../../../protocol/index.ts'
 import { type App, appState, assignReplicas, isPlaced, rolloutBefore } from '../../../rollout/index.ts'
 import { checkStart } from './checks/independence.ts'
+import { losesData } from './data.ts'
 import { placementView } from './failover.ts'
 import { imagesOf, planOf } from './fleet.ts'
-import { at, budgetFor, say, spread } from './operator.ts'
+import { budgetFor, spread } from './operator.ts'
+import { at, say } from './orders.ts'
 import type { Host, World } from './types.ts'
 import { isUpgraded } from './world.ts'
 
@@ -17,7 +19,8 @@ const MAX_GENERATIONS = { first: 5, perOtherApp: 2 }
 export function startPlan(world: World): void {
   const { random, schedule, watch } = world
   const value = watch.newest()
-  if (value.generation >= MAX_GENERATIONS.first + MAX_GENERATIONS.perOtherApp * (schedule.apps.length - 1)) return
+  const most = MAX_GENERATIONS.first + MAX_GENERATIONS.perOtherApp * (schedule.apps.length - 1)
+  if (value.generation >= (schedule.data ? 2 * most : most)) return
   const spec = random.pick(
     schedule.apps.filter(({ name }) => !rolloutBefore(value, name, isUpgraded(world), world.plan)),
   )
@@ -30,10 +33,14 @@ export function startPlan(world: World): void {
   const change = isRelease && isUpgraded(world) && random.int(3) > 0 ? place(world, random.pick(live)!, app) : undefined
   const after = change === undefined ? app : { placement: change.placement, assignment: change.assignment ?? null }
   const rack = !isRelease && random.int(4) === 0 ? random.pick(['a', 'b']) : undefined
-  const roster = live
-    .filter(({ node, member }) => member.rack === (rack ?? member.rack) && isPlaced(after, node, member.view.labels))
-    .map(({ node }) => node)
+  const hosts = live.filter(
+    ({ node, member }) => member.rack === (rack ?? member.rack) && isPlaced(after, node, member.view.labels),
+  )
+  const roster = hosts.map(({ node }) => node)
   if (roster.length === 0) return
+  const allowDataLoss = losesData(world, live[0]!, app, { after, hosts, changesPlacement: change !== undefined })
+  if (allowDataLoss) world.tally['data-loss-refused'] += 1
+  if (allowDataLoss && random.int(3) > 0) return
   const select: [string, string][] = rack === undefined ? [] : [['rack', rack]]
   const previous = app.target?.image ?? null
   const onlyScales = change !== undefined && previous !== null && random.int(2) === 0
@@ -50,6 +57,7 @@ export function startPlan(world: World): void {
     ...{ image: onlyScales ? previous : random.pick(imagesOf(layer))!, previous, force: random.int(4) === 0 },
     ...(!isRelease && random.int(4) < schedule.churn!.oldPlansInFour ? {} : { select }),
     ...(schedule.jobs && !onlyScales && random.int(4) > 0 ? { preDeploy: true } : {}),
+    ...(allowDataLoss && { allowDataLoss }),
     ...(isRelease ? { onFailure: 'stop', ...change } : {}),
   })
   spread(world, plan)
@@ -64,7 +72,7 @@ function place(world: World, host: Host, app: App): Pick<App, 'placement'> & Pic
   const { random } = world
   if (random.int(8) === 0) return { placement: null }
   const replicas = random.int(4) || null
-  const failover = random.int(4) === 0 ? null : 1_000
+  const failover = random.int(4) < (world.schedule.data ? 3 : 1) ? null : 1_000
   const tags: Placement['tags'] = replicas === null || random.int(3) === 0 ? [['disk', host.member.disk]] : []
   const placement = { replicas, tags, hosts: [], failover }
   if (replicas === null) return { placement }

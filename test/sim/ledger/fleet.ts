@@ -67,7 +67,7 @@ const policy = sign(
 export const AUTHORITY = authorityFrom([policy.bytes])
 
 /** The plan fields that vary between schedules. */
-export interface Shape extends Pick<Plan, 'placement' | 'assignment' | 'onFailure' | 'preDeploy'> {
+export interface Shape extends Pick<Plan, 'placement' | 'assignment' | 'onFailure' | 'preDeploy' | 'allowDataLoss'> {
   readonly hosts: number
   readonly k: number
   readonly canary: number

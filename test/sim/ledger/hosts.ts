@@ -16,6 +16,7 @@ import {
   vacantSeat,
 } from '../../../rollout/index.ts'
 import { adopt, discover } from './claims.ts'
+import { recordData } from './data.ts'
 import { bootDrain, drainInput } from './drains.ts'
 import { keepReplicas } from './failover.ts'
 import { endLostRuns } from './jobs.ts'
@@ -101,6 +102,7 @@ export function boot(world: World, host: Host): void {
   beat(world, host)
   if (world.schedule.churn !== undefined) keepVoters(world, host)
   if (host.layers.some(({ isRelease }) => isRelease)) keepReplicas(world, host)
+  if (world.schedule.data) world.at(host, 0, () => recordData(world, host))
   if (world.schedule.jobs) world.at(host, 0, () => endLostRuns(world, host))
   if (world.schedule.reclaimAfterMs !== undefined) world.at(host, 0, () => reclaimPermits(world, host))
 }

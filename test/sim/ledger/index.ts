@@ -15,7 +15,16 @@ import { orders, submit, tendToEnd, writeOffs } from './operator.ts'
 import type { Broken } from './planted-faults.ts'
 import { loseMajority } from './recovery.ts'
 import { attack } from './rogue.ts'
-import { drawSchedule, type RarePause, withAbsences, withChurn, withMemory, withRogue, withSystem } from './schedule.ts'
+import {
+  drawSchedule,
+  type RarePause,
+  withAbsences,
+  withChurn,
+  withData,
+  withMemory,
+  withRogue,
+  withSystem,
+} from './schedule.ts'
 import type { Tally } from './tally.ts'
 import { tallyCommitted } from './tally-committed.ts'
 import type { Host, World } from './types.ts'
@@ -44,6 +53,8 @@ export interface Options {
   readonly rogue?: boolean
   /** Adds scheduled jobs and pre-deploy commands. The ledger then uses the per-app format from its first plan. */
   readonly jobs?: boolean
+  /** Makes the apps write data, and has hosts change their group and lose disks. Implies churn. */
+  readonly data?: boolean
   readonly broken?: Broken
   /** `harshReleases` and `always` each force a race condition that a short run would rarely hit. See `Schedule`. */
   readonly harshReleases?: boolean
@@ -75,7 +86,8 @@ export function runSchedule(
     harshReleases = false,
     rogue = false,
     jobs = false,
-    churn = !rogue && seed % 4 !== 0,
+    data = false,
+    churn = data || (!rogue && seed % 4 !== 0),
   }: Options = {},
 ): Outcome {
   const random = seededRandom(seed)
@@ -88,7 +100,7 @@ export function runSchedule(
   }
   const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
   const schedule = churn ? withMemory(withAbsences(drawn, apart), seededRandom(seed + 2 ** 30)) : drawn
-  const world = createWorld(schedule, random, broken)
+  const world = createWorld(data ? withData(schedule) : schedule, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {
     const before = watch.newest()

@@ -10,6 +10,7 @@ import {
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../../rollout/index.ts'
+import { refusalToInstall, writeData } from './data.ts'
 import { bootJobs, observeJobs } from './jobs.ts'
 import { reportedLayers, unavailableTo } from './member-view.ts'
 import { findsItselfCutOff, mayLoseNetwork } from './outages.ts'
@@ -137,7 +138,10 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       })
     }
     case 'stage':
-      return later(random.int(100), () => ({ type: 'staged', image: effect.image }))
+      return later(random.int(100), () => {
+        const [{ image }, reason] = [effect, refusalToInstall(world, host, layer)]
+        return reason === undefined ? { type: 'staged', image } : { type: 'stage-failed', image, reason }
+      })
     case 'ask-ready':
       return later(1, () => ({ type: 'ready', answer: 'ok', reason: '' }))
     case 'ask-permit':
@@ -197,6 +201,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
         tallyFlip(world, layer)
         layer.current = effect.image
         layer.faulty = false
+        writeData(world, host, layer)
         if (!isHealthy(world, host, layer)) tally['unhealthy-after-flip'] += 1
         if (intent?.act === 'replace')
           mayLoseNetwork(world, host, intent.deadline, () => checkDuringOutage(world, host))

@@ -16,7 +16,7 @@ import { isUpgraded } from './world.ts'
 /** The delay before an unreachable voter is replaced. It is shorter than the daemon's, since churn lasts only 12 s. */
 const VOTER_TIMEOUT_MS = 2_000
 const OLD_FEATURES = ['releases', 'converge']
-const FEATURES = [...OLD_FEATURES, 'app-ledger', RUNS_RELEASES]
+const FEATURES = [...OLD_FEATURES, 'app-ledger', 'app-data', RUNS_RELEASES]
 
 /** Returns the layers in a host's health report, which omits apps that are neither running nor being installed. */
 export const reportedLayers = ({ layers }: Host): Layer[] =>
@@ -24,6 +24,7 @@ export const reportedLayers = ({ layers }: Host): Layer[] =>
 
 function statusOf(world: World, observer: Host, { node, alive, member }: Host): MemberSnapshot['status'] | undefined {
   if (member.state === 'left') return 'left'
+  if (member.group !== 'web') return 'alive'
   if (alive) return node === observer.node || world.reaches(node, observer.node) ? 'alive' : 'failed'
   const downMs = world.now - member.since
   if (downMs < DETECTION_MS) return 'alive'
@@ -34,16 +35,17 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
   const status = host && statusOf(world, observer, host)
   if (host === undefined || status === undefined) return undefined
   const knownUntil = host === observer ? world.now : world.now - DETECTION_MS
-  const layers = reportedLayers(host).map(({ name, current, failingSince, isSystem }) => ({
+  const layers = reportedLayers(host).map(({ name, current, failingSince, isSystem, dataSince }) => ({
     wholeHost: isSystem,
     digest: current,
     layer: name,
+    data: current === null || dataSince === undefined ? undefined : { since: dataSince },
     health: failingSince <= knownUntil ? 'failing' : 'passing',
   }))
   const snapshot = {
     id: host.node,
     name: host.node,
-    group: 'web',
+    group: host.member.group,
     zone: 'z',
     status,
     since: host.member.since + observer.skew,

@@ -1,19 +1,11 @@
-import { millis, type Order, type Plan, type Statement } from '../../../protocol/index.ts'
-import {
-  type AppState,
-  hasFailed,
-  isOver,
-  type LedgerAction,
-  PERMIT_READ_VALID_MS,
-  type ProposerOutcome,
-  rolloutsIn,
-} from '../../../rollout/index.ts'
+import { millis, type Plan, type Statement } from '../../../protocol/index.ts'
+import { type AppState, hasFailed, isOver, PERMIT_READ_VALID_MS, rolloutsIn } from '../../../rollout/index.ts'
 import { isInTrouble } from './checks/independence.ts'
-import { hasApps, isActive, rolloutOf, rolloutsOf, storedTarget } from './checks/read.ts'
+import { hasApps, isActive, rolloutOf, storedTarget } from './checks/read.ts'
 import { drainInput } from './drains.ts'
-import { imagesOf, NODES, orderOf, planOf, type Shape } from './fleet.ts'
+import { imagesOf, NODES, planOf, type Shape } from './fleet.ts'
 import { repair } from './layers.ts'
-import { propose } from './proposals.ts'
+import { at, say, signed } from './orders.ts'
 import type { AppSpec } from './schedule.ts'
 import type { World } from './types.ts'
 
@@ -24,44 +16,6 @@ import type { World } from './types.ts'
  * can no longer use its permit without rereading the ledger.
  */
 const AWAY = PERMIT_READ_VALID_MS + 1_000
-
-/** Proposes an action through a random host, if that host is up. Voter changes always go through a voter. */
-export function at(
-  world: World,
-  action: LedgerAction,
-  done: (outcome: ProposerOutcome) => void = () => undefined,
-): void {
-  const able = world.all.filter(({ node, first }) => action.type !== 'reconfigure' || first.voters.includes(node))
-  const hosts = world.schedule.churn === undefined ? able : able.filter(({ alive }) => alive)
-  const host = hosts[world.random.int(hosts.length || 1)]
-  if (host?.alive) propose(world, host, action, done)
-}
-
-const ORDERS = {
-  pause: 'pauses',
-  resume: 'resumes',
-  undo: 'undoes',
-  promote: 'promotes',
-  abort: 'aborts',
-} as const
-
-function signed(world: World, body: Pick<Order, 'verb' | 'generation' | 'node'>) {
-  const serial = world.orders.filter(earlier => earlier.body.generation === body.generation).length
-  const order = orderOf({ group: 'web', reason: '', ...body }, body.verb === 'write-off' ? 0 : serial)
-  world.orders.push(order)
-  return { reason: '', now: millis(world.now), order: order.bytes, signedAt: order.clock }
-}
-
-/** Sends an operator order for the newest rollout of `app`, or of a random app if none is given. */
-export function say(world: World, type: keyof typeof ORDERS, app?: string): void {
-  const value = world.watch.newest()
-  const rollout = app === undefined ? world.random.pick(rolloutsOf(value)) : rolloutOf(value, app)
-  const { generation, wave } = rollout ?? { generation: value.generation, wave: 0 }
-  world.watch.ordered(type, generation)
-  world.tally[ORDERS[type]] += 1
-  const meant = world.broken === 'orders-unaddressed' ? undefined : { generation, wave }
-  at(world, { type, ...signed(world, { verb: type, generation }), meant })
-}
 
 export function spread(world: World, plan: Statement<Plan>): void {
   world.plans.set(plan.id, plan)
@@ -108,7 +62,7 @@ export function orders(world: World): void {
   const some = (oneIn: number, within: number, act: () => void): void => {
     if (random.int(oneIn) === 0) world.agenda.add(world.now + random.int(within), act)
   }
-  const order = (type: keyof typeof ORDERS) => (): void => say(world, type)
+  const order = (type: Parameters<typeof say>[1]) => (): void => say(world, type)
   some(6, 6_000, order('undo'))
   some(8, 6_000, order('pause'))
   some(8, 9_000, order('resume'))

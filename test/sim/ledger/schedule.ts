@@ -70,6 +70,8 @@ export interface Schedule {
   readonly outages?: { readonly failChecks: boolean } | undefined
   /** Gives every app a scheduled job, and adds a pre-deploy command to most plans. */
   readonly jobs?: boolean
+  /** Releases write data, and hosts change their group and lose disks. */
+  readonly data?: boolean
   /** How long a host must be absent before voters reclaim its permits (the policy's `reclaimAfter`). */
   readonly reclaimAfterMs?: number | undefined
   /** Gives releases memory limits, and makes hosts too small to fit every release. */
@@ -175,6 +177,14 @@ export const withAbsences = (schedule: Schedule, random: Random): Schedule => ({
 export const withMemory = (schedule: Schedule, random: Random): Schedule => ({
   ...schedule,
   limitsMemory: schedule.apps.filter(({ isRelease }) => isRelease).length > 1 && random.int(2) === 0,
+})
+
+/** Makes the apps releases that write data, under a ledger with the per-app format. */
+export const withData = (schedule: Schedule): Schedule => ({
+  ...schedule,
+  ...{ data: true, upgradedAt: EPOCH_START, limitsMemory: false },
+  apps: schedule.apps.slice(0, RELEASES.length).map(({ k }, at) => ({ name: RELEASES[at]!, k, isRelease: true })),
+  churn: { ...schedule.churn!, neglected: undefined },
 })
 
 /** How long peers take to detect that a host is down or unhealthy. */

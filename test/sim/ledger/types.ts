@@ -2,6 +2,7 @@ import type { MemberDirectory } from '../../../daemon/cluster/members/directory.
 import type { HostLock } from '../../../daemon/rollout/host-lock.ts'
 import type { Digest, Millis, NodeId, Order, Plan, Random, RunResult, Statement } from '../../../protocol/index.ts'
 import type {
+  App,
   Attempts,
   Drain,
   DrainIntent,
@@ -74,6 +75,10 @@ export interface Layer {
   failingSince: number
   /** Whether a drain hook or a new image has ever failed on this layer. */
   hasFailedOnce: boolean
+  /** When the app first wrote to this host's disk. Undefined if the disk has no data of it. */
+  dataSince?: number | undefined
+  /** Whether the host last refused to install the app for lack of its data. */
+  isHeld?: boolean
 }
 
 /** A host's state for membership and voter changes. */
@@ -82,7 +87,8 @@ export interface Member {
   readonly rack: 'a' | 'b'
   /** The host tag that app placements match. */
   disk: 'ssd' | 'hdd'
-  wasRetagged: boolean
+  /** The simulated ledger is that of `web`. A host in the other group takes no part in it. */
+  group: 'web' | 'other'
   /** When the host's daemon last started or stopped. */
   since: number
   /** Whether the host was powered off or stopped by a leave, and so does not restart automatically. */
@@ -274,6 +280,7 @@ export interface Checks {
   readonly leaves: LeaveCheck
   readonly denials: DenialCheck
   readonly jobs: JobCheck
+  readonly data: DataCheck
   /** Runs the checks on a committed value. `value` must be newer than every value passed before. */
   committed(before: LedgerValue, value: LedgerValue): void
   /**
@@ -390,4 +397,17 @@ export interface JobCheck {
   flips(layer: Layer): void
   /** Returns a violation if a job run has not ended yet. */
   unsettled(): string | undefined
+}
+
+/** Checks invariant D1: an app that stays with its data never starts without it, unless a plan allows that. */
+export interface DataCheck {
+  /** Records that the app has written to this host's disk. */
+  runs(host: Host, layer: Layer): void
+  committed(before: LedgerValue, value: LedgerValue): void
+  /** Checks a host that has decided, by this ledger value, to install an app. */
+  installs(host: Host, layer: Layer, value: LedgerValue): void
+  /** Checks a plan that was drafted without --allow-data-loss. */
+  drafted(app: string, after: Pick<App, 'placement' | 'assignment'>, changesPlacement: boolean): void
+  /** Returns a violation if the ledger lacks a host on which the app runs with data. */
+  unsettled(app: string): string | undefined
 }

@@ -172,7 +172,7 @@ export function addHost(world: World, node: NodeId, version: number): Host {
     seen: undefined,
     view: undefined as never,
     disk: world.all.length % 3 === 0 ? 'hdd' : 'ssd',
-    wasRetagged: false,
+    group: 'web',
   }
   const host = newHost(node, world.begin, layers, member)
   host.clock = clockOf(world, host)

@@ -32,7 +32,10 @@ export function startDaemon(host: Hardware): void {
   const { world, disk } = host
   const armed = disk.boot?.trial?.stage === 'armed' ? disk.boot.trial.slot : undefined
   const booted = (world.planted === 'trusts-record' ? armed : undefined) ?? host.booted
-  host.run(afterStart(disk.boot, booted, `${host.boots.length}`, world.now()), () => new Daemon(host).start())
+  const tried = host.loader.hasTried || world.planted === 'assumes-tried' ? 'yes' : 'no'
+  host.run(afterStart(disk.boot, { booted, boot: `${host.boots.length}`, tried }, world.now()), () =>
+    new Daemon(host).start(),
+  )
 }
 
 class Daemon {

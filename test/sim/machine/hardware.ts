@@ -6,10 +6,17 @@ import { behaviourOf, nameOf, type World } from './world.ts'
 const BOOT_MS = 5_000
 export const TIMER_MS = 120_000
 
+interface Loader {
+  default: SlotName
+  once: SlotName | null
+  /** Whether it has started the slot that it was last asked to try. */
+  hasTried: boolean
+}
+
 /** Simulates a machine's disk, boot loader and power, and checks the boot safety invariant (B1) at each boot. */
 export class Hardware {
   readonly partitions: Record<SlotName, Digest | null> = { a: INSTALLED_SYSTEM, b: null }
-  readonly loader: { default: SlotName; once: SlotName | null } = { default: 'a', once: null }
+  readonly loader: Loader = { default: 'a', once: null, hasTried: false }
   readonly disk: { boot?: BootState; intent: Intent | null; attempts: Attempts | null } = {
     intent: null,
     attempts: null,
@@ -17,6 +24,8 @@ export class Hardware {
   /** The images that the machine has booted, in order. */
   readonly boots: Digest[] = []
   booted: SlotName = 'a'
+  /** Whether the boot loader boots its default even when asked to try the other slot, as after a reboot by kexec. */
+  ignoresTries = false
   isManaged = false
   /**
    * The number of steps taken so far. `faults` maps a step number to the reset or daemon kill that happens instead of
@@ -62,14 +71,15 @@ export class Hardware {
   }
 
   reset(): void {
-    this.wasResetUnseen ||= this.disk.boot?.trial?.stage === 'armed' && this.loader.once === null
+    this.wasResetUnseen ||= this.disk.boot?.trial?.stage === 'armed' && this.loader.hasTried
     this.boot()
   }
 
   boot(byHand?: SlotName): void {
     const { world, loader } = this
-    const isTry = byHand === undefined && loader.once !== null
-    this.booted = byHand ?? loader.once ?? loader.default
+    const isTry = byHand === undefined && loader.once !== null && !this.ignoresTries
+    this.booted = byHand ?? (isTry ? loader.once! : loader.default)
+    loader.hasTried ||= isTry
     if (world.planted !== 'endless-tries') loader.once = null
     if (world.planted === 'blessed-at-boot') loader.default = this.booted
     const image = this.partitions[this.booted]
@@ -123,7 +133,7 @@ export class Hardware {
     if (step.type === 'save') this.disk.boot = step.state
     else if (step.type === 'stop-timer') this.hasTimer = false
     else if (step.type === 'try') {
-      this.loader.once = step.slot
+      Object.assign(this.loader, { once: step.slot, hasTried: false })
       this.committed = null
     } else {
       Object.assign(this.loader, { default: step.slot, once: null })

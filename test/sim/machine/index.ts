@@ -17,16 +17,19 @@ export interface Schedule {
   readonly faults: readonly (readonly [host: number, step: number, fault: 'reset' | 'kill'])[]
   /** The operator action that follows if the first rollout completes. */
   readonly sequel?: 'undo' | 'fallback' | undefined
+  /** Whether the boot loaders ignore every request to try the first image. */
+  readonly ignoresTries?: boolean | undefined
   readonly planted?: Planted | undefined
 }
 
 const SETTLE_MS = 30 * TIMER_MS
 
-export function simulate({ seed, behaviour, hosts: count, faults, sequel, planted }: Schedule) {
+export function simulate({ seed, behaviour, hosts: count, faults, sequel, ignoresTries = false, planted }: Schedule) {
   const world = new World(seed, planted)
   const { ledger, violations } = world
   const hosts = NODES.slice(0, count).map(node => new Hardware(world, node, startDaemon))
   for (const [host, step, fault] of faults) hosts[host]!.faults.set(step, fault)
+  for (const host of hosts) host.ignoresTries = ignoresTries
   for (const host of hosts) host.boot()
 
   const settle = (): void => {
@@ -60,10 +63,15 @@ export function simulate({ seed, behaviour, hosts: count, faults, sequel, plante
     violations.push(`I8: one fault keeps a machine from running the ${wanted} system`)
   if (behaviour === 'good' && isDenied(ledger.value, image('good')) && !hosts.some(host => host.wasResetUnseen))
     violations.push('I12: a good image is denied')
+  const isImageDenied = isDenied(ledger.value, image(behaviour))
+  if (isImageDenied && bootsOfImage === 0) violations.push('I12: an image that never booted is denied')
 
   const steps = hosts[0]!.steps
-  for (const host of hosts) host.faults.clear()
+  for (const host of hosts) {
+    host.faults.clear()
+    host.ignoresTries = false
+  }
   if (violations.length === 0 && (rollOut('next') !== 'done' || hosts.some(host => host.image() !== image('next'))))
     violations.push('B1: a good image does not work afterwards')
-  return { violations, phase, steps, bootsOfImage, afterSequel }
+  return { violations, phase, steps, bootsOfImage, isImageDenied, afterSequel }
 }

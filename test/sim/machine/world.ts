@@ -11,6 +11,7 @@ export const PLANTED = {
   'endless-tries': 'the boot loader does not count the try',
   'writes-good-slot': 'the image is written to the slot that has booted',
   'trusts-record': 'fleetd takes the slot that it armed for the one that booted',
+  'assumes-tried': 'fleetd does not ask whether the boot loader has tried the new system',
   'forgets-commit': 'the commit is not stored before the boot loader is updated',
 } as const
 export type Planted = keyof typeof PLANTED

@@ -1,3 +1,5 @@
+import type { ExecFileException } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
@@ -6,9 +8,18 @@ import { FleetError } from '../../../../protocol/index.ts'
 import { canonicalRegistry, DOCKER_HUB, type Reference } from './reference.ts'
 
 const HELPER_TIMEOUT_MS = 60_000
+const MAX_ERROR_LENGTH = 400
+/** How the helper protocol says that nothing is stored. The exit code is the same as for a failure. */
+const NOT_FOUND = 'credentials not found in native keychain'
 
 /** A user and password, or an OAuth refresh token. */
-export type Credentials = { readonly basic: string } | { readonly refreshToken: string }
+type Credentials = { readonly basic: string } | { readonly refreshToken: string }
+
+export interface Login {
+  readonly credentials?: Credentials | undefined
+  /** Why there are no credentials, if some may be stored but could not be read. */
+  readonly problem?: string | undefined
+}
 
 const optional = z.string().optional()
 const entrySchema = z.object({ auth: optional, username: optional, password: optional, identitytoken: optional })
@@ -31,22 +42,34 @@ function authFiles(env: NodeJS.ProcessEnv): string[] {
   ]
 }
 
-/** Returns the credentials that `docker login` or `podman login` stored for the image's registry. */
-export async function findCredentials(reference: Reference, env: NodeJS.ProcessEnv): Promise<Credentials | undefined> {
+/**
+ * Looks for the credentials that `docker login` or `podman login` stored for the image's registry. A file or helper
+ * that fails does not end the search, nor the pull, since the image may be public.
+ */
+export async function findLogin(reference: Reference, env: NodeJS.ProcessEnv): Promise<Login> {
+  let problem: string | undefined
   for (const path of authFiles(env)) {
-    const file = await readAuthFile(path)
-    if (file === undefined) continue
-    const helper = lookUp(file.credHelpers, reference) ?? file.credsStore
-    const found = (helper && (await askHelper(helper, reference, env))) || fromEntry(lookUp(file.auths, reference))
-    if (found !== undefined) return found
+    const found = await loginIn(path, reference, env)
+    if (found.credentials !== undefined) return found
+    problem ??= found.problem
   }
-  return undefined
+  return { problem }
 }
 
-async function readAuthFile(path: string): Promise<z.infer<typeof fileSchema> | undefined> {
-  const text = (await readFile(path, 'utf8').catch(() => '')).trim()
+async function loginIn(path: string, reference: Reference, env: NodeJS.ProcessEnv): Promise<Login> {
+  if (!existsSync(path)) return {}
+  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => error)
+  if (typeof text !== 'string') return { problem: `${path} cannot be read (${text.code})` }
+  const file = parseAuthFile(path, text.trim() || '{}')
+  const helper = lookUp(file.credHelpers, reference) ?? file.credsStore
+  const helped = helper ? await askHelper(`docker-credential-${helper}`, path, reference, env) : {}
+  const credentials = helped.credentials ?? fromEntry(lookUp(file.auths, reference))
+  return credentials === undefined ? helped : { credentials }
+}
+
+function parseAuthFile(path: string, text: string): z.infer<typeof fileSchema> {
   try {
-    return text === '' ? undefined : fileSchema.parse(JSON.parse(text))
+    return fileSchema.parse(JSON.parse(text))
   } catch {
     // Omit the parser's error, because it quotes the file and could reveal a password.
     throw new FleetError('bad-input', `${path} is not a valid credentials file; repair or remove it, and log in again`)
@@ -70,22 +93,33 @@ function fromEntry(entry: z.infer<typeof entrySchema> = {}): Credentials | undef
   return login ? { basic: Buffer.from(login).toString('base64') } : undefined
 }
 
-/** Queries a Docker credential helper. Returns undefined if the helper is missing or has no credentials. */
-function askHelper(helper: string, { registry }: Reference, env: NodeJS.ProcessEnv): Promise<Credentials | undefined> {
+/** Queries the Docker credential helper that the file at `path` names. */
+function askHelper(program: string, path: string, { registry }: Reference, env: NodeJS.ProcessEnv): Promise<Login> {
   // Load child_process only when it is needed, to keep it out of fleetctl's startup.
   const { execFile } = process.getBuiltinModule('node:child_process')
   return new Promise(resolve => {
-    const child = execFile(`docker-credential-${helper}`, ['get'], { env, timeout: HELPER_TIMEOUT_MS }, (_, output) => {
+    const failed = (why: string): void => resolve({ problem: `the credential helper ${program} failed (${why})` })
+    const child = execFile(program, ['get'], { env, timeout: HELPER_TIMEOUT_MS }, (error, stdout, stderr) => {
+      if (error?.code === 'ENOENT')
+        return resolve({ problem: `the credential helper ${program} is not installed, but ${path} names it` })
+      if (error !== null) return stdout.trim() === NOT_FOUND ? resolve({}) : failed(causeOf(error, stdout, stderr))
       try {
-        const { Username, Secret } = z.object({ Username: z.string(), Secret: z.string() }).parse(JSON.parse(output))
-        resolve(
-          fromEntry(Username === '<token>' ? { identitytoken: Secret } : { username: Username, password: Secret }),
-        )
+        const { Username, Secret } = z.object({ Username: z.string(), Secret: z.string() }).parse(JSON.parse(stdout))
+        const entry = Username === '<token>' ? { identitytoken: Secret } : { username: Username, password: Secret }
+        resolve({ credentials: fromEntry(entry) })
       } catch {
-        resolve(undefined)
+        failed('its answer is not valid')
       }
     })
     child.stdin?.on('error', () => undefined)
     child.stdin?.end(registry === DOCKER_HUB ? 'https://index.docker.io/v1/' : registry)
   })
+}
+
+/** Helpers write their errors to either stream. Output that looks like an answer is left out: it may hold a password. */
+function causeOf({ code, killed, signal }: ExecFileException, stdout: string, stderr: string): string {
+  if (typeof code === 'string') return code
+  if (killed === true) return `it did not answer within ${HELPER_TIMEOUT_MS / 1000} s`
+  const said = `${stderr} ${stdout.includes('"Secret"') ? '' : stdout}`.replaceAll(/[\s\p{C}]+/gu, ' ').trim()
+  return said.slice(0, MAX_ERROR_LENGTH) || (signal ? `killed by ${signal}` : `exit code ${code}`)
 }

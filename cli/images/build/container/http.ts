@@ -1,5 +1,6 @@
 import { Agent, type Dispatcher, EnvHttpProxyAgent, Pool } from 'undici'
 import { FleetError } from '../../../../protocol/index.ts'
+import { DUAL_STACK } from '../../../connection/dual-stack.ts'
 import { assertUsable, isExempt, type ProxySettings, proxyIn } from './proxy.ts'
 import { TransientError } from './retry.ts'
 
@@ -107,7 +108,7 @@ export class HttpClient {
   }
 
   private agentOptions() {
-    const connect = { timeout: IDLE_TIMEOUT_MS, signal: this.signal }
+    const connect = { ...DUAL_STACK, timeout: IDLE_TIMEOUT_MS, signal: this.signal }
     return { connect, headersTimeout: IDLE_TIMEOUT_MS, bodyTimeout: IDLE_TIMEOUT_MS }
   }
 

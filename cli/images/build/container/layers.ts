@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { type Digest, FleetError } from '../../../../protocol/index.ts'
 import { MAX_IMAGE_BYTES } from '../../../../protocol/tree/index.ts'
 import type { ContentBlob } from '../content.ts'
-import { compressionOfFile, decompress } from '../decompress.ts'
+import { compressionOfFile, decompress, UnsupportedCompression } from '../decompress.ts'
 import type { BlobStore } from './blobs.ts'
 
 export interface UnpackOptions {
@@ -54,6 +54,8 @@ export class PlainLayers {
     try {
       return { ...(await this.measure(bytes())), bytes }
     } catch (cause) {
+      if (cause instanceof UnsupportedCompression)
+        throw new FleetError(cause.code, `layer sha256:${layer.digest} is compressed with ${cause.how}`)
       if (cause instanceof FleetError) throw cause
       const problem = `layer sha256:${layer.digest} cannot be decompressed (${(cause as Error).message})`
       throw new FleetError('corrupt', `${problem}; build the image again`, { cause })

@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { FleetError } from '../../../../protocol/index.ts'
-import { type Credentials, findCredentials } from './credentials.ts'
+import { findLogin, type Login } from './credentials.ts'
 import { HttpClient, isLoopback, isNotTls, type RegistryRequest, type Response, readJson } from './http.ts'
 import { DOCKER_HUB, type Reference } from './reference.ts'
 import { isTransientStatus, retryAfterMs, TransientError } from './retry.ts'
@@ -20,7 +20,7 @@ export class Session {
   private base: URL
   private hasAnswered = false
   private authorization: string | undefined
-  private credentials: Credentials | undefined
+  private login: Login | undefined
 
   constructor(
     private readonly reference: Reference,
@@ -72,8 +72,8 @@ export class Session {
   }
 
   private async authorize(challenge: string): Promise<string | undefined> {
-    this.credentials ??= await findCredentials(this.reference, this.env)
-    const { credentials } = this
+    if (this.login?.credentials === undefined) this.login = await findLogin(this.reference, this.env)
+    const { credentials } = this.login
     const basic = credentials && 'basic' in credentials ? `Basic ${credentials.basic}` : undefined
     if (!/^bearer\s/i.test(challenge)) return basic
     const parameter = (name: string): string | undefined =>
@@ -105,7 +105,10 @@ export class Session {
     const { status, url } = response
     const message = errorsSchema.safeParse(await readJson(response).catch(() => undefined)).data?.errors[0]?.message
     const detail = message === undefined ? '' : ` (${message.replaceAll(/[^ -~]/g, ' ').slice(0, 200)})`
-    const answer = `${url.host} answered ${status}${detail} for ${what}`
+    const { credentials, problem } = this.login ?? {}
+    // Without a login, some registries deny that a private image exists, and most have a lower rate limit.
+    const isForLackOfLogin = problem !== undefined && [401, 403, 404, 429].includes(status)
+    const answer = `${url.host} answered ${status}${detail} for ${what}${isForLackOfLogin ? `, and ${problem}` : ''}`
     const login = `"docker login ${this.reference.registry}" or "podman login"`
     if (status === 404) return new FleetError('not-found', `${answer}; check the image's name and tag`)
     if (isTransientStatus(status))
@@ -114,7 +117,8 @@ export class Session {
         retryAfterMs: retryAfterMs(response.header('retry-after'), Date.now()),
       })
     if (status !== 401 && status !== 403) return new FleetError('unavailable', `${answer}; try again later`)
-    const why = this.credentials === undefined ? 'no credentials are stored' : 'the stored credentials were refused'
+    if (isForLackOfLogin) return new FleetError('unauthorized', `${answer}; fix that, and try again`)
+    const why = credentials === undefined ? 'no credentials are stored' : 'the stored credentials were refused'
     return new FleetError('unauthorized', `${answer}, and ${why}; check the image's name, or run ${login}`)
   }
 }

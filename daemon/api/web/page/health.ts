@@ -1,4 +1,4 @@
-import type { AppView, MemberView } from '../../../../protocol/index.ts'
+import type { AppHost, AppView, MemberView } from '../../../../protocol/index.ts'
 import { runsNothing } from '../../../../protocol/system.ts'
 import { CHANGING, type Fleet } from './fleet.ts'
 
@@ -69,9 +69,10 @@ export function healthsOn(fleet: Fleet, { digest, layer, group }: Running): Map<
 }
 
 /** Returns an app's health on one host. A healthy host that does not run the target image counts as `other`. */
-export function appHealthOf(fleet: Fleet, { app, target }: AppView, node: string): LayerHealth {
+export function appHealthOf(fleet: Fleet, { app, target }: AppView, { node, lastSeen }: AppHost): LayerHealth {
   const member = fleet.members.get(node)
-  if (member === undefined) return 'unknown'
+  // A device stays listed as alive for minutes after it has stopped answering.
+  if (member === undefined || (member.status === 'alive' && lastSeen !== undefined)) return 'unknown'
   const layer = member.layers.find(each => each.layer === app)
   const health = layerHealthOf(member, layer)
   return health === 'healthy' && target !== null && layer?.digest !== target.digest ? 'other' : health

@@ -1,14 +1,13 @@
 import type { Health } from '../../../../protocol/index.ts'
-import type { Shell } from '../../../base/command.ts'
 import { pause } from '../../../base/time-limit.ts'
-import { type Check, type CheckTally, healthOf, UNKNOWN } from './health.ts'
+import { type Check, type CheckShell, type CheckTally, healthOf, UNKNOWN } from './health.ts'
 import { probe } from './probes.ts'
 import { afterProbe, UNPROBED } from './schedule.ts'
 
 /** Runs a program's health checks, each at its own interval. */
 export interface Checks {
   /** Discards earlier results and starts checking. */
-  reset(shell: Shell): void
+  reset(shell: CheckShell): void
   /** Stops checking. `health` keeps its last value. */
   stop(): void
   health(): { readonly health: Health; readonly reason: string }
@@ -30,13 +29,13 @@ export function createChecks(
   const health = (): { health: Health; reason: string } =>
     healthOf(configs.map(({ name }, index) => ({ name, tally: tallies[index]! })))
 
-  const repeat = async (index: number, shell: Shell, signal: AbortSignal): Promise<void> => {
+  const repeat = async (index: number, shell: CheckShell, signal: AbortSignal): Promise<void> => {
     const config = configs[index]!
     let schedule = UNPROBED
     const since = performance.now()
     while (!signal.aborted) {
       const beganAt = performance.now() - since
-      let problem = await probe(config, shell, signal)
+      let problem = await (shell.probe ?? probe)(config, shell, signal)
       if (problem === undefined && !schedule.hasPassed) problem = await foreignAnswer?.(config)
       if (signal.aborted) return
       const before = health()

@@ -1,8 +1,9 @@
 import type { CheckConfig, Health } from '../../../../protocol/index.ts'
+import type { Shell } from '../../../base/command.ts'
 
 /** A health check from the run settings or from an image's HEALTHCHECK. Times are in milliseconds. */
 export interface Check extends CheckConfig {
-  /** A command to run on the host without a shell. If set, `exec` is used only in messages. */
+  /** A command to run without a shell. If set, `exec` is used only in messages. */
   readonly argv?: readonly string[]
   /**
    * Overrides that apply until the check is first marked passing or failing: it runs every `startup.interval`, and
@@ -11,6 +12,14 @@ export interface Check extends CheckConfig {
   readonly startup?: { readonly period: number; readonly interval: number }
   /** Disables the extra probes that normally run between intervals until the check first passes. */
   readonly keepsInterval?: true
+}
+
+/** Runs a check once. Returns the failure reason, or undefined on success. Never throws. */
+export type Probe = (check: Check, shell: Shell, signal: AbortSignal) => Promise<string | undefined>
+
+/** Where checks run. A container brings its own way to run them. */
+export interface CheckShell extends Shell {
+  readonly probe?: Probe
 }
 
 /** The results of one check since the program started. */

@@ -20,17 +20,19 @@ const UNIX_LISTENING = '00010000'
  */
 const MAX_DESCRIPTOR = 4096
 
-const isLoopback = (address: string): boolean => address === '::1' || (isIP(address) === 4 && /^127\./.test(address))
+export const isLoopback = (address: string): boolean =>
+  address === '::1' || (isIP(address) === 4 && /^127\./.test(address))
 
 export const isLocalAddress = (address: string): boolean =>
   isLoopback(address) ||
   ['localhost', '0.0.0.0', '::'].includes(address) ||
   Object.values(networkInterfaces()).some(list => list?.some(each => each.address === address))
 
-export async function tcpListeners(): Promise<Listener[]> {
+/** Lists the listeners in the network namespace of a process. */
+export async function tcpListeners(pid: number | 'self' = 'self'): Promise<Listener[]> {
   const listeners: Listener[] = []
   for (const table of ['tcp', 'tcp6']) {
-    const file = await open(`/proc/net/${table}`).catch(() => undefined)
+    const file = await open(`/proc/${pid}/net/${table}`).catch(() => undefined)
     try {
       for await (const line of file?.readLines({ autoClose: false }) ?? []) {
         const [row, local = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/)

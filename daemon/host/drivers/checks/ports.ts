@@ -29,7 +29,7 @@ export function endpointOf({ http, tcp }: CheckConfig): Endpoint | undefined {
 }
 
 const hostOf = (host: string): string => (host === 'localhost' ? '127.0.0.1' : host)
-const overlap = (a: string, b: string): boolean =>
+export const overlap = (a: string, b: string): boolean =>
   WILDCARDS.includes(a) || WILDCARDS.includes(b) || hostOf(a) === hostOf(b)
 
 function publishedBy({ runtime, run }: PortUser): Published[] {

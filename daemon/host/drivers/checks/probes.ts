@@ -2,7 +2,7 @@ import http from 'node:http'
 import type https from 'node:https'
 import { connect } from 'node:net'
 import { type CheckConfig, splitHostPort } from '../../../../protocol/index.ts'
-import type { Shell } from '../../../base/command.ts'
+import type { runCommand, Shell } from '../../../base/command.ts'
 import { loadHttps } from '../../../base/lazy-tls.ts'
 import { withDeadline } from '../../../base/time-limit.ts'
 import { runHook } from '../hooks.ts'
@@ -11,6 +11,14 @@ import { explainTlsError, tlsOptionsOf } from './probe-tls.ts'
 
 /** How much of an HTTP check's response body is read. The rest is ignored. */
 const MAX_BODY_BYTES = 16 * 1024
+
+/**
+ * Gives each address of a name half of the check's time. Node tries one address at a time, and by default gives each up
+ * after 250 ms, which no distant server can meet.
+ */
+const dualStack = (timeoutMs: number): { autoSelectFamilyAttemptTimeout: number } => ({
+  autoSelectFamilyAttemptTimeout: Math.max(1, Math.ceil(timeoutMs / 2)),
+})
 
 /** Runs a check once, within its timeout. Returns the failure reason, or undefined on success. Never throws. */
 export async function probe(check: Check, shell: Shell, signal: AbortSignal): Promise<string | undefined> {
@@ -29,8 +37,17 @@ export async function probe(check: Check, shell: Shell, signal: AbortSignal): Pr
     const target = check.tcp
     return withDeadline(signal, timeout, bounded => probeTcp(target, timeout, bounded))
   }
-  const result = await runHook({ ...shell, command: check.argv ?? check.exec!, timeout, signal })
-  return result.answer === 'ok' ? undefined : `${check.exec}: ${result.reason}`
+  return probeCommand(check, shell, signal)
+}
+
+export async function probeCommand(
+  { argv, exec, timeout }: Check,
+  shell: Shell,
+  signal: AbortSignal,
+  execute?: typeof runCommand,
+): Promise<string | undefined> {
+  const result = await runHook({ ...shell, command: argv ?? exec!, timeout, signal }, execute)
+  return result.answer === 'ok' ? undefined : `${exec}: ${result.reason}`
 }
 
 /** Runs an HTTP check, which passes if a complete 2xx or 3xx response arrives in time. Redirects are not followed. */
@@ -44,7 +61,8 @@ function probeHttp(
     const late = `${url} did not answer within ${timeout} ms`
     const { get } = /^https:/i.test(url) ? loadHttps() : http
     // No keep-alive: a reused connection would not show whether the server accepts new ones.
-    const request = get(url, { ...tls, signal, agent: false, headers: { 'user-agent': 'fleetd' } }, response => {
+    const options = { ...tls, ...dualStack(timeout), signal, agent: false, headers: { 'user-agent': 'fleetd' } }
+    const request = get(url, options, response => {
       const { statusCode = 0 } = response
       const verdict = statusCode >= 200 && statusCode < 400 ? undefined : `${url} answered ${statusCode}`
       let received = 0
@@ -68,7 +86,7 @@ function probeTcp(target: string, timeout: number, signal: AbortSignal): Promise
   const endpoint = splitHostPort(target)
   if (endpoint === undefined) return Promise.resolve(`${target}: expected HOST:PORT`)
   return new Promise(resolve => {
-    const socket = connect({ ...endpoint, signal })
+    const socket = connect({ ...endpoint, ...dualStack(timeout), signal })
     socket.once('connect', () => {
       resolve(undefined)
       socket.destroy()

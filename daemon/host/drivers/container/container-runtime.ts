@@ -1,22 +1,27 @@
 import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import pLimit from 'p-limit'
 import { type Digest, FleetError, type RunSettings, settings, sha256 } from '../../../../protocol/index.ts'
-import type { Shell } from '../../../base/command.ts'
-import type { Check } from '../checks/health.ts'
+import type { Check, CheckShell } from '../checks/health.ts'
+import type { DataOwners } from '../data/data-owners.ts'
 import type { Invocation } from '../process/program.ts'
 import type { ExitCause } from '../process/supervisor.ts'
 import type { OneOff, ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import type { Workload } from '../workload.ts'
 import { AppData, accessFor } from './access.ts'
-import { Container, type LoadedImage, writeIfChanged } from './container.ts'
-import { type Engine, removeContainer, stopArguments, stopContainer } from './engine.ts'
+import { Container, type ContainerInit, type LoadedImage, writeIfChanged } from './container.ts'
+import { type Engine, removeContainer, stopContainer } from './engine.ts'
 import { assertVariableName, containerEnvironment } from './environment.ts'
 import { findEngine, probeEngine } from './find-engine.ts'
 import { imageChecks } from './healthcheck.ts'
+import { assertNoDataHidden, fillVolume, imageMounts } from './image-volumes.ts'
 import { EngineImages } from './images.ts'
 import { readLayout } from './layout.ts'
+import { AnonymousVolumes } from './legacy/anonymous-volumes.ts'
 import { limitProblem } from './limits.ts'
 import { checkSources, type Mount, planMounts } from './mounts.ts'
+import { ContainerProbes, START_CHECK } from './probes.ts'
+import { stopCommandOf } from './stop-command.ts'
 
 /**
  * Files that podman's monitor (conmon) creates in its working directory, which is the slot. Drift scans ignore them.
@@ -36,6 +41,9 @@ export class ContainerRuntime implements Runtime {
   private readonly directory: string
   private readonly data: AppData
   private readonly images: EngineImages
+  private readonly anonymous: AnonymousVolumes
+  /** The app's containers share its volumes, so only one at a time may fill them. */
+  private readonly oneFill = pLimit(1)
   private found: Engine | undefined
 
   constructor(private readonly init: RuntimeInit) {
@@ -44,13 +52,22 @@ export class ContainerRuntime implements Runtime {
     const name = ['fleetd', ...words, sha256(Buffer.from(`${node}/${layer}`)).slice(0, 12)].join('-')
     this.directory = join(directory, 'container')
     this.data = new AppData(host.dataDirectory(layer), join(this.directory, 'data-owner'))
-    this.main = new Container({ name, directory: this.directory, data: this.data, isMain: true })
+    this.main = this.container({ name, directory: this.directory, isMain: true })
+    this.anonymous = new AnonymousVolumes(name, this.directory, this.data.path)
     this.images = new EngineImages(name, join(directory, 'slots'), join(this.directory, 'loaded'), log)
   }
 
   async verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void> {
-    await checkSources(this.plan(workload).mounts, this.data.path)
+    const { mounts } = this.plan(workload)
+    await checkSources(mounts, this.data.path)
+    await assertNoDataHidden(mounts, this.data.path)
+    await this.ownersFor(workload)?.verifyVolumes(this.hostVolumes(workload))
     this.found = await findEngine(await this.lastEngine())
+  }
+
+  hostVolumes(workload: Pick<Workload, 'run' | 'fromRelease'>): string[] {
+    const { mounts } = this.plan(workload)
+    return mounts.filter(({ kind, options }) => kind === 'host' && !options.includes('ro')).map(({ source }) => source)
   }
 
   async limitProblem({ resources }: RunSettings): Promise<string | undefined> {
@@ -84,6 +101,13 @@ export class ContainerRuntime implements Runtime {
     accessFor(image.engine, await this.main.userOf(image, instance.run))
   }
 
+  async adopt(instance: ProgramInstance): Promise<void> {
+    const kept = imageMounts((await readLayout(instance.slot)).volumes, this.plan(instance).mounts)
+    const targets = kept.map(({ target }) => target)
+    await this.anonymous.hold(await this.engine(), targets)
+    await this.claimVolumes(instance)
+  }
+
   async invocation(instance: ProgramInstance): Promise<Invocation> {
     const { mounts, ports } = this.plan(instance)
     // Probe Docker again, because it may have restarted with different settings, such as userns-remap.
@@ -91,6 +115,9 @@ export class ContainerRuntime implements Runtime {
     const image = await this.loaded(instance)
     await mkdir(this.directory, { recursive: true, mode: 0o700 })
     await writeIfChanged(join(this.directory, 'engine'), image.engine.name)
+    await this.anonymous.save(image.engine, instance.run.stopTimeout)
+    await assertNoDataHidden(mounts, this.data.path)
+    await this.claimVolumes(instance)
     return this.main.invocation(image, instance, mounts, ports)
   }
 
@@ -99,12 +126,13 @@ export class ContainerRuntime implements Runtime {
    * not change the ownership of the app's data.
    */
   oneOff(id: string, directory: string): OneOff {
-    const container = new Container({ name: `${this.main.name}-run-${id}`, directory, data: this.data, isMain: false })
+    const container = this.container({ name: `${this.main.name}-run-${id}`, directory, isMain: false })
     return {
       invocation: async (instance, { hasInput, hasTerminal }) => {
         const image = await this.loaded(instance)
+        await this.claimVolumes(instance)
         const flags = [...(hasInput ? ['--interactive'] : []), ...(hasTerminal ? ['--tty'] : [])]
-        const stopCommand = [image.engine.name, ...stopArguments(container.name, instance.run.stopTimeout)]
+        const stopCommand = stopCommandOf(image.engine.name, container.name, instance.run.stopTimeout)
         return { ...(await container.invocation(image, instance, this.plan(instance).mounts, flags)), stopCommand }
       },
       exitCause: () => this.exitCause(container).catch(() => undefined),
@@ -112,16 +140,16 @@ export class ContainerRuntime implements Runtime {
     }
   }
 
-  async shell({ slot, image }: ProgramInstance): Promise<Shell> {
-    const { name } = await this.engine()
+  async shell({ slot, image }: ProgramInstance): Promise<CheckShell> {
+    const engine = await this.engine()
+    const { probe } = new ContainerProbes(engine, this.main.name)
     // Pass only FLEET_IMAGE, the image that a hook is run for. The container already has the other variables.
-    const interpreter = [name, 'exec', '--env=FLEET_IMAGE', this.main.name, '/bin/sh', '-c'] as const
-    return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.data.path] }
+    const interpreter = [engine.name, 'exec', '--env=FLEET_IMAGE', this.main.name, '/bin/sh', '-c'] as const
+    return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.data.path], probe }
   }
 
   async checks({ slot, run }: ProgramInstance): Promise<Check[]> {
-    if (run.healthcheck === false) return []
-    return imageChecks(await readLayout(slot), [(await this.engine()).name, 'exec', this.main.name])
+    return [START_CHECK, ...(run.healthcheck === false ? [] : imageChecks(await readLayout(slot)))]
   }
 
   /**
@@ -140,6 +168,8 @@ export class ContainerRuntime implements Runtime {
     const engine = await this.engineIfAny()
     // Allow no grace period, because the program's stop timeout has already passed.
     if (engine !== undefined) await removeContainer(engine, container.name, 0)
+    if (engine !== undefined && container === this.main)
+      await this.anonymous.save(engine, 0).catch(error => this.warnOfLeftovers(error))
     await container.deleteFiles()
     await container.releaseVolumes().catch(error => this.warnOfLeftovers(error))
   }
@@ -147,6 +177,26 @@ export class ContainerRuntime implements Runtime {
   async unload(image: Digest): Promise<void> {
     const engine = await this.engineIfAny()
     if (engine !== undefined) await this.images.unload(engine, image)
+  }
+
+  /** The data of a layer in the host's configuration belongs to no group. */
+  private ownersFor({ fromRelease }: Pick<Workload, 'fromRelease'>): DataOwners | undefined {
+    return fromRelease ? this.init.host.dataOwners : undefined
+  }
+
+  private async claimVolumes(instance: ProgramInstance): Promise<void> {
+    await this.ownersFor(instance)?.claimVolumes(this.hostVolumes(instance))
+  }
+
+  private container(init: Pick<ContainerInit, 'name' | 'directory' | 'isMain'>): Container {
+    const imageVolumes: ContainerInit['imageVolumes'] = async (host, volumes, mounts) => {
+      // A one-off command must not create a volume whose data is still with the main container.
+      const kept = this.anonymous.areHeld ? [] : imageMounts(volumes, mounts)
+      for (const { target } of kept)
+        await this.oneFill(fillVolume, { ...host, scratch: `${this.main.name}-copy` }, target)
+      return kept
+    }
+    return new Container({ ...init, data: this.data, imageVolumes })
   }
 
   /** Computes the mounts and port flags. It validates them again, since expanding variables can make them invalid. */

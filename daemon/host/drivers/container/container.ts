@@ -8,6 +8,8 @@ import type { ProgramInstance } from '../runtime.ts'
 import { type AppData, accessFor } from './access.ts'
 import { call, type Engine, removeContainer } from './engine.ts'
 import { containerEnvironment } from './environment.ts'
+import { healthcheckFlags } from './healthcheck.ts'
+import type { VolumeHost } from './image-volumes.ts'
 import type { LayoutImage } from './layout.ts'
 import { countMemoryKills, limitFlags } from './limits.ts'
 import { clearScratch, type Mount, prepareMounts } from './mounts.ts'
@@ -15,10 +17,10 @@ import { type ContainerUser, findUser } from './user.ts'
 import { VolumePins } from './volume-pins.ts'
 
 /**
- * The flags for every container. The engine's logging and health checks are off, because fleetd does both itself. MKNOD
- * is dropped because a device node that a container created in FLEET_DATA would also be usable on the host.
+ * The flags for every container. The engine's logging is off, because fleetd keeps the output. MKNOD is dropped because
+ * a device node that a container created in FLEET_DATA would also be usable on the host.
  */
-const FIXED_FLAGS = ['--pull=never', '--log-driver=none', '--no-healthcheck', '--cap-drop=MKNOD']
+const FIXED_FLAGS = ['--pull=never', '--log-driver=none', '--cap-drop=MKNOD']
 const KILLED_EXIT_CODE = '137'
 
 /** An image in an engine's store. */
@@ -35,6 +37,12 @@ export interface ContainerInit {
   readonly data: AppData
   /** True for the app's main container, the only one that may change the ownership of the app's data. */
   readonly isMain: boolean
+  /** Creates the volumes for those of the image's `volumes` that are not in `mounts`, and returns their mounts. */
+  imageVolumes(
+    host: Omit<VolumeHost, 'scratch'>,
+    volumes: readonly string[],
+    mounts: readonly Mount[],
+  ): Promise<Mount[]>
 }
 
 /** Manages one named container of an app, and the container's files on the host. */
@@ -76,21 +84,28 @@ export class Container {
   ): Promise<Invocation> {
     const { engine } = image
     const { run } = instance
-    const { directory, data, isMain } = this.init
+    const { directory, data, isMain, imageVolumes } = this.init
     // Remove any leftover container, which keeps running if the engine's client crashes.
     await removeContainer(engine, this.name, run.stopTimeout)
     const environment = containerEnvironment(instance)
-    const access = accessFor(engine, await this.userOf(image, run))
+    const user = await this.userOf(image, run)
+    const access = accessFor(engine, user)
     await mkdir(directory, { recursive: true, mode: 0o700 })
     await writeIfChanged(this.envFile, environment.file)
     const realData = await (isMain ? data.takeOver(access) : data.share(access))
+    const host = { engine, image: image.name, data: realData, access, user }
+    const kept = await imageVolumes(host, image.layout.volumes, mounts)
     const flags = [
       `--name=${this.name}`,
       ...settingFlags(image, run),
       `--env-file=${this.envFile}`,
       ...environment.flags,
       ...access.flags,
-      ...(await prepareMounts(mounts, { data: realData, scratch: this.scratch, pins: this.pins }, access)),
+      ...(await prepareMounts(
+        [...mounts, ...kept],
+        { data: realData, scratch: this.scratch, pins: this.pins },
+        access,
+      )),
       ...resolverFlags(),
       ...moreFlags,
     ]
@@ -127,10 +142,12 @@ function settingFlags({ engine, layout }: LoadedImage, run: RunSettings): string
   const stopSignal = run.stopSignal ?? layout.stopSignal
   return [
     ...FIXED_FLAGS,
+    ...healthcheckFlags(engine, layout),
     // Omit --rm if there is a memory limit, so that the exited container can be inspected for an OOM kill.
     ...(run.resources?.memory === undefined ? ['--rm'] : []),
     // Podman would copy the daemon's proxy settings, passwords included, into the container.
     ...(engine.name === 'podman' ? ['--http-proxy=false'] : []),
+    ...(engine.slice === undefined ? [] : [`--cgroup-parent=${engine.slice}`]),
     `--stop-timeout=${Math.ceil(run.stopTimeout / 1000)}`,
     ...(stopSignal === '' ? [] : [`--stop-signal=${stopSignal}`]),
     ...limitFlags(engine, run.resources),

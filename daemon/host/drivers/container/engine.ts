@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { FleetError } from '../../../../protocol/index.ts'
 import { environmentWith } from '../../../base/environment.ts'
 import type { IdMap } from './id-map.ts'
+import { stopCommandOf } from './stop-command.ts'
 
 const CALL_TIMEOUT_MS = 60_000
 const MAX_OUTPUT_BYTES = 4 * 1024 * 1024
@@ -16,8 +17,12 @@ export interface Engine {
   readonly name: 'podman' | 'docker'
   readonly version: string
   readonly isRootless: boolean
+  /** Whether podman is used through its socket. */
+  readonly isRemote?: boolean
   readonly canLimit: { readonly memory: boolean; readonly cpus: boolean }
   readonly cores: number | undefined
+  /** The slice for containers, if the engine's default would let systemd stop them early in a shutdown. */
+  readonly slice?: string
   /** Set under Docker's `--userns-remap`. */
   readonly idMap?: IdMap
 }
@@ -29,23 +34,25 @@ interface CallOptions {
 }
 
 /** Runs the engine's client with the daemon's own environment. Throws `unavailable` with the client's error. */
-export function call(
-  engine: Pick<Engine, 'name'>,
+export const call = (
+  { name }: Pick<Engine, 'name'>,
   args: readonly string[],
   options: CallOptions = {},
-): Promise<Buffer> {
+): Promise<Buffer> => run(`${name} ${args[0]}`, [name, ...args], options)
+
+function run(operation: string, [program, ...args]: readonly string[], options: CallOptions): Promise<Buffer> {
   const { stdin, signal, timeoutMs = CALL_TIMEOUT_MS } = options
   const limits = { timeout: timeoutMs, maxBuffer: MAX_OUTPUT_BYTES, killSignal: 'SIGKILL', signal } as const
   const setting = { ...limits, cwd: '/', env: environmentWith({}), encoding: 'buffer' } as const
   return new Promise((resolve, reject) => {
-    const child = execFile(engine.name, args, setting, (error, stdout, stderr) => {
+    const child = execFile(program!, args, setting, (error, stdout, stderr) => {
       if (error === null) return resolve(stdout)
       if (signal?.aborted) return reject(signal.reason)
       const said = stderr.toString().trim().split('\n').slice(-3).join(' ').slice(-1000)
       const why = error.killed
         ? `no answer within ${timeoutMs / 1000} s`
         : said || `it exited with ${error.signal ?? `code ${error.code}`}`
-      reject(new FleetError('unavailable', `"${engine.name} ${args[0]}" failed: ${why}`, { cause: error }))
+      reject(new FleetError('unavailable', `"${operation}" failed: ${why}`, { cause: error }))
     })
     // Ignore pipe errors: if the input is cut short, the engine's client fails with its own error.
     if (stdin !== undefined && child.stdin) pipeline(stdin, child.stdin).catch(() => undefined)
@@ -59,16 +66,10 @@ export const succeeds = (work: Promise<unknown>): Promise<boolean> =>
     () => false,
   )
 
-export const stopArguments = (name: string, graceMs: number): string[] => [
-  'stop',
-  '-t',
-  String(Math.ceil(graceMs / 1000)),
-  name,
-]
-
 /** Sends a container its stop signal, then kills the container after `graceMs`. Does nothing if it is not running. */
-export async function stopContainer(engine: Engine, name: string, graceMs: number): Promise<void> {
-  await call(engine, stopArguments(name, graceMs), { timeoutMs: graceMs + CALL_TIMEOUT_MS }).catch((error: Error) => {
+export async function stopContainer(engine: Pick<Engine, 'name'>, name: string, graceMs: number): Promise<void> {
+  const command = stopCommandOf(engine.name, name, graceMs)
+  await run(`${engine.name} stop`, command, { timeoutMs: graceMs + CALL_TIMEOUT_MS }).catch((error: Error) => {
     if (!NOT_RUNNING.test(error.message)) throw error
   })
 }

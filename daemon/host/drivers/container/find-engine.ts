@@ -14,6 +14,8 @@ const podmanInfo = z.object({
   version: z.object({ Version: z.string() }),
   host: z.object({
     cpus: z.number().optional(),
+    serviceIsRemote: z.boolean().default(false),
+    cgroupManager: z.string().optional(),
     cgroupVersion: z.string().optional(),
     cgroupControllers: z.array(z.string()).nullish(),
     security: z.object({ rootless: z.boolean() }).optional(),
@@ -37,7 +39,18 @@ function describePodman({ version, host }: z.infer<typeof podmanInfo>): Engine {
     !(isRootless && host.cgroupVersion === 'v1') &&
     (host.cgroupControllers === undefined || host.cgroupControllers?.includes(controller) === true)
   const canLimit = { memory: has('memory'), cpus: has('cpu') }
-  return { name: 'podman', version: version.Version, isRootless, canLimit, cores: host.cpus }
+  // Podman's default is machine.slice, which systemd stops as soon as a shutdown begins, before fleetd has drained the
+  // containers. It never stops system.slice, which is Docker's default.
+  const slice = host.cgroupManager === 'systemd' && !isRootless ? { slice: 'system.slice' } : {}
+  return {
+    name: 'podman',
+    version: version.Version,
+    isRootless,
+    isRemote: host.serviceIsRemote,
+    canLimit,
+    cores: host.cpus,
+    ...slice,
+  }
 }
 
 async function describeDocker(info: z.infer<typeof dockerInfo>): Promise<Engine> {

@@ -38,5 +38,15 @@ export function hostId(ranges: readonly IdRange[], id: number): number | undefin
   return undefined
 }
 
+/** The inverse of `hostId`. */
+export function containerId(ranges: readonly IdRange[], idOnHost: number): number | undefined {
+  let first = 0
+  for (const { start, count } of ranges) {
+    if (idOnHost >= start && idOnHost < start + count) return first + idOnHost - start
+    first += count
+  }
+  return undefined
+}
+
 export const isMapped = (ranges: readonly IdRange[], idOnHost: number): boolean =>
-  ranges.some(({ start, count }) => idOnHost >= start && idOnHost < start + count)
+  containerId(ranges, idOnHost) !== undefined

@@ -34,6 +34,7 @@ const configSchema = z.object({
       User: z.string().max(256).nullish(),
       StopSignal: z.string().max(32).nullish(),
       Healthcheck: settings.healthcheckSchema.nullish(),
+      Volumes: z.record(z.string(), z.unknown()).nullish(),
       Shell: z.array(z.string()).nullish(),
       // Require a value, because podman would fill in a bare NAME from the daemon's environment.
       Env: z.array(z.string().regex(/^[^=]+=/, 'expected NAME=VALUE')).nullish(),
@@ -54,6 +55,8 @@ export interface LayoutImage {
   readonly healthcheck: settings.Healthcheck | undefined
   /** The image's SHELL, which runs a shell-form HEALTHCHECK. */
   readonly shell: readonly string[]
+  /** The paths of the image's VOLUMEs. */
+  readonly volumes: readonly string[]
 }
 
 const pathOf = ({ digest }: z.infer<typeof descriptor>): string => `blobs/${digest.replace(':', '/')}`
@@ -78,6 +81,7 @@ const defaultsOf = ({ config }: z.infer<typeof configSchema>): Omit<LayoutImage,
   stopSignal: config?.StopSignal ?? '',
   healthcheck: config?.Healthcheck ?? undefined,
   shell: config?.Shell?.length ? config.Shell : ['/bin/sh', '-c'],
+  volumes: Object.keys(config?.Volumes ?? {}),
 })
 
 /** Reads the image for this host's platform from a slot's OCI layout. Throws `refused` if there is none. */

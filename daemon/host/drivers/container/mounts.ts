@@ -18,7 +18,7 @@ export interface Mount {
   readonly options: readonly string[]
 }
 
-const clean = (path: string): string => posix.join('/', path).replace(/(.)\/$/, '$1')
+export const clean = (path: string): string => posix.join('/', path).replace(/(.)\/$/, '$1')
 
 /** Lists the container's mounts, including FLEET_DATA. Throws `refused` for a mount that this host does not allow. */
 export function planMounts(
@@ -49,6 +49,10 @@ export function planMounts(
   }
   return mounts
 }
+
+/** Whether a volume is a path of the host, or could become one when the rest of its variables are expanded. */
+export const mayBeHostPath = (volume: string, data: string): boolean =>
+  settings.splitVolume(volume).source?.includes('$') === true || mountOf(volume, clean(data)).kind === 'host'
 
 function mountOf(volume: string, data: string): Mount {
   const problem = settings.volumeProblem(volume)
@@ -159,5 +163,9 @@ export async function clearScratch(scratch: string): Promise<void> {
   await erase(scratch).catch(() => undefined)
 }
 
-const openOrCreate = (root: string, path: string, mode: number, owner?: Access['owner']): PathHandle | undefined =>
-  openBeneath(root, path, (parent, name) => makeDirectory(parent, name, mode, owner))
+export const openOrCreate = (
+  root: string,
+  path: string,
+  mode: number,
+  owner?: Access['owner'],
+): PathHandle | undefined => openBeneath(root, path, (parent, name) => makeDirectory(parent, name, mode, owner))

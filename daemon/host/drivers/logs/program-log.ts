@@ -32,8 +32,10 @@ export interface ProgramLog {
   close(): Promise<void>
   /** Stops supervising the log writer, and leaves both the writer and the program running. */
   release(): Promise<void>
-  /** Returns the last `bytes` bytes of the log, or '' if there is no log. */
-  tail(bytes: number, redact?: Redact): Promise<string>
+  /** Returns the position at which the next output will be written. */
+  end(): Promise<number>
+  /** Returns the last `bytes` bytes of the log, but none before position `from`. Empty if there is no log. */
+  tail(bytes: number, redact?: Redact, from?: number): Promise<string>
 }
 
 export function createProgramLog(directory: string, log: Logger): ProgramLog {
@@ -76,7 +78,11 @@ export function createProgramLog(directory: string, log: Logger): ProgramLog {
       if (existsSync(pipe) && !(await isWrittenDirectly(path, pid))) await writer.supervise({ isNewRun: false })
       else stopWatching = watchDirectLog(path, log)
     },
-    tail: (bytes, redact) => withLog(path, view => (view === undefined ? '' : tailOf(view, bytes, redact))),
+    end: () => withLog(path, view => view?.end ?? 0),
+    tail: (bytes, redact, from = 0) =>
+      withLog(path, view =>
+        view === undefined || view.end === from ? '' : tailOf(view, Math.min(bytes, lengthAfter(view, from)), redact),
+      ),
   }
 }
 
@@ -92,6 +98,9 @@ async function makePipe(pipe: string, log: Logger): Promise<boolean> {
     return false
   }
 }
+
+/** A position past the end means that the log was deleted and has begun again. */
+const lengthAfter = ({ end }: LogView, from: number): number => (from <= end ? end - from : end)
 
 async function tailOf(view: LogView, bytes: number, redact: Redact | undefined): Promise<string> {
   const from = await view.seek(Math.max(0, view.end - bytes - SECRET_CONTEXT_BYTES))

@@ -1,6 +1,14 @@
 import { join } from 'node:path'
+import type { Logger } from 'pino'
 import { FleetError, millis } from '../../../../protocol/index.ts'
-import { afterStart, type BootState, type BootStep, bootStateSchema, type SlotName } from '../../../../rollout/index.ts'
+import {
+  afterStart,
+  type BootState,
+  type BootStep,
+  bootStateSchema,
+  type SlotName,
+  type Tried,
+} from '../../../../rollout/index.ts'
 import { bootId, PLAIN_FILES, readRecord } from '../../../base/state/index.ts'
 import type { DriverInit } from '../base-driver.ts'
 import type { MachineConfig } from '../config.ts'
@@ -73,7 +81,8 @@ export async function openBootControl(
   }
 
   const boot = await bootId()
-  const steps = afterStart(before, await loader.booted(), boot, millis(Date.now()))
+  const facts = { booted: await loader.booted(), boot, tried: await askIfTried(loader, before, log) }
+  const steps = afterStart(before, facts, millis(Date.now()))
   // A full disk or a failing boot loader must not keep the daemon from starting, or from knowing what has booted.
   for (const step of steps)
     try {
@@ -90,4 +99,13 @@ export async function openBootControl(
       }
     }
   return { loader, slots, boot, before, state: () => state!, run }
+}
+
+/** Asks the boot loader about a trial boot that no fleetd has seen start. Never rejects. */
+async function askIfTried(loader: BootLoader, state: BootState | undefined, log: Logger): Promise<Tried> {
+  if (state?.trial?.stage !== 'armed') return 'unknown'
+  return loader.tried(state.trial.slot).catch(error => {
+    log.error({ err: error }, 'cannot find out whether the boot loader has tried the new system')
+    return 'unknown'
+  })
 }

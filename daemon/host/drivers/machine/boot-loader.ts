@@ -1,4 +1,4 @@
-import type { SlotName } from '../../../../rollout/index.ts'
+import type { SlotName, Tried } from '../../../../rollout/index.ts'
 
 /** The configured name and the resolved device path of each of the two root partitions. */
 export type Partitions = Readonly<Record<SlotName, { readonly name: string; readonly device: string }>>
@@ -19,6 +19,8 @@ export interface BootLoader {
   written(slot: SlotName, hasInitrd: boolean): Promise<void>
   /** Boots the slot once, with a timer that resets the machine after `seconds`. */
   try(slot: SlotName, seconds: number): Promise<void>
+  /** Whether the boot loader has started the slot since `try`. Valid until the next `commit` or `back`. */
+  tried(slot: SlotName): Promise<Tried>
   /** Makes the slot the default for all future boots. */
   commit(slot: SlotName): Promise<void>
   /** Makes `slot` the default, and marks the other slot unbootable, and thus safe to overwrite. */

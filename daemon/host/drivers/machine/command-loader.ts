@@ -35,6 +35,12 @@ export function createCommandLoader(commands: BootCommands, init: CommandLoaderI
       if (slot !== undefined) return slot
       throw new FleetError('bad-input', `the "booted" command printed ${JSON.stringify(said)}, but must print a or b`)
     },
+    async tried(slot) {
+      if (commands.tried === undefined) return 'unknown'
+      const said = await outputOf(commands.tried, { name: 'tried', cwd, env: init.environment(slot) })
+      if (said === 'yes' || said === 'no') return said
+      throw new FleetError('bad-input', `the "tried" command printed ${JSON.stringify(said)}, but must print yes or no`)
+    },
     assertReady: async () => undefined,
     written: async () => undefined,
     try: (slot, seconds) => run('try', slot, { FLEET_TRIAL_SECONDS: `${seconds}`, FLEET_TIMER: timerScript(seconds) }),

@@ -19,7 +19,6 @@ export const journalOfThisBoot = (): Promise<string> => journalctl('--boot=0', `
  */
 export async function journalOfTrial(armedIn: string): Promise<string> {
   const id = (await journalctl('--boot=-1', '--lines=1', '--output=cat', '--output-fields=_BOOT_ID')).trim()
-  if (id === '' || id === armedIn.replaceAll('-', ''))
-    return 'the new system left no journal entries from its trial boot\n'
+  if (id === '' || id === armedIn.replaceAll('-', '')) return 'the journal has no entries from the new system\n'
   return journalctl('--boot=-1', `--lines=${LINES}`, ...MATCHES)
 }

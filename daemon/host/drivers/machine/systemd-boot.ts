@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FleetError } from '../../../../protocol/index.ts'
-import { otherSlot, type SlotName } from '../../../../rollout/index.ts'
+import { otherSlot, type SlotName, type Tried } from '../../../../rollout/index.ts'
 import { syncDirectory, writeDurably } from '../../../base/state/index.ts'
 import {
   type BootEntry,
@@ -100,6 +100,13 @@ export class SystemdBoot implements BootLoader {
     const lines = await this.linesFor(slot)
     const options = ['options', trialOptions(optionsOf(lines), seconds).join(' ')] as const
     await this.putFirst(slot, `fleetd-${slot}+1.conf`, [...lines.filter(([key]) => key !== 'options'), options])
+  }
+
+  async tried(slot: SlotName): Promise<Tried> {
+    const entry = (await this.list()).find(each => each.slot === slot && isTrial(each))
+    if (entry === undefined) return 'unknown'
+    // The boot loader lowers the counter in the file's name before it starts the kernel.
+    return entry.file.includes('+0') ? 'yes' : 'no'
   }
 
   async commit(slot: SlotName): Promise<void> {

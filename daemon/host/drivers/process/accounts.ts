@@ -10,6 +10,15 @@ export interface Account {
 /** The user that runs a release if the release specifies no user and the daemon is root. */
 export const DEFAULT_USER = 'nobody'
 
+/** The value of `user` that stands for an id of the app's own. */
+export const OWN_USER = 'auto'
+
+/** Whether `user` is `auto` or `auto:GROUP`. */
+export const isOwnUser = (user: string | undefined): user is string => user?.split(':')[0] === OWN_USER
+
+/** Replaces `auto` with the app's own id, which is also its group unless `user` names one. */
+export const withOwnId = (user: string, id: number): string => `${id}:${user.split(':')[1] ?? id}`
+
 export const isRoot = (): boolean => process.geteuid?.() === 0
 
 const lookUp = createAccountLookup()
@@ -30,6 +39,10 @@ export async function findAccount(text: string): Promise<Account> {
   return { name, uid, gid }
 }
 
+/** Whether a user or a group of this host has this id. */
+export const isAccountId = async (id: number): Promise<boolean> =>
+  ((await lookUp('id', '-u', '--', String(id))) ?? (await lookUp('getent', 'group', String(id)))) !== undefined
+
 /** Groups that control a container or VM manager, which can mount the host's disks. */
 const MANAGER_GROUPS = ['docker', 'podman', 'lxd', 'incus-admin', 'libvirt', 'microk8s', 'snap_microk8s']
 /** Groups whose members can make themselves root. */
@@ -37,11 +50,19 @@ const PRIVILEGED_GROUPS = ['root', 'sudo', 'wheel', 'admin', 'disk', 'shadow', .
 
 /**
  * Resolves the account that a release runs as. Throws `refused` unless `user` appears verbatim in `allowed`, the
- * `releaseUsers` setting. If the setting is absent, any user without root-equivalent privileges is allowed.
+ * `releaseUsers` setting. If the setting is absent, any user without root-equivalent privileges is allowed. Any list
+ * but an empty one allows plain `auto`, which can read less than every other user. `resolved` is `user` with the app's
+ * own id in place of `auto`.
  */
-export async function releaseAccount(user: string, allowed: readonly string[] | undefined): Promise<Account> {
-  const account = await findAccount(user)
-  if (allowed === undefined ? !(await isPrivileged(account)) : allowed.includes(user)) return account
+export async function releaseAccount(
+  user: string,
+  allowed: readonly string[] | undefined,
+  resolved = user,
+): Promise<Account> {
+  const account = await findAccount(resolved)
+  const isAllowed =
+    allowed === undefined ? !(await isPrivileged(account)) : allowed.some(each => each === user || user === OWN_USER)
+  if (isAllowed) return account
   const rule = allowed === undefined ? 'it is privileged' : `releaseUsers is ${allowed.join(', ') || 'empty'}`
   throw new FleetError(
     'refused',

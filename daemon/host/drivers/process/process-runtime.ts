@@ -6,7 +6,7 @@ import { diskError, isUnwritable } from '../../../base/state/index.ts'
 import type { OneOff, ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import { assertReachable, belongsToAnother, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
-import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
+import { type Account, DEFAULT_USER, findAccount, isOwnUser, isRoot, releaseAccount, withOwnId } from './accounts.ts'
 import { LimitGroup } from './limits.ts'
 
 /** Rethrows any error except a full or read-only disk, because the program may be able to run without writing. */
@@ -24,8 +24,10 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
 
   async function accountOf({ run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>): Promise<Account | undefined> {
     if (!isRoot()) return undefined
-    if (fromRelease) return releaseAccount(run.user ?? DEFAULT_USER, host.releaseUsers)
-    return run.user === undefined ? undefined : findAccount(run.user)
+    const user = run.user ?? (fromRelease ? DEFAULT_USER : undefined)
+    if (user === undefined) return undefined
+    const resolved = isOwnUser(user) ? withOwnId(user, await host.ownUsers.find(layer)) : user
+    return fromRelease ? releaseAccount(user, host.releaseUsers, resolved) : findAccount(resolved)
   }
 
   async function shell(instance: ProgramInstance): Promise<Shell> {

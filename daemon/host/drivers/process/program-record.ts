@@ -20,6 +20,8 @@ const schema = z.object({
   variables: z.record(z.string(), z.string()).optional(),
   /** How to stop the program if the layer's settings are no longer known. fleetd 0.2 does not record this. */
   stopMethod: stopMethodSchema.optional().catch(undefined),
+  /** Where the program's output begins in the log. Absent in the records of fleetd 0.3 and earlier. */
+  outputFrom: z.number().optional(),
 })
 type Entry = z.infer<typeof schema>
 
@@ -27,6 +29,7 @@ type Entry = z.infer<typeof schema>
 export interface RunDetails {
   readonly variables?: Variables | undefined
   readonly stopMethod?: StopMethod | undefined
+  readonly outputFrom?: number | undefined
 }
 
 /** Records the program's process on disk, so that a restarted daemon adopts exactly that process. */
@@ -64,10 +67,10 @@ export function createProgramRecord(path: string, files: SparedFiles = PLAIN_FIL
     async find() {
       const entry = await last()
       if (entry === undefined) return undefined
-      const { cwd, run, variables, stopMethod } = entry
+      const { cwd, run, variables, stopMethod, outputFrom } = entry
       const process = entry.process ?? (await findByEnvironment(RUN_VARIABLE, run))
       return process !== undefined && (await isAlive(process))
-        ? { process, cwd, run, variables, stopMethod }
+        ? { process, cwd, run, variables, stopMethod, outputFrom }
         : undefined
     },
   }

@@ -74,6 +74,8 @@ export interface Program {
   processes(): Promise<readonly ProcessInfo[]>
   /** The last `bytes` bytes of output, across runs. */
   output(bytes: number, redact?: Redact): Promise<string>
+  /** Like `output`, but only from the runs since the last `start`. */
+  outputSinceStart(bytes: number, redact?: Redact): Promise<string>
   /** `run` increases with each start of the program. */
   state(): ProgramState & { readonly run: number; readonly cwd: string | undefined }
 }
@@ -108,6 +110,8 @@ export function createProgram(init: ProgramInit): Program {
   let spec: ProgramSpec | undefined
   /** Resolves when the last crashed run has no process left, and its output is in the log. */
   let flushed = Promise.resolve()
+  /** The log's position at the last `start`. What precedes it was written by another release, or before a restart. */
+  let outputFrom = Promise.resolve(0)
   let lastGrace = DEFAULT_STOP_TIMEOUT_MS
 
   const input = (next: SupervisorInput): void => {
@@ -152,6 +156,7 @@ export function createProgram(init: ProgramInit): Program {
   const launch = async (run: number, next: ProgramSpec): Promise<void> => {
     // Keep the previous run's record until all its processes are gone.
     await flushed
+    const from = await outputFrom
     if (life.signal.aborted) return
     if (machine.view().state === 'stopping') return input({ type: 'ended', run, why: 'it was stopped' })
     const name = newRunName(directory)
@@ -160,7 +165,7 @@ export function createProgram(init: ProgramInit): Program {
     if ('why' in spawned) return input({ type: 'ended', run, ...spawned })
     const { process, ended } = spawned
     const processes = runs.track(run, name, process, next.stopMethod)
-    await recovery.recordRun(name, next.cwd, process, detailsOf(next))
+    await recovery.recordRun(name, next.cwd, process, { ...detailsOf(next), outputFrom: from })
     input({ type: 'spawned', run })
     void ended.then(async ending => {
       const isUnasked = ending.why === 'exit 0' && machine.view().state === 'running'
@@ -183,6 +188,11 @@ export function createProgram(init: ProgramInit): Program {
     runs.own(runs.watch(run, process, () => void exited(run, { why: 'it is gone' })))
   }
 
+  const tail = async (bytes: number, redact: Redact | undefined, from: number): Promise<string> => {
+    await unlessAborted(flushed, timeLimit(FLUSH_WAIT_MS))
+    return output.tail(bytes, redact, from)
+  }
+
   const program: Program = {
     async adoptOrStart(next, grace) {
       lastGrace = grace
@@ -193,6 +203,7 @@ export function createProgram(init: ProgramInit): Program {
         return program.start(next)
       }
       spec = next
+      outputFrom = Promise.resolve(found.outputFrom ?? 0)
       if (found.variables === undefined) await recovery.recordRun(found.run, found.cwd, found.process, detailsOf(next))
       await output.adopt(found.process.pid)
       log.info({ pid: found.process.pid }, 'adopted the program that was running before fleetd restarted')
@@ -210,6 +221,7 @@ export function createProgram(init: ProgramInit): Program {
     },
     async start(next) {
       spec = next
+      outputFrom = output.end().catch(() => 0)
       input({ type: 'start' })
       await waiters.until(() => life.signal.aborted || !['starting', 'stopping'].includes(machine.view().state))
     },
@@ -235,10 +247,8 @@ export function createProgram(init: ProgramInit): Program {
       waiters.recheck()
     },
     processes: () => runs.processes(),
-    async output(bytes, redact) {
-      await unlessAborted(flushed, timeLimit(FLUSH_WAIT_MS))
-      return output.tail(bytes, redact)
-    },
+    output: (bytes, redact) => tail(bytes, redact, 0),
+    outputSinceStart: async (bytes, redact) => tail(bytes, redact, await outputFrom),
     state: () => {
       const { state, reason, run } = machine.view()
       const pid = state === 'running' || state === 'stopping' ? runs.pid : undefined

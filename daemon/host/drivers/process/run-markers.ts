@@ -54,6 +54,15 @@ export async function isMarked(
   return (await hasVariable(pid, RUN_VARIABLE, run.name)) || hasInheritedOutput(pid, run.directory)
 }
 
+/** Returns the run and the layer that a process's marker descriptor or environment names. Any process can fake both. */
+export async function markedRunOf(pid: number): Promise<{ name: string; layer: string } | undefined> {
+  const marker = new RegExp(`([^/]+)/${markerName('(\\S+)')}`).exec(await targetOf(pid, MARKER_FD))
+  if (marker !== null) return { layer: marker[1]!, name: marker[2]! }
+  const environment = `\0${await procFile(pid, 'environ')}`
+  const [name, layer] = [RUN_VARIABLE, 'FLEET_LAYER'].map(key => environment.split(`\0${key}=`)[1]?.split('\0')[0])
+  return name === undefined || layer === undefined ? undefined : { name, layer }
+}
+
 /** Whether a process inherited its stdout or stderr from the program of the layer in `directory`. */
 export async function hasInheritedOutput(pid: number, directory: string): Promise<boolean> {
   const real = await realpath(directory).catch(() => directory)

@@ -144,7 +144,7 @@ export function createSupervisor(random: Random): Supervisor {
     switch (state.at) {
       case 'starting':
       case 'running': {
-        lastEnd = why
+        lastEnd = `the program ${state.at === 'running' ? 'ended' : 'did not start'} (${why})`
         const ranFor = state.at === 'running' ? now - state.since : 0
         const failures = failuresAfter(state.failures, ranFor)
         const delay = restartDelay(failures, random)
@@ -152,7 +152,7 @@ export function createSupervisor(random: Random): Supervisor {
         // Leftover processes may hold the port that the next run needs.
         effects.push({ type: 'sweep', run }, { type: 'wakeAt', at: until })
         const advice = detached && ranFor < RESTART_MS.settledAfter ? FOREGROUND : ''
-        lastExit = { run, at: now, ranFor, cause, reason: `the program ended (${why})${advice}` }
+        lastExit = { run, at: now, ranFor, cause, reason: `${lastEnd}${advice}` }
         const reason = `${lastExit.reason}; restarting in ${(delay / 1000).toFixed(1)} s`
         return enter({ at: 'backoff', failures, until, reason })
       }
@@ -224,9 +224,7 @@ function reasonOf(state: State): string {
     case 'backoff':
       return state.reason
     case 'starting':
-      return state.after === undefined
-        ? 'the program is being started'
-        : `the program ended (${state.after}) and is being restarted`
+      return state.after === undefined ? 'the program is being started' : `${state.after} and is being restarted`
     case 'running':
       return 'the program is running'
     case 'stopping':

@@ -10,6 +10,8 @@ import { hasInheritedOutput, RUN_VARIABLE } from './run-markers.ts'
 
 const prefixOf = (directory: string): string => `${sha256(Buffer.from(directory)).slice(0, 16)}-`
 
+export const isRunOf = (directory: string, name: string): boolean => name.startsWith(prefixOf(directory))
+
 export const newRunName = (directory: string): string => `${prefixOf(directory)}${randomUUID()}`
 
 /**

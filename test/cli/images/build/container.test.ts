@@ -266,6 +266,54 @@ describe('registry sources', () => {
     expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
   })
 
+  async function useHelper(script: string | undefined, config: object = {}): Promise<void> {
+    await writeFiles(dir, { '.docker/config.json': JSON.stringify({ credsStore: 'fake', ...config }), 'bin/.keep': '' })
+    if (script !== undefined)
+      await writeFile(join(dir, 'bin/docker-credential-fake'), `#!/bin/sh\n${script}`, { mode: 0o755 })
+  }
+
+  it.each([
+    ['echo "gpg: decryption failed: No secret key"; exit 1', /fake failed \(gpg: decryption failed: No secret key\)/],
+    ['printf "the session\\033[2J has\\nexpired\\n" >&2; exit 255', /fake failed \(the session \[2J has expired\)/],
+    ['exit 3', /fake failed \(exit code 3\)/],
+    ['kill -KILL $$', /fake failed \(killed by SIGKILL\)/],
+    ['echo \'{"Secret": "s3cret\'', /fake failed \(its answer is not valid\)/],
+    ['echo \'{"Secret": "s3cret"}\'; exit 1', /fake failed \(exit code 1\)/],
+    [undefined, /fake is not installed, but .*\.docker\/config\.json names it/],
+    ['echo credentials not found in native keychain; exit 1', /no credentials are stored.*docker login/],
+    ['echo \'{"Username": "", "Secret": ""}\'', /no credentials are stored.*docker login/],
+  ])('says why the credential helper %j gave no credentials', async (script, message) => {
+    const host = await withTokens(() => false)
+    await useHelper(script)
+    await expect(open(`docker://${host}/shop:1`)).rejects.toThrow(message)
+  })
+
+  it('pulls despite a failing credential helper if the image is public, or other credentials are stored', async () => {
+    const anyone = await withTokens(() => true)
+    const known = await withTokens(({ headers }) => headers.authorization === `Basic ${LOGIN}`)
+    await useHelper('exit 1', { auths: { [known]: { auth: LOGIN } } })
+    for (const host of [anyone, known])
+      expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
+  })
+
+  it.each([404, 429])(
+    "adds the credential helper's failure to a %i that a login might have prevented",
+    async status => {
+      const host = await withTokens(
+        () => true,
+        (_, response) => response.writeHead(status, { 'retry-after': '3600' }).end(),
+      )
+      await useHelper('echo the keyring is locked; exit 1')
+      await expect(open(`docker://${host}/shop:1`)).rejects.toThrow('the keyring is locked')
+    },
+  )
+
+  it('says so if the credentials file cannot be read', async () => {
+    const host = await withTokens(() => false)
+    await mkdir(join(dir, '.docker/config.json'), { recursive: true })
+    await expect(open(`docker://${host}/shop:1`)).rejects.toThrow(/config\.json cannot be read \(EISDIR\)/)
+  })
+
   it('does not forward credentials on a redirect to another server', async () => {
     const seen = new Set<string | undefined>()
     const storage = await serve((request, response) => {

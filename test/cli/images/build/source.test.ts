@@ -2,7 +2,7 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { openSource } from '../../../../cli/images/build/index.ts'
-import { lacks } from '../../../support/needs.ts'
+import { ability, lacks } from '../../../support/needs.ts'
 import { hashOf, listingOf, openAsTree, sh, signal, slotOf, workspace } from './support.ts'
 
 const ORDINARY = `mkdir -p a/b a.b empty ${'long/'.repeat(60)}; echo 1 > a/b/c; echo 2 > a-b; echo 3 > é; : > zero
@@ -102,7 +102,12 @@ test('warns about setuid bits and non-portable paths, and names at most five fil
   ])
 })
 
-test.skipIf(lacks('root', 'setcap'))(
+const SETCAP = ability(
+  'the right to set file capabilities',
+  `file=$(mktemp); trap 'rm "$file"' EXIT; setcap cap_net_raw+ep "$file"`,
+)
+
+test.skipIf(lacks('root', SETCAP))(
   'warns about file capabilities in a directory, file or tar (needs root and setcap)',
   async () => {
     const dir = workspace(`mkdir app; cp /bin/true app/ping; cp /bin/true app/plain; setcap cap_net_raw+ep app/ping

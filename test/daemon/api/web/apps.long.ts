@@ -82,6 +82,23 @@ describeInBrowser('web UI with a deployed app', () => {
     await expectUsable()
   }, 90_000)
 
+  test('shows that an app runs nowhere, and waits for the host with its data', async () => {
+    const tags = async (...flags: string[]) =>
+      expect(await daemons[0]!.ctl('tags', ...flags)).toMatchObject({ code: 0 })
+    await tags('--set', 'role=db')
+    const placement = { tags: { role: 'db' } }
+    expect(await daemons[0]!.ctl(...deployOf(box, 'db', 'v1', { placement }))).toMatchObject({ code: 0 })
+    // The voters turn failover off once they have recorded the data.
+    await expect.poll(async () => (await daemons[0]!.json('status', 'db')).apps[0].placement.failover, POLL).toBeNull()
+    await tags('--delete', 'role')
+    await page.goto(`${url}#/apps`)
+    const problems = page.locator('.card', { hasText: 'db in web' }).locator('.problem')
+    await expect
+      .poll(() => problems.allTextContents(), POLL)
+      .toEqual([' · runs nowhere', 'db waits for the host with its data: n0 (outside the placement)'])
+    await expectUsable()
+  }, 120_000)
+
   test('shows a crash-looping program as failing, with the reason', async () => {
     writeFileSync(join(daemons[1]!.dir, 'data/shop/crash'), '')
     await page.goto(url)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { printable } from '../../../../daemon/api/web/page/format.ts'
-import { healthParts, healthsOn, layerHealthOf } from '../../../../daemon/api/web/page/health.ts'
-import type { Digest, MemberView } from '../../../../protocol/index.ts'
+import { appHealthOf, healthParts, healthsOn, layerHealthOf } from '../../../../daemon/api/web/page/health.ts'
+import type { AppHost, Digest, MemberView } from '../../../../protocol/index.ts'
 import { member } from '../http/fake/index.ts'
 
 type Layer = MemberView['layers'][number]
@@ -40,6 +40,14 @@ test("an image's health bar counts only healthy hosts as green", () => {
     )
   expect(barOf(DIGEST)).toEqual(['1 ok', '1 bad', '1 rest'])
   expect(barOf(null)).toEqual(['1 unsure', '2 rest'])
+})
+
+test('a device that has stopped answering is not shown as healthy, although it is still listed as alive', () => {
+  const ship = member('ship', { class: 'intermittent', layers: [{ ...APP, health: 'passing' }] })
+  const fleet = { members: new Map([[ship.id, ship]]), whole: true }
+  const healthOf = (host: Partial<AppHost>) =>
+    appHealthOf(fleet, { app: 'app', target: null }, { node: ship.id, ...host })
+  expect([healthOf({}), healthOf({ lastSeen: ship.since })]).toEqual(['healthy', 'unknown'])
 })
 
 test('strips ANSI colours from logs and escapes control and bidi characters', () => {

@@ -31,7 +31,7 @@ function pathsOfText(value: unknown, path: string): string[] {
 
 /** Matches fields that are safe to show because they hold only a name, an address or a code. */
 const NAMES =
-  /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by|orderBy)$/
+  /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by|orderBy|coordination|irreversible|users)$/
 /**
  * Matches fields that explain a blocked rollout. They are safe to show, because they hold only states and the names of
  * hosts and images.
@@ -46,6 +46,7 @@ test('exposes only allowlisted free-text fields', () => {
     return pathsOfText(filter(name as RouteName)(sample), '')
   })
   expect([...new Set(shown.filter(path => !NAMES.test(path) && !BLOCKERS.test(path)))].sort()).toEqual([
+    '.apps.data.problem',
     '.apps.hosts.standing.remedy',
     '.chain',
     '.consent.reason',

@@ -1,4 +1,5 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import {
   chmodSync,
@@ -414,19 +415,48 @@ describe.skipIf(lacks(...MOUNTS))('a full disk', () => {
       expect(await dir.ledger.load('web')).toEqual(bytes('old'))
       expect(readdirSync(join(small, 'data/state/ledger'))).toEqual(['web'])
       await expect(dir.db.put('manifest/new', contentOf(2))).rejects.toMatchObject({ code: 'no-space' })
+      await expect(dir.db.put('manifest/new', bytes('x'))).rejects.toMatchObject({ code: 'no-space' })
+      expect(await dir.db.get('manifest/old')).toEqual(Buffer.from('old'))
       rmSync(filler)
       await dir.ledger.save('web', contentOf(3))
       expect(await dir.ledger.load('web')).toEqual(Uint8Array.from(contentOf(3)))
-      // After a failed write, the database must reject further writes, which LevelDB itself would accept and then lose.
-      await expect(dir.db.put('manifest/new', bytes('x'))).rejects.toThrow(/is read-only after a failed write/)
+      // LevelDB would acknowledge this write and then lose it, unless it is reopened first.
+      await dir.db.put('manifest/new', bytes('x'))
       await dir.close()
       const again = await openDataDir(join(small, 'data'))
-      expect(await again.db.list('manifest/')).toEqual([['old', Buffer.from('old')]])
-      await again.db.put('manifest/new', bytes('x'))
+      expect(await again.db.list('manifest/')).toEqual([
+        ['new', Buffer.from('x')],
+        ['old', Buffer.from('old')],
+      ])
+      expect(await again.damage.list()).toEqual([])
       await again.close()
     } finally {
       // Unmount lazily, because the directory may still be open after a failed assertion.
       execFileSync('umount', ['--lazy', small])
+    }
+  })
+})
+
+describe.skipIf(lacks(...MOUNTS))('a disk that was nearly full', () => {
+  it('keeps the directory locked and readable while there is too little room to reopen the database', async () => {
+    mkdirSync(path)
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m,mode=700', 'tmpfs', path])
+    try {
+      const dir = await openDataDir(path)
+      const large = new Uint8Array(randomBytes(512 * 1024))
+      await dir.db.put('large', large)
+      writeFileSync(join(path, 'filler'), Buffer.alloc(freeBytes(path) - 256 * 1024))
+      writeFileSync(join(path, 'rest'), Buffer.alloc(freeBytes(path)))
+      await expect(dir.db.put('new', large)).rejects.toMatchObject({ code: 'no-space' })
+      rmSync(join(path, 'rest'))
+      await expect(dir.db.put('new', bytes('x'))).rejects.toMatchObject({ code: 'no-space' })
+      expect(await dir.db.get('large')).toEqual(Buffer.from(large))
+      expect(readFileSync('/proc/locks', 'utf8')).toContain(`:${statSync(join(path, 'db/LOCK')).ino} `)
+      rmSync(join(path, 'filler'))
+      await dir.db.put('new', bytes('x'))
+      await dir.close()
+    } finally {
+      execFileSync('umount', ['--lazy', path])
     }
   })
 })

@@ -28,9 +28,15 @@ test('finds the failed members in a single pass over the member list', () => {
 test("finds which of a plan's hosts have left in a single pass over the member list", () => {
   const fleet = fleetWith('left')
   const { directory, reads } = directoryOf(fleet)
-  const { isGone } = createPresence(directory, () => millis(0))({} as Plan)
+  const { isGone } = createPresence(directory, () => millis(0))({ group: 'default' } as Plan)
   expect(fleet.filter(({ id }) => isGone(id))).toHaveLength(SIZE / 10)
   expect(reads()).toBeLessThanOrEqual(SIZE)
+})
+
+test("counts a plan's host as gone once it has moved to another group", () => {
+  const fleet = [memberView('stays'), memberView('moved', { group: 'other' })]
+  const { isGone } = createPresence(directoryOf(fleet).directory, () => millis(0))({ group: 'default' } as Plan)
+  expect(fleet.map(({ id }) => isGone(id))).toEqual([false, true])
 })
 
 test('does not count a failed member as down once a host in its group reuses its name', () => {

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import pino from 'pino'
 import * as z from 'zod'
 import { createDriver, type Driver, layerSchema, type ProgramHost } from '../../../../daemon/host/drivers/index.ts'
+import { createOwnUsers } from '../../../../daemon/host/drivers/process/own-users.ts'
 import { type Digest, generateKeyPair, nodeIdOf, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import { unseal } from '../../../../rollout/images/slot/seal.ts'
 
@@ -92,6 +93,7 @@ export const hostIn = (directory: string): ProgramHost => ({
   dataDirectory: layer => join(directory, 'data', layer),
   manifestOf: () => undefined,
   releaseUsers: undefined,
+  ownUsers: createOwnUsers(directory),
   secrets: { resolve: async () => ({}), redact: text => text },
 })
 

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { createManifestFetcher } from '../../../../daemon/images/transfer/manifest-fetch.ts'
+import { pause } from '../../../../daemon/base/time-limit.ts'
+import { createManifestFetcher, type ManifestFetcherInit } from '../../../../daemon/images/transfer/manifest-fetch.ts'
 import { indexResponse } from '../../../../daemon/images/transfer/manifest-serve.ts'
 import {
   decodeManifestRequest,
@@ -30,6 +31,20 @@ const some = (count: number): ChunkRef[] =>
   Array.from({ length: count }, () => ({ digest: sha256(randomBytes(8)), length: 60_000 }))
 const old = some(2_000)
 
+/** Creates a fetcher on a host that has no images. `network` and `init` replace the defaults. */
+const fetcherWith = (network: Partial<Network>, init: Partial<ManifestFetcherInit>) =>
+  createManifestFetcher({
+    network: { self: nodeNumber(1), links: () => [], silentFor: () => Number.POSITIVE_INFINITY, ...network } as Network,
+    store: { image: (_: Digest) => undefined, images: () => [] } as Partial<ImageStore> as ImageStore,
+    random: seededRandom(1),
+    log: quiet,
+    providers: () => [nodeNumber(2)],
+    vouched: () => false,
+    assertTrusted() {},
+    admit: () => Promise.reject(new Error('nothing was fetched')),
+    ...init,
+  })
+
 /**
  * Fetches the chunk index `next` to a host that knows the chunks in `known`. `answer` builds the provider's responses.
  * Returns the requests and the total size of the responses.
@@ -43,8 +58,6 @@ async function learn(
   const questions: ManifestRequest[] = []
   let bytes = 0
   const network = {
-    self: nodeNumber(1),
-    links: () => [],
     async request(_peer, _service, body) {
       const question = decodeManifestRequest(body)
       questions.push(question)
@@ -56,19 +69,13 @@ async function learn(
       bytes += description.byteLength
       return description
     },
-  } as Partial<Network> as Network
-  const learning = createManifestFetcher({
-    network,
+  } as Partial<Network>
+  const learning = fetcherWith(network, {
     store: {
       image: (_: Digest) => undefined,
       images: () =>
         known.length === 0 ? [] : [{ digest: sha256(Buffer.from('old')), index: known } as unknown as StoredImage],
     } as Partial<ImageStore> as ImageStore,
-    random: seededRandom(1),
-    log: quiet,
-    providers: () => [nodeNumber(2)],
-    vouched: () => false,
-    assertTrusted() {},
     async admit(digest, parts) {
       const opened = openManifest(parts.manifest, digest)
       return { digest, manifest: opened, index: openIndex(parts.index, opened), endorsement: parts.endorsement }
@@ -143,10 +150,8 @@ test('bounds the size of an index response for any request', () => {
 test('fails without retrying when the local disk is full', async () => {
   const manifest = encodeManifest(manifestOf(old))
   let asked = 0
-  const learning = createManifestFetcher({
-    network: {
-      self: nodeNumber(1),
-      links: () => [],
+  const learning = fetcherWith(
+    {
       async request(_peer, _service, body) {
         asked += 1
         return encodeManifestResponse({
@@ -155,15 +160,11 @@ test('fails without retrying when the local disk is full', async () => {
           ...indexResponse(old, decodeManifestRequest(body)),
         })
       },
-    } as Partial<Network> as Network,
-    store: { image: (_: Digest) => undefined, images: () => [] } as Partial<ImageStore> as ImageStore,
-    random: seededRandom(1),
-    log: quiet,
-    providers: () => [nodeNumber(2)],
-    vouched: () => false,
-    assertTrusted() {},
-    admit: () => Promise.reject(new FleetError('no-space', 'the disk is full')),
-  })
+    },
+    {
+      admit: () => Promise.reject(new FleetError('no-space', 'the disk is full')),
+    },
+  )
   await expect(learning(sha256(manifest), AbortSignal.timeout(10_000))).rejects.toThrow('the disk is full')
   expect(asked).toBe(1)
 })
@@ -174,25 +175,74 @@ test('tries every provider before retrying a provider that timed out', async () 
   const providers = [2, 3, 4, 5, 6, 7].map(nodeNumber)
   const asked: string[] = []
   const stop = new AbortController()
-  const learning = createManifestFetcher({
-    network: {
-      self: nodeNumber(1),
+  const learning = fetcherWith(
+    {
       links: () => providers,
       async request(peer) {
         if (asked.push(peer) === providers.length) stop.abort()
         throw new FleetError('timeout', 'no answer')
       },
-    } as Partial<Network> as Network,
-    store: { image: (_: Digest) => undefined, images: () => [] } as Partial<ImageStore> as ImageStore,
-    random: seededRandom(1),
-    log: quiet,
-    providers: () => providers,
-    vouched: () => false,
-    assertTrusted() {},
-    admit: () => Promise.reject(new Error('nothing was fetched')),
-  })
+    },
+    {
+      providers: () => providers,
+    },
+  )
   const ended = learning(sha256(Buffer.from('image')), stop.signal).catch(() => undefined)
   await vi.advanceTimersByTimeAsync(10 * 60_000)
   await ended
   expect(asked.toSorted()).toEqual(providers.toSorted())
+})
+
+/** Starts a fetch from six linked providers that do not answer in time. The first answers once `state.isBack` is set. */
+function fetchAmongDevices({ areActive }: { areActive: boolean }) {
+  vi.useFakeTimers()
+  const stop = new AbortController()
+  onTestFinished(() => {
+    stop.abort()
+    vi.useRealTimers()
+  })
+  const manifest = encodeManifest(manifestOf(old))
+  const providers = [2, 3, 4, 5, 6, 7].map(nodeNumber)
+  const state = { isBack: false, isFetched: false, asked: 0 }
+  const isUp = (peer: string): boolean => state.isBack && peer === providers[0]
+  const learning = fetcherWith(
+    {
+      links: () => providers,
+      silentFor: peer => (areActive || isUp(peer) ? 0 : Number.POSITIVE_INFINITY),
+      async request(peer, _service, body, { signal }) {
+        state.asked += 1
+        while (!isUp(peer)) {
+          await pause(1_000, signal)
+          if (signal.aborted) throw new FleetError('timeout', 'no answer')
+        }
+        const index = indexResponse(old, decodeManifestRequest(body))
+        return encodeManifestResponse({ manifest, endorsement: new Uint8Array(9), ...index })
+      },
+    },
+    {
+      providers: () => providers,
+      async admit() {
+        state.isFetched = true
+      },
+    },
+  )
+  learning(sha256(manifest), stop.signal).catch(() => undefined)
+  return state
+}
+
+test.each([20, 45, 100, 170, 400, 1_000])(
+  'after %i s offline, a device asks the provider that it hears within seconds',
+  async seconds => {
+    const state = fetchAmongDevices({ areActive: false })
+    await vi.advanceTimersByTimeAsync(seconds * 1_000)
+    state.isBack = true
+    await vi.advanceTimersByTimeAsync(7_000)
+    expect(state.isFetched).toBe(true)
+  },
+)
+
+test('gives providers that are active but slow ever more time to answer', async () => {
+  const state = fetchAmongDevices({ areActive: true })
+  await vi.advanceTimersByTimeAsync(600_000)
+  expect(state.asked).toBeLessThanOrEqual(9)
 })

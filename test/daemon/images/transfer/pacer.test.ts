@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { createPacer, type Pacer } from '../../../../daemon/images/transfer/pacer.ts'
 import { createCreditGranter } from '../../../../daemon/images/transfer/parts.ts'
 import { decodeMessage } from '../../../../daemon/images/transfer/wire.ts'
@@ -7,7 +7,7 @@ import type { Channel } from '../../../../daemon/network/index.ts'
 import { millis } from '../../../../protocol/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 import { eventually } from '../../../support/wait.ts'
-import { unthrottled } from './support.ts'
+import { throttled, unpaced, unthrottled } from './support.ts'
 
 let now = 60_000
 const [BUSY, IDLE] = [{}, {}]
@@ -61,6 +61,7 @@ test('when a compressed chunk leaves flow-control credit unused, a waiting sende
     } as Channel
     const granter = createCreditGranter({
       ...{ channel, pacer, throttle: unthrottled, asked: () => asked, signal: closing.signal },
+      now: () => millis(now),
     })
     granter.consider()
     return { asked, credits, granter }
@@ -96,6 +97,7 @@ test('grants flow-control credit for a new request while an earlier grant is sti
     const pacer = createPacer(() => millis(now))
     const granter = createCreditGranter({
       ...{ channel, pacer, throttle: unthrottled, asked: () => asked, signal: closing.signal },
+      now: () => millis(now),
     })
     granter.consider()
     for (let passed = 0; passed < moment; passed++) await Promise.resolve()
@@ -105,4 +107,36 @@ test('grants flow-control credit for a new request while an earlier grant is sti
     expect(credits, `asked for after ${moment} promises`).toEqual([0, 1_400])
     closing.abort()
   }
+})
+
+test('under a rate limit, a silent sender gets half a second of credit, and more once it sends again', async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  let credit = 0
+  const channel = {
+    peer: nodeNumber(2),
+    async send(frame: Uint8Array) {
+      const message = decodeMessage(frame)
+      if (message.type === 'credit') credit += message.bytes!
+    },
+  } as Channel
+  const granter = createCreditGranter({
+    channel,
+    pacer: unpaced,
+    throttle: throttled(() => ({ total: 100_000, zones: {}, budget: undefined })),
+    asked: () => ({ bytes: 1_000_000, chunks: 4 }),
+    now: () => millis(Date.now()),
+    signal: new AbortController().signal,
+  })
+  granter.consider()
+  await vi.advanceTimersByTimeAsync(5_000)
+  const backlog = credit
+  expect(backlog).toBeGreaterThan(45_000)
+  expect(backlog).toBeLessThan(55_000)
+  granter.came(backlog)
+  await vi.advanceTimersByTimeAsync(300)
+  expect(credit).toBe(backlog)
+  await vi.advanceTimersByTimeAsync(500)
+  expect(credit).toBeGreaterThan(backlog)
+  granter.close()
 })

@@ -32,6 +32,7 @@ async function host() {
       layers: { drivers: new Map([['shop', driver]]) },
       consents: { current: () => null },
       manifestOf: () => ({ name: 'shop', release: { layer: 'shop', secrets: {} } }),
+      isolation: { assertMayEnter: vi.fn() },
       redact: String,
     } as never,
   )

@@ -24,8 +24,8 @@ async function halfFetched(holds: Digest[], change: { authorize?: () => void; st
     evidence: { replicated: nothing },
     host: { onChange: nothing },
   } as unknown as LayerInit
-  const progress = createLayerProgress(init.driver, Date.now as never)
-  const parts = { audit: { staged: nothing }, progress, keepMarked: nothing }
+  const progress = createLayerProgress(init.driver, Date.now as never, () => undefined)
+  const parts = { audit: { staged: nothing }, progress, keepMarked: nothing, checkData: nothing }
   const staging = createStaging(init, parts as never, new AbortController().signal)
   const result = staging.stage(image('v2'), undefined)
   await new Promise(setImmediate)

@@ -4,16 +4,22 @@ import { rolloutBlockers } from '../../../../daemon/rollout/operator/blockers.ts
 import { remediesOf, statusOf } from '../../../../daemon/rollout/operator/status.ts'
 import { type Plan, seededRandom } from '../../../../protocol/index.ts'
 import { appState, type LedgerAction } from '../../../../rollout/index.ts'
-import { image, NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
+import { image, later, NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../../rollout/ledger/formats.ts'
 
 const SERVING = [{ layer: 'app', health: 'passing', state: 'running' }]
 const FAILED = { status: 'failed' }
 const FAILING = { layers: [{ layer: 'app', health: 'failing', state: 'running' }] }
+const OVERDUE = later(10_000)
 const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'a', unavailable: [], now: NOW })
 
 /** Starts a rollout to three of four members (n0 to n2) with a budget of one. `changes` overrides members by index. */
-function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], body: Partial<Plan> = {}) {
+function rollout(
+  changes: Record<number, object>,
+  actions: LedgerAction[] = [],
+  body: Partial<Plan> = {},
+  now = OVERDUE,
+) {
   const signed = plan({ roster: NODES.slice(0, 3), maxUnavailable: 1, ...body })
   const value = appState(
     applied(
@@ -21,7 +27,7 @@ function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], 
       { type: 'start', plan: signed, now: NOW },
       ...actions,
     ),
-    'app',
+    signed.body.layer,
   )
   const all = NODES.slice(0, 4).map((id, at) => ({
     ...{ id, name: `n${at}`, group: 'web', zone: 'a', status: 'alive', health: 'passing', replaces: null },
@@ -31,7 +37,7 @@ function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], 
   }))
   const members = createMemberDirectory(seededRandom(1))
   members.attach({ members: () => all, find: (node: string) => all.find(({ id }) => id === node) } as never)
-  const message = rolloutBlockers({ value, plan: signed.body, members })?.message
+  const message = rolloutBlockers({ value, plan: signed.body, members, now })?.message
   return {
     message,
     remedies: remediesOf(value, () => signed, String, message !== undefined),
@@ -101,6 +107,19 @@ test('reports a host that is booting a new system as rebooting, not down', () =>
   expect(rollout({ 0: { ...FAILED, layers } }, [grant(0)]).message).toContain(
     'n0 is rebooting into a different system image and holds permit 1 (wait for the host to finish rebooting or,',
   )
+})
+
+test.each([
+  ['restarts its daemon for an upgrade', 'agent', {}],
+  ['boots a new system', 'app', { wholeHost: true }],
+])('advises a write-off of a host that %s only once it is overdue', (_, layer, more) => {
+  const host = { 0: { ...FAILED, layers: [{ layer, state: 'starting', ...more }] } }
+  expect(rollout(host, [grant(0)], { layer }, later(9_999)).message).toBeUndefined()
+  expect(rollout(host, [grant(0)], { layer }, OVERDUE).message).toContain('write-off n0')
+})
+
+test('reports at once a host that fails during the update of an app', () => {
+  expect(rollout({ 0: FAILED }, [grant(0)], {}, NOW).message).toContain('n0 is down and holds permit 1')
 })
 
 test('does not advise repairing a host whose last report says that its app is starting', () => {

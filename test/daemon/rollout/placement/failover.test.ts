@@ -9,7 +9,7 @@ import { quiet } from '../../network/support.ts'
 test('clearing the tag pattern cache does not cause a failover', async () => {
   const [first, second] = [NODES[0]!, NODES[1]!]
   const placed = (disk: string) => ({
-    placement: { replicas: 1, tags: [['disk', disk]] as [string, string][], hosts: [], failover: null },
+    placement: { replicas: 1, tags: [['disk', disk]] as [string, string][], hosts: [], failover: 60_000 },
     assignment: [first],
   })
   // Both apps are assigned to the first host, whose disk tag matches `db` but not `app`.
@@ -38,4 +38,29 @@ test('clearing the tag pattern cache does not cause a failover', async () => {
     { app: 'app', to: [second] },
     { app: 'app', to: [second] },
   ])
+})
+
+test("a jump of the voter's clock does not shorten the failover time", async () => {
+  const placement = { replicas: 1, tags: [], hosts: [], failover: 8_000 }
+  const lost = NODES[1]!
+  const { value } = group().roll('v1', { placement, assignment: [lost] })
+  const members = NODES.map(id => ({
+    ...{ id, name: id, group: 'web', zone: 'z', drained: null, features: [RUNS_RELEASES], layers: [], tags: {} },
+    ...{ status: id === lost ? 'failed' : 'alive', since: NOW },
+  }))
+  const directory = { all: () => members, find: (id: string) => members.find(member => member.id === id) }
+  const JUMP_MS = 7_200_000
+  const rounds = [0, JUMP_MS, JUMP_MS + 4_000, JUMP_MS + 8_000]
+  let elapsed = 0
+  const known = () => {
+    elapsed = rounds.shift() ?? elapsed
+    return value
+  }
+  const movedAt = await new Promise(resolve => {
+    const node = { network: { self: value.voters[0] }, directory, now: () => NOW + elapsed, log: quiet }
+    const failover = createFailover(node as never, { known, propose: async () => resolve(elapsed) } as never)
+    onTestFinished(failover.stop)
+    failover.observe(value)
+  })
+  expect(movedAt).toBe(JUMP_MS + 8_000)
 })

@@ -17,7 +17,7 @@ const layerOf = ({ layers }: Host, name: string): Layer => layers.find(layer => 
 const isFailing = ({ failingSince }: Layer): boolean => Number.isFinite(failingSince)
 
 function isKnownNotToServe({ now, schedule }: World, host: Host, layers: readonly Layer[]): boolean {
-  if (host.member.state === 'left') return false
+  if (host.member.state === 'left' || host.member.group !== 'web') return false
   if (host.alive) return layers.some(({ failingSince }) => now - failingSince >= DETECTION_MS)
   const downMs = now - host.member.since
   return downMs >= DETECTION_MS && downMs < schedule.churn!.listedMs

@@ -1,5 +1,6 @@
 import type { Checks, World } from '../types.ts'
 import { createBudgetCheck } from './budget.ts'
+import { createDataCheck } from './data.ts'
 import { createDenialCheck } from './denials.ts'
 import { createDisruptionCheck } from './disruption.ts'
 import { createJobCheck } from './jobs.ts'
@@ -15,8 +16,9 @@ export function createChecks(world: () => World): Checks {
   const budget = createBudgetCheck(world)
   const leaves = createLeaveCheck(world)
   const denials = createDenialCheck(world)
+  const data = createDataCheck(world)
   return {
-    ...{ disruption, targets, budget, leaves, denials, jobs: createJobCheck(world) },
+    ...{ disruption, targets, budget, leaves, denials, data, jobs: createJobCheck(world) },
     committed(before, value) {
       disruption.committed(before, value)
       if (world().schedule.churn === undefined) return
@@ -25,6 +27,7 @@ export function createChecks(world: () => World): Checks {
       budget.committed(before, value)
       leaves.committed(before, value)
       checkPlacements(world(), before, value)
+      data.committed(before, value)
     },
     unsettled() {
       const { schedule, neglected, watch } = world()
@@ -32,7 +35,8 @@ export function createChecks(world: () => World): Checks {
         if (name === neglected) continue
         const rollout = rolloutOf(watch.newest(), name)
         if (isActive(rollout)) return `I5: the rollout of ${name} is still ${rollout!.phase}`
-        const violation = targets.straggler(name) ?? misplaced(world(), name) ?? overcommitted(world(), name)
+        const violation =
+          targets.straggler(name) ?? misplaced(world(), name) ?? overcommitted(world(), name) ?? data.unsettled(name)
         if (violation !== undefined) return violation
       }
       return undefined

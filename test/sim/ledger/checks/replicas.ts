@@ -17,21 +17,26 @@ export function misplaced(world: World, name: string): string | undefined {
   const running = all.filter(
     ({ gone, layers }) => !gone && layers.some(each => each.name === name && each.current !== null),
   )
-  if (!running.every(host => fits(placement, host))) return `P1: ${name} runs on a host that does not match`
+  // A pinned replica stays on its host whatever becomes of the host's tags.
+  const belongs = (host: Host): boolean =>
+    fits(placement, host) || (placement.failover === null && assignment!.includes(host.node))
+  if (!running.every(belongs)) return `P1: ${name} runs on a host that does not match`
   // With failover off, a replica on a lost host is not replaced until an operator deploys or scales the app.
-  const lost = placement.failover === null ? all.filter(host => isLost(host) && assignment!.includes(host.node)) : []
+  const isHeld = ({ layers }: Host): boolean =>
+    layers.some(each => each.name === name && each.current === null && each.isHeld)
+  const isMissing = (host: Host): boolean => isLost(host) || isHeld(host)
+  const lost = placement.failover === null ? all.filter(host => isMissing(host) && assignment!.includes(host.node)) : []
   const isUsable = (host: Host): boolean =>
-    !isLost(host) && fits(placement, host) && (assignment!.includes(host.node) || hasRoom(world, value, name, host))
+    !isMissing(host) && belongs(host) && (assignment!.includes(host.node) || hasRoom(world, value, name, host))
   const wanted = Math.min(placement.replicas - lost.length, all.filter(isUsable).length)
   if (running.length <= placement.replicas && running.filter(host => !isLost(host)).length === wanted) return undefined
   return `P1: ${name} runs on ${running.length} hosts instead of ${wanted}`
 }
 
 /**
- * Checks that only a completed plan changes a placement, and that a pinned replica does not move while its host still
- * matches the placement.
+ * Checks that only a completed plan changes a placement, or moves a pinned replica.
  */
-export function checkPlacements({ watch, plan, hosts }: World, before: LedgerValue, value: LedgerValue): void {
+export function checkPlacements({ watch, plan }: World, before: LedgerValue, value: LedgerValue): void {
   for (const app of hasApps(value) ? value.apps : []) {
     const wanted = app.phase === 'done' ? plan(app.plan)?.body.placement : undefined
     if (wanted !== undefined && !isDeepStrictEqual(wanted, app.placement))
@@ -41,7 +46,7 @@ export function checkPlacements({ watch, plan, hosts }: World, before: LedgerVal
     if (!isDeepStrictEqual(earlier.placement, app.placement))
       watch.violations.push(`P1: the placement of ${app.layer} changed without a plan`)
     const dropped = earlier.assignment?.filter(node => !app.assignment?.includes(node)) ?? []
-    if (app.placement?.failover === null && dropped.some(node => !hosts.get(node)!.member.wasRetagged))
+    if (app.placement?.failover === null && dropped.length > 0)
       watch.violations.push(`P1: a pinned replica of ${app.layer} moved`)
   }
 }

@@ -99,6 +99,7 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
   const hasFailures = newest?.failed.some(bits => bits !== 0) === true
   const reasons: [boolean, RegExp][] = [
     [value.fenced.includes(host.node), /written off/],
+    [layer.isHeld === true && appOf(value, layer.name)?.placement?.failover === null, /held back/],
     [isHeldByAbort(rollouts, host, layer), /aborted|does not select|applies only to/],
     [!isBound, /does not select|applies only to|no longer records/],
     [value.denied.includes(image!) || hasFailures, /has failed in this group|failure limit/],

@@ -104,7 +104,7 @@ function UnreadGroups({ groups }: { groups: readonly string[] }) {
 
 function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
   const { target, rollout, hosts } = app
-  const parts = healthParts(hosts.map(({ node }) => appHealthOf(fleet, app, node)))
+  const parts = healthParts(hosts.map(host => appHealthOf(fleet, app, host)))
   return (
     <div class="summary">
       {target === null ? (
@@ -116,6 +116,7 @@ function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
         </p>
       )}
       {app.placement !== undefined && <Placed placement={app.placement} hosts={hosts} />}
+      {app.data?.problem !== undefined && <p class="problem payload">{app.data.problem}</p>}
       <Bar label={`${app.app} in ${app.group}`} parts={parts} />
       <Legend parts={parts} />
       {rollout !== null && (
@@ -132,7 +133,7 @@ function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
 
 function Placed({ placement, hosts }: { placement: Placement; hosts: readonly AppHost[] }) {
   const { replicas, tags, failover } = placement
-  const missing = (replicas ?? 0) - hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
+  const missing = (replicas ?? 1) - hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   return (
     <p class="quiet payload">
       {replicas === null ? 'Every host' : plural(replicas, 'replica')}
@@ -140,25 +141,27 @@ function Placed({ placement, hosts }: { placement: Placement; hosts: readonly Ap
       {tags.length > 0 && ` with ${tags.map(pair => pair.join('=')).join(' ')}`}
       {replicas !== null &&
         ` · failover ${failover === null ? 'never' : failover < 1_000 ? 'at once' : `after ${ageOf(failover)}`}`}
-      {missing > 0 && <span class="problem"> · {numberOf(missing)} missing</span>}
+      {missing > 0 && (
+        <span class="problem"> · {replicas === null ? 'runs nowhere' : `${numberOf(missing)} missing`}</span>
+      )}
     </p>
   )
 }
 
 function worstFirst(fleet: Fleet, app: AppView): AppHost[] {
-  const rank = ({ node, problem }: AppHost): number =>
-    HEALTH_STYLES[appHealthOf(fleet, app, node)].kind === 'bad' ? 0 : problem === null ? 2 : 1
+  const rank = (host: AppHost): number =>
+    HEALTH_STYLES[appHealthOf(fleet, app, host)].kind === 'bad' ? 0 : host.problem === null ? 2 : 1
   return app.hosts.toSorted((a, b) => rank(a) - rank(b))
 }
 
 function Hosts({ fleet, app, hosts, most }: { fleet: Fleet; app: AppView; hosts: readonly AppHost[]; most: number }) {
   return (
     <ul class="hosts">
-      {hosts.slice(0, most).map(({ node, name, version, problem }) => (
-        <li key={node}>
-          <a href={memberLink(node)}>{name}</a>
-          <HealthWord health={appHealthOf(fleet, app, node)} />
-          <span class="detail">{problem ?? <span class="quiet">{version}</span>}</span>
+      {hosts.slice(0, most).map(host => (
+        <li key={host.node}>
+          <a href={memberLink(host.node)}>{host.name}</a>
+          <HealthWord health={appHealthOf(fleet, app, host)} />
+          <span class="detail">{host.problem ?? <span class="quiet">{host.version}</span>}</span>
         </li>
       ))}
       {hosts.length > most && <li class="quiet">and {numberOf(hosts.length - most)} more</li>}

@@ -9,11 +9,13 @@ import pino from 'pino'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import { environmentWith } from '../../../../../daemon/base/environment.ts'
 import { createContainerRuntime } from '../../../../../daemon/host/drivers/container/container-runtime.ts'
+import { createDataOwners } from '../../../../../daemon/host/drivers/data/data-owners.ts'
 import { runHook } from '../../../../../daemon/host/drivers/hooks.ts'
+import { createOwnUsers } from '../../../../../daemon/host/drivers/process/own-users.ts'
 import type { ProgramInstance, Runtime } from '../../../../../daemon/host/drivers/runtime.ts'
 import { type NodeId, settings, sha256 } from '../../../../../protocol/index.ts'
 import { busyboxImage, Layout, PODMAN_NEEDS, privatePodman, run, writeFiles } from '../../../../support/containers.ts'
-import { lacks } from '../../../../support/needs.ts'
+import { lacks, MOUNTS } from '../../../../support/needs.ts'
 import { pinsOf, unpinAll } from '../../../../support/pins.ts'
 
 const signal = new AbortController().signal
@@ -35,12 +37,18 @@ afterEach(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-function runtimeOf({ node = 'n1', releaseUsers = undefined as string[] | undefined } = {}) {
+function runtimeOf({
+  node = 'n1',
+  releaseUsers = undefined as string[] | undefined,
+  dataOwners = undefined as unknown,
+} = {}) {
   const host = {
     variables: async () => ({}),
     dataDirectory: () => data,
     manifestOf: () => undefined,
     releaseUsers,
+    dataOwners,
+    ownUsers: createOwnUsers(dir),
     secrets: { resolve: async () => ({}), redact: (output: string) => output },
   }
   const log = pino({ level: 'silent' })
@@ -52,7 +60,7 @@ function instanceOf(written: object, secrets: Record<string, string> = {}): Prog
   return { image, slot, run, fromRelease: true, env: { FLEET_DATA: data, ...run.env, ...secrets } }
 }
 
-describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman', () => {
+describe.skipIf(lacks(...MOUNTS, ...PODMAN_NEEDS))('container runtime with podman', () => {
   let close: () => Promise<void>
   beforeAll(async () => {
     close = await privatePodman({ hasNetwork: false })
@@ -303,6 +311,35 @@ describe('container runtime with a fake docker', () => {
     const missing = { ...instanceOf({ volumes: [`${dir}/none:/host`] }), fromRelease: false }
     await expect(runtimeOf().verify(missing)).rejects.toThrow(/cannot mount .*none: the path does not exist/)
   })
+
+  it.each(['invocation', 'adopt'] as const)(
+    "refuses a host path with another group's data, known from %s",
+    async how => {
+      const log = pino({ level: 'silent' })
+      const dataOwners = createDataOwners({ dataDir: join(dir, 'state'), node: 'n1', fleet: () => 'fleet', log })
+      const runtime = runtimeOf({ releaseUsers: ['root'], dataOwners })
+      const path = join(dir, 'srv')
+      const instance = instanceOf({ volumes: [`${path}:/db`] })
+      await writeFiles(path, { rows: 'staging' })
+      await dataOwners.enter('staging')
+      await runtime[how](instance)
+
+      await dataOwners.enter('prod')
+      const refusal = `${path} has data of group staging; move its files away`
+      await expect(runtime.verify(instance)).rejects.toThrow(refusal)
+      await expect(runtime.invocation(instance)).rejects.toThrow(refusal)
+      await expect(runtime.oneOff('1', join(dir, 'task')).invocation(instance, {})).rejects.toThrow(refusal)
+      await runtime.verify(instanceOf({ volumes: [`${path}:/db:ro`] }))
+      await runtime.verify({ ...instance, fromRelease: false })
+
+      await rm(join(path, 'rows'))
+      await runtime.invocation(instance)
+      await writeFiles(path, { rows: 'prod' })
+      await runtime.verify(instance)
+      await dataOwners.enter('staging')
+      await expect(runtime.verify(instance)).rejects.toThrow('has data of group prod')
+    },
+  )
 
   it('rejects a volume that escapes FLEET_DATA through a symlink or a variable', async () => {
     await mkdir(data)

@@ -18,6 +18,7 @@ if [ "$1" = stop ]; then
   if [ -e asked ]; then touch stopped; else touch asked; ${firstStop}; fi
   exit
 fi
+[ "$1" = run ] || exit 125
 trap 'echo signalled >state; exit' TERM
 echo starting >state
 until [ -e stopped ]; do sleep 0.1; done

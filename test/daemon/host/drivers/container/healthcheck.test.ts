@@ -5,12 +5,12 @@ import type { settings } from '../../../../../protocol/index.ts'
 
 const SECOND_NS = 1e9
 const checksOf = (healthcheck: settings.Healthcheck | undefined, shell = ['/bin/sh', '-c']) =>
-  imageChecks({ healthcheck, shell }, ['exec'])
+  imageChecks({ healthcheck, shell })
 
 describe("an image's HEALTHCHECK", () => {
   it("runs CMD directly and CMD-SHELL in the image's shell", () => {
-    expect(checksOf({ Test: ['CMD', '/check', 'a b'] })[0]!.argv).toEqual(['exec', '/check', 'a b'])
-    expect(checksOf({ Test: ['CMD-SHELL', 'a | b'] }, ['bash', '-c'])[0]!.argv).toEqual(['exec', 'bash', '-c', 'a | b'])
+    expect(checksOf({ Test: ['CMD', '/check', 'a b'] })[0]!.argv).toEqual(['/check', 'a b'])
+    expect(checksOf({ Test: ['CMD-SHELL', 'a | b'] }, ['bash', '-c'])[0]!.argv).toEqual(['bash', '-c', 'a | b'])
   })
 
   it.each([undefined, {}, { Test: [] }, { Test: ['NONE'] }, { Test: ['CMD'] }, { Test: ['HTTP', '/'] }])(

@@ -60,6 +60,7 @@ const imageFiles: ImageFiles = {
 let place: Lab
 let disk: PretendDisk
 let driver: Driver
+let loader: 'systemd-boot' | Record<string, string>
 let token = 0
 
 /** Simulates a boot, and starts the driver unless the kernel panics. Returns the name of the booted system. */
@@ -73,7 +74,8 @@ async function boot({ panics = false, chosen = undefined as string | undefined }
 async function restart(): Promise<void> {
   await driver?.stop({ leaveRunning: true })
   const slots = [disk.path('a'), disk.path('b')]
-  const config = parse({ driver: 'machine', slots, bootPartition: disk.esp, reboot: `touch ${disk.path('reboot')}` })
+  const reboot = `touch ${disk.path('reboot')}`
+  const config = parse({ driver: 'machine', slots, boot: loader, bootPartition: disk.esp, reboot })
   const directory = join(place.directory, 'layer')
   const init = { layer: 'os', directory, node, random: seededRandom(1), log: quiet, host: hostIn(directory) }
   driver = createDriver(config, { ...init, imageFiles })
@@ -114,6 +116,7 @@ async function panicWith(name: string): Promise<void> {
 
 beforeEach(async () => {
   place = lab()
+  loader = 'systemd-boot'
   disk = new PretendDisk(join(place.directory, 'disk'))
   await boot()
 })
@@ -139,6 +142,40 @@ test('after the boot loader falls back, reports the update as failed and the old
   await panicWith('v2')
   expect(driver.current().digest).toBe(image('v1'))
   expect(driver.system!.report()).toMatchObject({ token, state: 'failed', isUnproven: false })
+})
+
+test('blames the boot loader, not the image, if it never tried the new OS', async () => {
+  await stage('v1')
+  await flip('v1')
+  expect(await boot({ chosen: 'fleetd-a' })).toBe('installed')
+  const report = { token, state: 'failed', isUnproven: true, reason: expect.stringContaining('never tried') }
+  expect(driver.system!.report()).toEqual(report)
+  await restart()
+  expect(driver.system!.report()).toEqual(report)
+  expect(await boot()).toBe('installed')
+})
+
+test('does not blame the image if its boot entry has disappeared', async () => {
+  await stage('v1')
+  await flip('v1')
+  rmSync(join(disk.entries, 'fleetd-b+1.conf'))
+  expect(await boot()).toBe('installed')
+  expect(driver.system!.report()).toMatchObject({ token, state: 'failed', isUnproven: true })
+})
+
+test.each([
+  ['echo yes', false, 'the new system failed before fleetd started'],
+  ['test $FLEET_SLOT = b && echo no', true, 'never tried'],
+  ['echo perhaps', true, 'cannot tell'],
+  ['exit 1', true, 'cannot tell'],
+  [undefined, true, 'cannot tell'],
+])('with boot commands, blames the image only if "tried" says yes: %s', async (tried, isUnproven, reason) => {
+  loader = { booted: 'echo a', try: 'true', commit: 'true', back: 'true', ...(tried && { tried }) }
+  await restart()
+  await stage('v1')
+  await flip('v1')
+  await boot()
+  expect(driver.system!.report()).toMatchObject({ isUnproven, reason: expect.stringContaining(reason) })
 })
 
 test('does not report a new OS image as failed because the previous update failed to boot', async () => {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { prepareSpawn } from '../../../../../daemon/base/spawn.ts'
 import { LimitGroup } from '../../../../../daemon/host/drivers/process/limits.ts'
-import { lacks } from '../../../../support/needs.ts'
+import { ability, lacks } from '../../../../support/needs.ts'
 import { lab, textOf } from '../support.ts'
 
 const CGROUPS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find(path => existsSync(join(path, 'cgroup.procs')))
@@ -38,7 +38,7 @@ test.skipIf(lacks('root'))('reports a missing cgroup controller only if a limit 
   expect(await group.create({ memory: 1 << 29 })).toBeUndefined()
 })
 
-test.skipIf(lacks('root', { name: 'a cgroup2 file system', isMet: () => CGROUPS !== undefined }))(
+test.skipIf(lacks('root', ability('a writable cgroup2 file system', `test -w '${CGROUPS}'`)))(
   'starts a program in a cgroup as another user, and kills the program when the cgroup is removed',
   async () => {
     const name = `fleetd-test-${process.pid}`

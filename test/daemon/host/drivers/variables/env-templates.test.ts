@@ -6,6 +6,7 @@ import { promisify } from 'node:util'
 import pino from 'pino'
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { environmentWith } from '../../../../../daemon/base/environment.ts'
+import { createOwnUsers } from '../../../../../daemon/host/drivers/process/own-users.ts'
 import type { ProgramInstance } from '../../../../../daemon/host/drivers/runtime.ts'
 import { createRuntimes, type Runtimes } from '../../../../../daemon/host/drivers/runtimes.ts'
 import { releaseWorkload, type Workload } from '../../../../../daemon/host/drivers/workload.ts'
@@ -25,6 +26,7 @@ beforeEach(async () => {
     dataDirectory: () => join(dir, 'data'),
     manifestOf: () => undefined,
     releaseUsers: undefined,
+    ownUsers: createOwnUsers(dir),
     secrets: { resolve: async () => ({ PASSWORD }), redact: (text: string) => text },
   }
   const log = pino({ level: 'silent' })
@@ -75,7 +77,7 @@ test('rejects a malformed template and an invalid environment value', async () =
   await expect(instanceOf(workload)).rejects.toThrow('longer than 128 KiB')
 })
 
-test.skipIf(lacks('root', ...PODMAN_NEEDS))(
+test.skipIf(lacks(...PODMAN_NEEDS))(
   "a container inherits its image's variables, and expanded secrets stay out of its argv",
   async () => {
     onTestFinished(await privatePodman({ hasNetwork: false }))

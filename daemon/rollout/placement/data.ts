@@ -1,0 +1,143 @@
+// Applies the rules of rollout/placement/data.ts to a member list.
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { FleetError, isReachable, isUndeployment, type NodeId, type Plan } from '../../../protocol/index.ts'
+import {
+  type App,
+  type AppState,
+  activePhase,
+  type DataHost,
+  type DataRecord,
+  type DataReport,
+  dataLeftBehind,
+  dataRecordOf,
+  isDataOutOfUse,
+  isFenced,
+  isForward,
+  isPinned,
+  isPlaced,
+  type LocalData,
+  matchesPlacement,
+  type PlacedHosts,
+  type PlanLookup,
+  placementAfter,
+  reasonToAwaitData,
+} from '../../../rollout/index.ts'
+import type { MemoryView } from './memory.ts'
+
+export interface MembersView extends Pick<MemoryView, 'value' | 'labelsOf'> {
+  readonly members: readonly MemberSnapshot[]
+  readonly plans?: PlanLookup
+  /** The hosts on which an operator has put data of the app that is being placed. */
+  readonly restored?: readonly NodeId[]
+}
+
+export type RolloutsView = MembersView & { readonly plans: PlanLookup }
+
+const presentIn = ({ value, members }: MembersView): MemberSnapshot[] =>
+  members.filter(({ id, group, status }) => group === value.group && status !== 'left' && !isFenced(value, id))
+
+export function placedHosts(view: MembersView, placed: Pick<App, 'placement' | 'assignment'>): PlacedHosts {
+  let byId: Map<NodeId, MemberSnapshot> | undefined
+  const find = (node: NodeId): MemberSnapshot | undefined => {
+    byId ??= new Map(presentIn(view).map(member => [member.id, member]))
+    return byId.get(node)
+  }
+  return {
+    isPlaced(node) {
+      if (placed.assignment !== null) return placed.assignment.includes(node)
+      const member = find(node)
+      // An app without a placement still belongs on a host that has gone, should that host return.
+      return member === undefined ? placed.placement === null : isPlaced(placed, node, view.labelsOf(member))
+    },
+    stateOf(node) {
+      const status = find(node)?.status
+      return status === undefined ? 'gone' : status === 'failed' ? 'failed' : 'present'
+    },
+  }
+}
+
+function reportOf(member: MemberSnapshot, app: string): DataReport[] {
+  const { id: node, name, layers, features } = member
+  const layer = layers.find(each => each.layer === app)
+  if (layer?.data !== undefined) return [{ node, name, data: layer.data }]
+  // A host looks at its disk when it starts the program, so only a running one can tell that there is no data.
+  const isRunning = isReachable(member) && layer?.state === 'running' && layer.health === 'passing'
+  return isRunning && features.includes('app-data') && !isUndeployment(layer.version)
+    ? [{ node, name, data: null }]
+    : []
+}
+
+/** Returns the hosts with an app's data. The placement's tag selector must have been compiled. */
+export function dataOf(view: MembersView, app: App): DataRecord {
+  const reports = presentIn(view).flatMap(member => reportOf(member, app.layer))
+  return dataRecordOf(app, view.plans ?? (() => undefined), reports, placedHosts(view, app))
+}
+
+const describeHolders = (holders: readonly DataHost[], hosts: PlacedHosts): string =>
+  holders
+    .map(({ node, name }) => {
+      const state = hosts.stateOf(node)
+      return `${name} (${state === 'present' ? 'outside the placement' : state})`
+    })
+    .join(', ')
+
+/** Returns the error for a plan that would run an app on `hosts`, if that leaves data of the app behind. */
+export function dataLossOf(
+  view: MembersView,
+  app: App,
+  after: Pick<App, 'placement' | 'assignment'>,
+  { hosts, changesPlacement }: { readonly hosts: readonly MemberSnapshot[]; readonly changesPlacement: boolean },
+): FleetError | undefined {
+  if (!isPinned(after.placement)) return undefined
+  const { layer } = app
+  const [{ hosts: holders }, placed] = [dataOf(view, app), placedHosts(view, after)]
+  const isNew = ({ id, layers }: MemberSnapshot): boolean =>
+    placed.stateOf(id) !== 'gone' &&
+    !holders.some(({ node }) => node === id) &&
+    !layers.some(each => each.layer === layer && each.digest !== null)
+  const added = hosts.filter(isNew)
+  if (added.length > 0 && added.every(({ id }) => view.restored?.includes(id))) return undefined
+  const left = dataLeftBehind(holders, placed, { addsHosts: added.length > 0, changesPlacement })
+  if (left.length === 0) return undefined
+  return new FleetError(
+    'refused',
+    `${layer} would run without its data, which is on ${describeHolders(left, placed)}; keep ${layer} there, or first copy its FLEET_DATA to the new host; to go on without that data, deploy with --allow-data-loss`,
+    { detail: { refused: 'data-loss' } },
+  )
+}
+
+/** Returns the plan of an app's rollout, if that is going forward and includes this host. */
+export function rolloutFor(app: AppState, plans: PlanLookup, node: NodeId): Plan | undefined {
+  const plan = isForward(activePhase(app)) ? plans(app.plan!)?.body : undefined
+  return plan?.roster.includes(node) ? plan : undefined
+}
+
+/** Says why a host must not install an app without an operator's consent, if so. */
+export function installRefusal(view: RolloutsView, app: AppState, node: NodeId, local: LocalData): string | undefined {
+  const plan = rolloutFor(app, view.plans, node)
+  const placed = plan === undefined ? app : placementAfter(app, plan)
+  if (!isPinned(placed.placement)) return undefined
+  const [{ hosts: holders }, hosts] = [dataOf(view, app), placedHosts(view, placed)]
+  const reason = reasonToAwaitData(holders, hosts, { node, local })
+  if (reason === undefined) return undefined
+  const cause =
+    reason === 'missing'
+      ? 'its data on this host is gone; mount or restore it'
+      : `its data is on ${describeHolders(holders, hosts)}; bring that host back, or copy its FLEET_DATA here`
+  return `held back because ${cause}, or deploy with --allow-data-loss to start without it`
+}
+
+/** Says what an operator should know about where a pinned app's data is, if anything. */
+export function dataProblemOf(view: MembersView, app: App, holders: readonly DataHost[]): string | undefined {
+  const { layer, placement, assignment } = app
+  if (placement === null || !isPinned(placement)) return undefined
+  const hosts = placedHosts(view, app)
+  if (isDataOutOfUse(holders, hosts))
+    return `${layer} waits for the host with its data: ${describeHolders(holders, hosts)}`
+  const strays = presentIn(view).filter(
+    member => assignment?.includes(member.id) && !matchesPlacement(placement, view.labelsOf(member)),
+  )
+  return strays.length === 0
+    ? undefined
+    : `${layer} stays on ${strays.map(({ name }) => name).join(', ')}, which no longer matches its placement, because its failover is never`
+}

@@ -1,0 +1,43 @@
+import { expect, test } from 'vitest'
+import { assertMayPublish, declaredPorts } from '../../../../daemon/rollout/apps/port-owners.ts'
+import { settings } from '../../../../protocol/index.ts'
+
+const publishing = (mapping: string, run: object) => () =>
+  assertMayPublish(
+    'blog',
+    [mapping],
+    [{ name: 'app db', ports: declaredPorts({ run: settings.runSchema.parse(run) }) }],
+  )
+
+const SERVICE = { services: { db: { port: 5432 } } }
+
+test.each([
+  ['5432:80', SERVICE],
+  ['05432:80/TCP', SERVICE],
+  ['127.0.0.1:5432:80', SERVICE],
+  ['[::ffff:127.0.0.1]:5432:80', SERVICE],
+  ['5400-5499:80', SERVICE],
+  ['5431-5432:80-81', SERVICE],
+  ['5432:53/udp', { services: { db: { port: 5432, protocol: 'udp' } } }],
+  ['5432:80', { ports: ['5430-5439:5430-5439'] }],
+  ['5432:80', { checks: [{ tcp: '127.0.0.1:5432' }] }],
+  ['5432:80', { checks: [{ http: 'http://localhost:5432/health' }] }],
+])('a deployer may not publish %s beside an app with %j', (mapping, run) => {
+  expect(publishing(mapping, run)).toThrow('port 5432 belongs to app db')
+})
+
+test.each([
+  ['8080:5432', SERVICE],
+  ['5432', SERVICE],
+  ['127.0.0.1::5432', SERVICE],
+  ['[::1]::5432', SERVICE],
+  ['5432:53/udp', SERVICE],
+  ['5432:80', { ports: ['8080:5432'] }],
+  ['5432:80', { checks: [{ tcp: '192.0.2.99:5432' }] }],
+])('a deployer may publish %s beside an app with %j', (mapping, run) => {
+  expect(publishing(mapping, run)).not.toThrow()
+})
+
+test('a deployer cannot hide a port in a variable of the release', () => {
+  expect(publishing('${FLEET_LAYER}:80', SERVICE)).toThrow('its variable has no value')
+})
