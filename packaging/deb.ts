@@ -66,6 +66,8 @@ function writeControl(tree: string, version: string, architecture: Architecture,
     'Section: admin',
     'Priority: optional',
     `Depends: ${['adduser', 'init-system-helpers (>= 1.54)', ...depends].join(', ')}`,
+    // Not a dependency, so that a host without a mirror can still upgrade. Only deployers' programs need it.
+    'Recommends: nftables',
     // List nodejs under Suggests, so that `apt autoremove` does not remove it. Earlier fleetd packages installed nodejs
     // as a dependency, and apps may rely on it.
     ...(runtime === undefined ? [] : ['Suggests: nodejs']),

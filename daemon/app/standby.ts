@@ -12,6 +12,7 @@ import { createTrust } from '../cluster/trust/trust.ts'
 import type { Config } from '../config/index.ts'
 import { createLiveConfig } from '../config/live-config.ts'
 import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '../host/drivers/index.ts'
+import { openPortGuard } from '../host/ports/index.ts'
 import { openStoredSecrets } from '../host/secrets/stored.ts'
 import { usableAddresses } from '../network/advertised.ts'
 import { createProgramHost } from '../rollout/apps/index.ts'
@@ -38,7 +39,8 @@ export async function standBy(config: Config, cause: FleetError, log: Logger): P
     )
   remind()
   const reminder = setInterval(remind, REMINDER_MS)
-  const drivers = await startDrivers(config, view, log)
+  const ports = await openPortGuard(view.path, log)
+  const drivers = await startDrivers(config, view, { ...(await programHostOf(config, view, log)), ports }, log)
   const drained = new Set((await shouldUndrain(view, log)) ? drivers : [])
   // Report readiness even in standby, or systemd would time out and restart the service.
   void notifyReady(log)
@@ -54,13 +56,13 @@ export async function standBy(config: Config, cause: FleetError, log: Logger): P
   } finally {
     clearInterval(reminder)
     await Promise.allSettled(drivers.map(driver => driver.stop({ leaveRunning: true })))
+    await ports?.stop()
   }
 }
 
-async function startDrivers(config: Config, view: DataDirView, log: Logger): Promise<Driver[]> {
+async function startDrivers(config: Config, view: DataDirView, host: ProgramHost, log: Logger): Promise<Driver[]> {
   const root = join(view.path, LAYERS)
   const released = (config.releases ?? view.acceptsReleases) ? await storedReleaseLayers(root) : []
-  const host = await programHostOf(config, view, log)
   const common = { host, node: nodeIdOf(view.key.publicKey), random: seededRandom(randomInt(2 ** 31)) }
   const drivers: Driver[] = []
   for (const layer of new Set([...Object.keys(config.layers), ...released])) {

@@ -13,7 +13,7 @@ const OUTPUT_WAIT_MS = 500
 const TAIL_BYTES = 4 * 1024 + SECRET_CONTEXT_BYTES
 
 /** The directory, user and environment of a command. */
-export interface Shell extends Pick<Launch, 'cwd' | 'account' | 'noNewPrivileges'> {
+export interface Shell extends Pick<Launch, 'cwd' | 'account' | 'noNewPrivileges' | 'cgroup'> {
   readonly env: Readonly<Record<string, string>>
   /** Do not inherit the daemon's environment. */
   readonly isolated?: boolean
@@ -50,10 +50,10 @@ export type CommandEnd =
 
 /** Runs a command, by default with /bin/sh, then kills any processes left in its process group. Never throws. */
 export function runCommand(run: CommandRun): Promise<CommandEnd> {
-  const { interpreter = ['/bin/sh', '-c'], command, cwd, env, isolated, account, noNewPrivileges } = run
+  const { interpreter = ['/bin/sh', '-c'], command, cwd, env, isolated, account, noNewPrivileges, cgroup } = run
   const argv = typeof command === 'string' ? [...interpreter, command] : command
   const launch = { command: argv, env: environmentWith(env, isolated), cwd, account }
-  return prepareSpawn({ ...launch, noNewPrivileges }).then(
+  return prepareSpawn({ ...launch, noNewPrivileges, cgroup }).then(
     spawn => runToEnd(spawn, run),
     (error: Error) => ({ end: 'not-run', error }),
   )

@@ -153,6 +153,26 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     )
   })
 
+  test("a deployer's program gets no connections on another app's port", async () => {
+    installFromMirror(debian, 'nftables')
+    const { publicKey } = fleetctlJson<{ publicKey: string }>(debian, '--key', '/root/ci.key', 'key', 'new')
+    debian.run('fleetctl', 'policy', 'edit', '--add-deployer', publicKey, '--apps', 'blog', '--groups', 'default')
+    // Port 80 is free on IPv6, because the first nginx listens only on IPv4.
+    put(debian, 'root/blog/nginx.conf', NGINX_CONF.replace('listen 80;', 'listen 8082; listen [::]:80;'))
+    put(debian, 'root/blog/html/index.html', 'blog')
+    const run = { command: 'exec /usr/sbin/nginx -p . -c nginx.conf -e stderr', user: 'auto', writable: ['tmp'] }
+    const rollout = { minHealthy: '1h', deadline: '2h' }
+    put(debian, 'root/blog/deploy.yaml', stringify({ name: 'blog', source: '.', run, rollout }))
+    debian.run('fleetctl', '--key', '/root/ci.key', 'deploy', '/root/blog', '--detach')
+    await eventually('the blog to answer', () => served(debian, 8082) === 'blog', { seen: journal })
+    expect(debian.attempt('bash', '-c', 'exec 3<>/dev/tcp/::1/80').output).toContain('Connection refused')
+    expect(served(debian, 80)).toBe('served')
+    const status = (): string => debian.attempt('fleetctl', 'status', 'blog').output.replace(/\s+/g, ' ')
+    await eventually('the cause', () => status().includes('port 80, which belongs to app web'), { seen: status })
+    debian.run('fleetctl', 'rollout', 'undo', '--app', 'blog')
+    await eventually('the blog to stop', () => nginx().length === 1, { seen: status })
+  })
+
   test('systemctl reload applies a config change without a restart, even if /bin/kill is missing', async () => {
     const daemon = daemonPid(debian)
     put(debian, 'etc/fleetd/fleetd.yaml', 'logFormat: pretty\ntag: { reloaded: again }\n')

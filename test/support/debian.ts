@@ -161,12 +161,12 @@ function mirror(): string[] {
 }
 
 /** The cgroup v2 mount point, in the unified or the hybrid layout. */
-function controlGroups(): string | undefined {
+export function controlGroups(): string | undefined {
   return ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find(path => existsSync(join(path, 'cgroup.procs')))
 }
 
 /** Removes a cgroup and its descendants. Returns false if any of them still has processes. */
-function removeGroup(group: string): boolean {
+export function removeGroup(group: string): boolean {
   for (const entry of readdirSync(group, { withFileTypes: true }))
     if (entry.isDirectory() && !removeGroup(join(group, entry.name))) return false
   try {

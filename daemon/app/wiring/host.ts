@@ -2,12 +2,14 @@ import { AGENT_LAYER, RUNS_RELEASES } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { createDataOwners, type DataOwners } from '../../host/drivers/index.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
+import { openPortGuard } from '../../host/ports/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { usableAddresses } from '../../network/advertised.ts'
 import {
   type AppPeers,
   createAppPeers,
   createIsolation,
+  createPortSurvey,
   createPreflight,
   createProgramHost,
   createProgramUsers,
@@ -123,7 +125,9 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const acceptsReleases = config.releases ?? dataDir.acceptsReleases
   const resources = createProgramHost({ config, labels: live.expectedLabels, images, secrets })
   const running = runningWorkload(config.dataDir, layers.all)
+  const ports = await openPortGuard(config.dataDir, log)
   const isolation = createIsolation({
+    ports,
     ...{ authority: node.trust.authority, group: () => node.labels().group, images, host: resources, running },
     services: {
       members: directory.all,
@@ -138,6 +142,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const programHost = {
     ...resources,
     isolation,
+    ports,
     usableAddresses: () => usableAddresses(config),
     dataOwners,
   }
@@ -233,6 +238,9 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     name: config.name,
     features: [...agentFeatures(config, agent), ...(acceptsReleases ? [RUNS_RELEASES] : [])],
     start() {
+      ports?.watch(
+        createPortSurvey({ drivers: layers.drivers, configured: config, host: resources, isolation, running }),
+      )
       for (const layer of layers.all) factory.start(layer)
       secrets.start()
       drains.start()
@@ -276,6 +284,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       await drift.stop()
       await evidence.stop()
       await layers.stop({ leave })
+      await ports?.stop()
       services.stop()
     },
   }

@@ -98,6 +98,7 @@ export interface DriverRunner {
   readonly system?: SystemSteps
   readonly tasks?: Driver['tasks']
   readonly data?: Driver['data']
+  readonly pids?: Driver['pids']
   /** Cleans up after an incomplete image switch by returning to the image that is still recorded as current. */
   resume?(): Promise<void>
   /** Prepares an image after it is unpacked and before its slot is made read-only. */
@@ -121,6 +122,8 @@ export interface PerImageSettings {
   sharing(image: Digest): Promise<Sharing | undefined>
   /** Returns an error message if a check passed because a process other than the program answered. Never rejects. */
   foreignAnswer(check: CheckConfig): Promise<string | undefined>
+  /** Set if the running program is unhealthy, whatever its checks say. */
+  problem(): string | undefined
   /** The writable paths in the image's slot, which its program may have changed when it last ran. */
   scratch(image: Digest): readonly string[]
   restore(): Promise<void>
@@ -270,6 +273,7 @@ export function createBaseDriver(
     system: runner.system,
     tasks: runner.tasks,
     data: runner.data,
+    pids: runner.pids,
     settings: active,
     restartedFor: () => restartedFor,
     settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),
@@ -322,6 +326,8 @@ function createHealthMonitor({ slots, runner, active, shellFor }: RunningLayer) 
     if (slots.current().digest === undefined) return { health: 'unknown', reason: 'nothing is installed' }
     const { state, reason } = runner.state()
     if (state !== 'running') return { health: 'failing', reason }
+    const problem = runner.perImage?.problem()
+    if (problem !== undefined) return { health: 'failing', reason: problem }
     return checks?.health() ?? { health: 'unknown', reason: "the health checks cannot run; see the daemon's log" }
   }
   const notify = (): void => {

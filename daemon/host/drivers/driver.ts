@@ -226,6 +226,8 @@ export interface DriverSlots {
 /** The state, health and output of a layer's program. */
 export interface DriverHealth {
   state(): ProgramState
+  /** Lists the program's processes. Present only if fleetd runs the layer's program. */
+  readonly pids?: (() => Promise<number[]>) | undefined
   /**
    * `passing`: the program runs, every check has passed since it started, and none has reached its failure threshold.
    * `failing`: the program does not run, or a check has reached that threshold.

@@ -29,6 +29,8 @@ export interface ProgramHost {
   readonly ownUsers: OwnUsers
   /** Absent while the daemon is in standby, and so installs no release. */
   readonly isolation?: Isolation
+  /** Absent under an unprivileged daemon. */
+  readonly ports?: PortLimits | undefined
   readonly secrets: {
     /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
     resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
@@ -52,6 +54,16 @@ export interface Isolation {
   ): Promise<void>
   /** Whether the release must run as the app's own user. `current` is what the layer runs now. */
   needsOwnUser(release: Installation, current: Workload | undefined): Promise<boolean>
+}
+
+/** Keeps the program of an app that has a deployer key off the ports of other apps. */
+export interface PortLimits {
+  /** Call before a process of the app starts. Returns the cgroup to start it in, if any. Never rejects. */
+  confine(layer: string): Promise<string | undefined>
+  /** Set while the app's program listens on a port that it may not take. */
+  problem(layer: string): string | undefined
+  /** Explains why the running program `pid` could still take another app's connections. */
+  warnings(layer: string, pid: number): Promise<string[]>
 }
 
 /** One image in its slot, with all that is needed to run it. */

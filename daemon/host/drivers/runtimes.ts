@@ -12,7 +12,7 @@ export interface Runtimes {
   of(workload: Pick<Workload, 'runtime'>): Runtime | undefined
   /** Throws `refused`, with the remedy, if this host cannot or may not run the workload. Changes nothing. */
   verify(workload: Workload): Promise<void>
-  /** Returns warnings about resource limits that this host does not enforce. `pid` is the running program, if any. */
+  /** Returns warnings about limits that this host does not enforce. `pid` is the running program, if any. */
   warnings(workload: Workload, pid?: number): Promise<string[]>
   instance(workload: Workload, place: RuntimePlacement, signal: AbortSignal): Promise<ProgramInstance>
 }
@@ -65,7 +65,8 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
     },
     async warnings({ runtime, run }, pid) {
       const problem = await runtimes[runtime]?.limitProblem?.(run, pid)
-      return problem === undefined ? [] : [`fleetd cannot enforce run.resources: ${problem}`]
+      const onPorts = runtime === 'process' && pid !== undefined ? await host.ports?.warnings(layer, pid) : undefined
+      return [...(problem === undefined ? [] : [`fleetd cannot enforce run.resources: ${problem}`]), ...(onPorts ?? [])]
     },
     async instance(workload, { image, slot, variables, given }, signal) {
       const { runtime, secrets, fromRelease } = workload

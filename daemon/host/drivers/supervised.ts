@@ -67,6 +67,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   /** The settings and environment that the current run was started with. */
   private started: Started | undefined
   private outdated: string | undefined
+  private reportedProblem: string | undefined
   private resolveAgainAt = 0
   private following: NodeJS.Timeout | undefined
   private proving: NodeJS.Timeout | undefined
@@ -282,6 +283,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     return this.current()?.runtime === 'nothing' ? { ...state, state: 'running', reason: 'it is undeployed' } : state
   }
 
+  pids = async (): Promise<number[]> => (await this.program.processes()).map(({ pid }) => pid)
+
+  problem = (): string | undefined => this.init.host.ports?.problem(this.init.layer)
+
   async warnings(): Promise<string[]> {
     const workload = this.current()
     if (workload === undefined) return []
@@ -328,6 +333,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
         await this.retryResolve()
         await this.followVariables()
         await this.data.poll()
+        this.followProblem()
       })
       .catch(error => this.init.log.warn({ err: error }, "cannot check the host's variables or the program's data"))
     this.following?.refresh()
@@ -349,6 +355,12 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     this.outdated = change?.reason
     if (change !== undefined)
       this.init.log.warn(`${change.reason}; the program keeps using the old value until it restarts`)
+    this.context.changed()
+  }
+
+  private followProblem(): void {
+    if (this.problem() === this.reportedProblem) return
+    this.reportedProblem = this.problem()
     this.context.changed()
   }
 
@@ -468,7 +480,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       // if the layer was added to the host's configuration after the slot was staged.
       if (!(await this.isConfined(workload))) await this.context.slots.unshare()
       const instance = await this.resolve()
-      return { ...(await runtime.invocation(instance)), cgroup: await runtime.limit?.(instance.run) }
+      const launch = await runtime.invocation(instance)
+      return { ...launch, cgroup: (await runtime.limit?.(instance.run)) ?? launch.cgroup }
     }
     return {
       cwd,

@@ -2,6 +2,7 @@
 export { AS_ASKED, createIsolation } from './isolation.ts'
 export { observeLayer } from './observe.ts'
 export { type AppPeers, canBeAsked, createAppPeers, type Inquiry } from './peers.ts'
+export { createPortSurvey } from './port-survey.ts'
 export { createPreflight } from './preflight.ts'
 export { createProgramHost } from './program-host.ts'
 export { createProgramUsers } from './program-users.ts'

@@ -26,9 +26,10 @@ import {
   releaseWorkload,
   type Workload,
 } from '../../host/drivers/index.ts'
+import { declaredPorts, HOST, type PortGuard, rangeOf } from '../../host/ports/index.ts'
 import type { ServicesConfig } from '../../host/services/index.ts'
 import type { Images } from '../../images/index.ts'
-import { assertMayPublish, declaredPorts, type PortOwner, rangeOf } from './port-owners.ts'
+import { assertMayPublish, type OwnedPorts } from './port-owners.ts'
 import { assertMayOffer, type ServiceLookup, serviceClashes } from './service-owners.ts'
 import {
   type AppPlace,
@@ -56,6 +57,11 @@ export interface AppIsolation extends Isolation {
   forecast(question: Preflight, deployer: PublicKey | null): Promise<Forecast>
   /** Throws `unauthorized` if a deployer's one-off command in an app could read another app. */
   assertMayEnter(layer: string, deployer: PublicKey): Promise<void>
+  /**
+   * Lists the host's apps that every deployer of a layer may deploy too. The signer of the layer's `image` counts even
+   * if its key has been removed. Undefined if the layer has no deployer.
+   */
+  coDeployed(layer: string, image: Digest | undefined): string[] | undefined
 }
 
 export interface IsolationInit {
@@ -63,6 +69,7 @@ export interface IsolationInit {
   group(): string
   readonly images: Pick<Images, 'get'>
   readonly host: Pick<ProgramHost, 'ownUsers' | 'releaseUsers' | 'variables' | 'dataDirectory'>
+  readonly ports: Pick<PortGuard, 'portsOf'> | undefined
   readonly services: ServiceLookup
   /** The services in fleetd.yaml. */
   readonly configuredServices: ServicesConfig
@@ -155,11 +162,14 @@ export function createIsolation(init: IsolationInit): AppIsolation {
     const variables = await host.variables()
     const isOther = (app: string | undefined): boolean => app === undefined || (app !== layer && !deployer.deploys(app))
     const configured = Object.values(init.configuredServices).filter(service => isOther(service.layer))
-    const owners: PortOwner[] = [{ name: "the host's configuration", ports: configured.map(rangeOf) }]
+    const claimed = (owner: string) => init.ports?.portsOf(owner) ?? []
+    const owners: OwnedPorts[] = [
+      { name: "the host's configuration", ports: [...configured.map(rangeOf), ...claimed(HOST)] },
+    ]
     for (const app of init.layers().filter(isOther)) {
       const other = await init.running(app)
-      if (other !== undefined)
-        owners.push({ name: `app ${app}`, ports: declaredPorts({ run: expandRun(other.run, variables) }) })
+      const declared = other === undefined ? [] : declaredPorts(expandRun(other.run, variables))
+      owners.push({ name: `app ${app}`, ports: [...declared, ...claimed(app)] })
     }
     const published = installed.flatMap(each => (each?.runtime === 'container' ? each.run.ports : []))
     const added = { ...run, ports: run.ports.filter(port => !published.includes(port)) }
@@ -203,6 +213,15 @@ export function createIsolation(init: IsolationInit): AppIsolation {
       } catch (error) {
         return { ...AS_ASKED, problem: toFleetError(error).message.slice(0, LIMITS.reason) }
       }
+    },
+    coDeployed(layer, image) {
+      const granted = (authority()?.policy.deployers ?? []).map(({ key }) =>
+        delegateOf(currentGrants(key), placeOf(layer)),
+      )
+      const signer = image && images.get(image) && signerOf(layer, image)
+      const deployers = [...granted.filter(({ deploys }) => deploys(layer)), ...(signer ? [signer] : [])]
+      if (deployers.length === 0) return undefined
+      return init.layers().filter(app => deployers.every(({ deploys }) => deploys(app)))
     },
     async assertMayEnter(layer, key) {
       const user = programUser(await init.running(layer))

@@ -12,7 +12,8 @@ export interface Listener {
   readonly inode: string
 }
 
-const TCP_LISTEN = '0A'
+/** The state of a socket that accepts any peer. */
+const LISTENING = { tcp: '0A', udp: '07' }
 const UNIX_LISTENING = '00010000'
 /**
  * The highest file descriptor searched for listening sockets. A server opens those before it accepts any connection, so
@@ -29,16 +30,21 @@ export const isLocalAddress = (address: string): boolean =>
   Object.values(networkInterfaces()).some(list => list?.some(each => each.address === address))
 
 /** Lists the listeners in the network namespace of a process. */
-export async function tcpListeners(pid: number | 'self' = 'self'): Promise<Listener[]> {
+export const tcpListeners = (pid: number | 'self' = 'self'): Promise<Listener[]> => listenersOf('tcp', pid)
+
+export const udpListeners = (): Promise<Listener[]> => listenersOf('udp', 'self')
+
+async function listenersOf(protocol: 'tcp' | 'udp', pid: number | 'self'): Promise<Listener[]> {
   const listeners: Listener[] = []
-  for (const table of ['tcp', 'tcp6']) {
+  for (const table of [protocol, `${protocol}6`]) {
     const file = await open(`/proc/${pid}/net/${table}`).catch(() => undefined)
     try {
       for await (const line of file?.readLines({ autoClose: false }) ?? []) {
         const [row, local = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/)
         if (row === 'sl') continue
-        // The kernel lists the listeners before the connections.
-        if (state !== TCP_LISTEN) break
+        // The kernel lists the TCP listeners before the connections.
+        if (state !== LISTENING[protocol] && protocol === 'tcp') break
+        if (state !== LISTENING[protocol]) continue
         const [address = '', port = ''] = local.split(':')
         listeners.push({ address: addressOf(address), port: Number.parseInt(port, 16), inode })
       }

@@ -1,29 +1,19 @@
 // Memory and CPU limits, with cgroup v2.
-//
-// Program cgroups live under a second unit that is never restarted: NAME-programs.service, beside NAME.service. They
-// cannot live under fleetd's own unit: the kernel allows no process in a cgroup that delegates controllers, so systemd
-// could not restart the daemon there while a program is still running.
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { access, constants, mkdir, readFile, rmdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { settings } from '../../../../protocol/index.ts'
 import { pause, timeLimit } from '../../../base/time-limit.ts'
 import { isRoot } from './accounts.ts'
+import { AppGroup, CGROUPS, delegatedGroup, missingParent } from './cgroups.ts'
 import { procFile, sendSignal } from './process-table.ts'
 
 type Resources = settings.Resources
 
-const CGROUPS = '/sys/fs/cgroup'
 /** The child cgroup that holds the main process of NAME-programs.service. */
 const IDLE_GROUP = 'idle'
 const CPU_PERIOD_US = 100_000
 const REMOVAL = { pollMs: 20, timeoutMs: 5_000 }
-
-/** Returns the parent cgroup for this daemon's programs, or undefined if the daemon is not a systemd service. */
-function delegatedGroup(): string | undefined {
-  const unit = /^0::(\/.*)\.service$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1]
-  return unit && join(CGROUPS, `${unit}-programs.service`)
-}
 
 const controllersFor = ({ memory, cpus }: Resources = {}): string[] => [
   ...(memory === undefined ? [] : ['memory']),
@@ -35,16 +25,20 @@ const wordsIn = async (path: string): Promise<string[]> =>
 
 /** The cgroup of one program or command. It outlives the daemon, and a restarted daemon finds it by name. */
 export class LimitGroup {
+  private readonly app: AppGroup
+
   /** `name` must be unique on the host, such as `app-shop`. */
   constructor(
     private readonly name: string,
-    private readonly parent: string | undefined = existsSync(`${CGROUPS}/cgroup.controllers`)
-      ? delegatedGroup()
-      : undefined,
-  ) {}
+    app: string,
+    private readonly parent: string | undefined = delegatedGroup(),
+  ) {
+    this.app = new AppGroup(app, parent)
+  }
 
+  /** The existing cgroup, if any. It is inside the app's cgroup, unless it is older than that. */
   private get path(): string | undefined {
-    return this.parent && join(this.parent, this.name)
+    return [this.parent, this.app.path].flatMap(parent => (parent ? join(parent, this.name) : [])).find(existsSync)
   }
 
   /**
@@ -56,13 +50,11 @@ export class LimitGroup {
     if (needed.length === 0) return undefined
     const { parent } = this
     if (!isRoot()) return 'fleetd is not running as root; to change that, see /usr/share/fleetd/set-mode'
-    if (parent === undefined) return 'resource limits need cgroup v2, and fleetd must run as a systemd service'
-    const unit = basename(parent)
-    if (!existsSync(parent)) return `${unit} is not running; install the current fleetd package, and restart fleetd`
+    if (parent === undefined || !existsSync(parent)) return missingParent(parent)
     const available = await wordsIn(join(parent, 'cgroup.controllers'))
     const missing = needed.find(controller => !available.includes(controller))
     if (missing !== undefined)
-      return `${unit} has no ${missing} controller; enable this cgroup controller on the kernel command line`
+      return `${basename(parent)} has no ${missing} controller; enable this cgroup controller on the kernel command line`
     return access(join(parent, 'cgroup.subtree_control'), constants.W_OK).then(
       () => undefined,
       () =>
@@ -76,11 +68,14 @@ export class LimitGroup {
    */
   async create(resources: Resources | undefined): Promise<string | undefined> {
     await this.remove()
-    const { parent, path } = this
+    const { parent } = this
     const controllers = controllersFor(resources)
-    if (parent === undefined || path === undefined || controllers.length === 0) return undefined
+    if (parent === undefined || controllers.length === 0) return undefined
     if ((await this.problem(resources)) !== undefined) return undefined
     await enableControllers(parent, controllers)
+    const app = this.app.existing()
+    if (app !== undefined) await enableControllers(app, controllers)
+    const path = join(app ?? parent, this.name)
     await mkdir(path)
     const { memory, cpus } = resources ?? {}
     if (cpus !== undefined)
@@ -90,19 +85,21 @@ export class LimitGroup {
   }
 
   async contains(pid: number): Promise<boolean> {
-    return this.path !== undefined && (await procFile(pid, 'cgroup')).includes(`${this.path.slice(CGROUPS.length)}\n`)
+    const { path } = this
+    return path !== undefined && (await procFile(pid, 'cgroup')).includes(`${path.slice(CGROUPS.length)}\n`)
   }
 
   /** Whether the kernel has OOM-killed a process in this cgroup since `create`. */
   async ranOutOfMemory(): Promise<boolean> {
-    const events = this.path === undefined ? [] : await wordsIn(join(this.path, 'memory.events'))
+    const { path } = this
+    const events = path === undefined ? [] : await wordsIn(join(path, 'memory.events'))
     return events.some((word, at) => word === 'oom_kill' && events[at + 1] !== '0')
   }
 
   /** Kills any processes left in the cgroup, then deletes the cgroup. Rejects if a process does not die. */
   async remove(): Promise<void> {
     const { path } = this
-    if (path === undefined || !existsSync(path)) return
+    if (path === undefined) return
     for (const limit = timeLimit(REMOVAL.timeoutMs); ; await pause(REMOVAL.pollMs, limit)) {
       for (const pid of await processesIn(path)) sendSignal(pid, 'SIGKILL')
       try {

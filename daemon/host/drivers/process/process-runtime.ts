@@ -20,7 +20,7 @@ const argumentsOf = (command: RunSettings['command'] = []): string[] =>
 /** Runs the slot's program as a plain host process. Running it as another user requires fleetd to run as root. */
 export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime {
   const data = host.dataDirectory(layer)
-  const group = new LimitGroup(`app-${layer}`)
+  const group = new LimitGroup(`app-${layer}`, layer)
 
   async function accountOf({ run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>): Promise<Account | undefined> {
     if (!isRoot()) return undefined
@@ -45,12 +45,13 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       isolated,
       account,
       noNewPrivileges: instance.fromRelease,
+      cgroup: account === undefined || account.uid === 0 ? undefined : await host.ports?.confine(layer),
       appDirectories: account === undefined ? [] : [instance.slot, data],
     }
   }
 
   function oneOff(id: string): OneOff {
-    const own = new LimitGroup(`run-${id}`)
+    const own = new LimitGroup(`run-${id}`, layer)
     return {
       async invocation(instance) {
         const { command, writable, drift, resources } = instance.run
@@ -59,7 +60,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
         await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
         // Do not take over a data directory that another user owns: the running program may still be using it.
         if (account === undefined || !(await belongsToAnother(data, account))) await prepareData(data, account)
-        return { ...context, command: argumentsOf(command), cgroup: await own.create(resources) }
+        return { ...context, command: argumentsOf(command), cgroup: (await own.create(resources)) ?? context.cgroup }
       },
       exitCause: async () => ((await own.ranOutOfMemory()) ? 'out-of-memory' : undefined),
       remove: () => own.remove(),

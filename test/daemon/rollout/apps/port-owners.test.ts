@@ -1,13 +1,10 @@
 import { expect, test } from 'vitest'
-import { assertMayPublish, declaredPorts } from '../../../../daemon/rollout/apps/port-owners.ts'
+import { declaredPorts } from '../../../../daemon/host/ports/index.ts'
+import { assertMayPublish } from '../../../../daemon/rollout/apps/port-owners.ts'
 import { settings } from '../../../../protocol/index.ts'
 
 const publishing = (mapping: string, run: object) => () =>
-  assertMayPublish(
-    'blog',
-    [mapping],
-    [{ name: 'app db', ports: declaredPorts({ run: settings.runSchema.parse(run) }) }],
-  )
+  assertMayPublish('blog', [mapping], [{ name: 'app db', ports: declaredPorts(settings.runSchema.parse(run)) }])
 
 const SERVICE = { services: { db: { port: 5432 } } }
 

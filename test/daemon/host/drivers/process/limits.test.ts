@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { prepareSpawn } from '../../../../../daemon/base/spawn.ts'
+import { AppGroup } from '../../../../../daemon/host/drivers/process/cgroups.ts'
 import { LimitGroup } from '../../../../../daemon/host/drivers/process/limits.ts'
 import { ability, lacks } from '../../../../support/needs.ts'
 import { lab, textOf } from '../support.ts'
@@ -21,7 +22,7 @@ function delegated(controllers: string): string {
 
 test.skipIf(lacks('root'))("writes cgroup limits in the kernel's units and reads the OOM kill count", async () => {
   const parent = delegated('cpu memory')
-  const group = new LimitGroup('app-shop', parent)
+  const group = new LimitGroup('app-shop', 'shop', parent)
   const path = (await group.create({ memory: 1 << 29, cpus: 1.5 }))!
   const files = ['../cgroup.subtree_control', 'memory.max', 'cpu.max'].map(name => textOf(join(path, name)))
   expect(files).toEqual(['+memory +cpu', '536870912', '150000 100000'])
@@ -31,8 +32,18 @@ test.skipIf(lacks('root'))("writes cgroup limits in the kernel's units and reads
   }
 })
 
+test.skipIf(lacks('root'))("puts a restricted app's limits inside the app's cgroup", async () => {
+  const parent = delegated('cpu memory')
+  await new AppGroup('shop', parent).create()
+  const path = (await new LimitGroup('run-1', 'shop', parent).create({ memory: 1 << 29 }))!
+  expect(path).toBe(join(parent, 'restricted-shop/run-1'))
+  for (const above of ['..', '../..']) expect(textOf(join(path, above, 'cgroup.subtree_control'))).toBe('+memory')
+  writeFileSync(join(path, 'memory.events'), 'oom_kill 1\n')
+  expect(await new LimitGroup('run-1', 'shop', parent).ranOutOfMemory()).toBe(true)
+})
+
 test.skipIf(lacks('root'))('reports a missing cgroup controller only if a limit needs it', async () => {
-  const group = new LimitGroup('app-shop', delegated('cpu'))
+  const group = new LimitGroup('app-shop', 'shop', delegated('cpu'))
   expect(await group.problem({ cpus: 1 })).toBeUndefined()
   expect(await group.problem({ memory: 1 << 29 })).toContain('has no memory controller')
   expect(await group.create({ memory: 1 << 29 })).toBeUndefined()
@@ -42,7 +53,7 @@ test.skipIf(lacks('root', ability('a writable cgroup2 file system', `test -w '${
   'starts a program in a cgroup as another user, and kills the program when the cgroup is removed',
   async () => {
     const name = `fleetd-test-${process.pid}`
-    const [group, cgroup] = [new LimitGroup(name, CGROUPS), join(CGROUPS!, name)]
+    const [group, cgroup] = [new LimitGroup(name, 'shop', CGROUPS), join(CGROUPS!, name)]
     mkdirSync(cgroup)
     onTestFinished(() => group.remove())
     const command = ['/bin/sh', '-c', 'grep ^0:: /proc/self/cgroup; exec sleep 600']

@@ -1,0 +1,48 @@
+import * as z from 'zod'
+import type { RunSettings } from '../../../protocol/index.ts'
+import { endpointOf, isLocalAddress } from '../drivers/index.ts'
+
+const port = z.int().min(1).max(65_535)
+
+/** Ports on every address of the host. Addresses are ignored, because one has many spellings. */
+export const rangeSchema = z
+  .object({ protocol: z.enum(['tcp', 'udp']), first: port, last: port })
+  .refine(({ first, last }) => first <= last)
+export type PortRange = z.infer<typeof rangeSchema>
+
+export const rangeOf = ({ port, protocol }: { readonly port: number; readonly protocol: string }): PortRange => ({
+  protocol: protocol === 'udp' ? 'udp' : 'tcp',
+  first: port,
+  last: port,
+})
+
+/** Returns the lowest port of `range` that the first overlapping range of `others` has too. */
+export function firstShared(range: PortRange, others: readonly PortRange[]): number | undefined {
+  const other = others.find(
+    ({ protocol, first, last }) => protocol === range.protocol && first <= range.last && range.first <= last,
+  )
+  return other && Math.max(other.first, range.first)
+}
+
+const PUBLISHED = /(?:^|:)(\d+)(?:-(\d+))?:[\d-]+(?:\/(\w+))?$/
+
+/** Returns the host's ports in a container's mapping. Omits a mapping that lets the engine choose any port. */
+export function publishedPorts(mapping: string): PortRange[] {
+  const [, first, last = first, protocol = 'tcp'] = PUBLISHED.exec(mapping.toLowerCase()) ?? []
+  const { data } = rangeSchema.safeParse({ protocol, first: Number(first), last: Number(last) })
+  return data === undefined ? [] : [data]
+}
+
+/** Lists the ports of the host that an app publishes, offers as a service or checks. Variables must be expanded. */
+export function declaredPorts({
+  ports,
+  services,
+  checks,
+}: Pick<RunSettings, 'ports' | 'services' | 'checks'>): PortRange[] {
+  const checked = checks.flatMap(check => endpointOf(check) ?? []).filter(({ host }) => isLocalAddress(host))
+  return [
+    ...ports.flatMap(publishedPorts),
+    ...Object.values(services).map(rangeOf),
+    ...checked.map(({ port }) => rangeOf({ port, protocol: 'tcp' })),
+  ]
+}

@@ -1,0 +1,48 @@
+// Turns claims into fleetd's nftables table. The kernel cannot match an incoming packet by its receiver's user, so the
+// rules match the cgroup in which the receiving socket was created.
+import { RESOLVER_ADDRESS } from '../resolver/index.ts'
+import { type Claims, portsOf, rivalsOf } from './claims.ts'
+import type { PortRange } from './ranges.ts'
+
+const TABLE = 'inet fleetd'
+/**
+ * In a cgroup namespace, Linux before 6.12 counts levels from the machine's root cgroup, which is an unknown number of
+ * levels up. A level that is wrong matches nothing.
+ */
+const HIDDEN_LEVELS = 8
+const REFUSALS = { tcp: 'reject with tcp reset', udp: 'reject' } as const
+
+export interface CgroupLayout {
+  /** Maps each restricted app to its cgroup's path below /sys/fs/cgroup. */
+  readonly groups: ReadonlyMap<string, string>
+  readonly isNamespace: boolean
+}
+
+function setOf(ranges: readonly PortRange[], protocol: string): string | undefined {
+  const items = ranges.filter(range => range.protocol === protocol).map(({ first, last }) => `${first}-${last}`)
+  return items.length === 0 ? undefined : `{ ${[...new Set(items)].sort().join(', ')} }`
+}
+
+function matchesOf(claims: Claims, app: string, protocol: string): string[] {
+  const others = rivalsOf(claims, app, claims[app]?.mayTake).flatMap(owner => portsOf(claims, owner))
+  const [own, taken] = [setOf(portsOf(claims, app), protocol), setOf(others, protocol)]
+  const resolver = `ip daddr ${RESOLVER_ADDRESS} ${protocol} dport 53`
+  if (taken === undefined) return [resolver]
+  return [resolver, `${protocol} dport ${taken}${own === undefined ? '' : ` ${protocol} dport != ${own}`}`]
+}
+
+/** Returns a script for `nft -f`, which replaces the table in one transaction. */
+export function rulesOf(claims: Claims, { groups, isNamespace }: CgroupLayout): string {
+  if (groups.size === 0) return `table ${TABLE}\ndelete table ${TABLE}\n`
+  const rules: string[] = []
+  for (const [app, group] of groups) {
+    const depth = group.split('/').length
+    const levels = Array.from({ length: isNamespace ? HIDDEN_LEVELS + 1 : 1 }, (_, hidden) => depth + hidden)
+    // Match every packet, not only the first: a SYN that reuses a connection in TIME_WAIT has no cgroup to match.
+    for (const [protocol, refusal] of Object.entries(REFUSALS))
+      for (const match of matchesOf(claims, app, protocol))
+        for (const level of levels) rules.push(`${match} socket cgroupv2 level ${level} "${group}" ${refusal}`)
+  }
+  const chain = ['chain input {', 'type filter hook input priority filter', ...rules, '}']
+  return [`table ${TABLE}`, `flush table ${TABLE}`, `table ${TABLE} {`, ...chain, '}', ''].join('\n')
+}
