@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { generateKeyPair } from '../../protocol/index.ts'
 import { deploy, expectExit, writeFiles } from '../process/deploy/fleet.ts'
 import { eventually } from '../support/wait.ts'
 import { GROUP, type Lab, openLab } from './lab.ts'
@@ -7,6 +8,7 @@ import type { Vm } from './vm.ts'
 
 const CGROUP = '/sys/fs/cgroup/system.slice/fleetd-programs.service/app-hog'
 const DATA = '/var/lib/fleetd/data/hog'
+const WEB_PORT = 7980
 const POLL = { timeout: 600_000, interval: 2_000 }
 
 /**
@@ -95,4 +97,31 @@ test('deploy reports the OOM kill of a release that exceeds its memory limit', a
 test('a release without limits leaves no cgroup', async () => {
   expectExit(await release('perl hog.pl', undefined), 0)
   expect((await vm.attempt(`test -e ${CGROUP}`)).code).toBe(1)
+})
+
+test('an app with a deployer key keeps its limits, and gets no connections on the ports of the host', async () => {
+  await lab.ops.json(
+    'policy',
+    'edit',
+    '--add-deployer',
+    generateKeyPair().publicKey,
+    '--apps',
+    'hog',
+    '--groups',
+    GROUP,
+  )
+  await expect.poll(() => vm.run('fleetctl policy show', 120), POLL).toContain('hog')
+  // The daemon's web page listens on this port too, but only on IPv4.
+  const listen = `perl -MIO::Socket::IP -e 'sleep 1 until -e "$ENV{FLEET_DATA}/listen"; $s = IO::Socket::IP->new(LocalHost => "::1", LocalPort => ${WEB_PORT}, Listen => 9); sleep'`
+  expectExit(await release(`${listen} & perl hog.pl`, LIMITS), 0)
+  expect(await status()).not.toContain('cannot')
+  const nested = CGROUP.replace('app-hog', 'restricted-hog/app-hog')
+  expect((await vm.run(`cat ${nested}/cgroup.procs`)).split('\n')).toContain(await pid())
+  expect(await vm.run(`cat ${nested}/cpu.max`)).toBe('25000 100000')
+
+  await vm.run(`touch ${DATA}/listen`)
+  await expect.poll(status, POLL).toMatch(/belongs\s+to\s+the\s+host/)
+  const connect = (address: string) => vm.attempt(`bash -c 'exec 3<>/dev/tcp/${address}/${WEB_PORT}'`)
+  expect((await connect('::1')).output).toContain('Connection refused')
+  expect((await connect('127.0.0.1')).code).toBe(0)
 })

@@ -79,10 +79,13 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
       expect(existsSync(inside(`usr/share/${file}`)), file).toBe(true)
   })
 
-  test('the unit passes systemd-analyze verify and has an exposure score below 3.5', () => {
+  test('the unit passes systemd-analyze verify, and has nine capabilities and an exposure score below 3.6', () => {
     expect(debian.run('systemd-analyze', 'verify', '--man=no', 'fleetd.service')).toBe('')
     const { output } = debian.attempt('systemd-analyze', 'security', '--no-pager', 'fleetd.service')
-    expect(Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output)?.[1]), output).toBeLessThan(3.5)
+    expect(Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output)?.[1]), output).toBeLessThan(3.6)
+    expect(unitProperty(debian, 'CapabilityBoundingSet').replaceAll('cap_', '')).toBe(
+      'chown dac_override fowner kill setgid setuid net_bind_service net_admin sys_ptrace',
+    )
   })
 
   test("set-mode changes the daemon's user on a host that has not joined a fleet", () => {
@@ -161,7 +164,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     put(debian, 'root/blog/nginx.conf', NGINX_CONF.replace('listen 80;', 'listen 8082; listen [::]:80;'))
     put(debian, 'root/blog/html/index.html', 'blog')
     const run = { command: 'exec /usr/sbin/nginx -p . -c nginx.conf -e stderr', user: 'auto', writable: ['tmp'] }
-    const rollout = { minHealthy: '1h', deadline: '2h' }
+    const rollout = { minHealthy: '15s', deadline: '20s' }
     put(debian, 'root/blog/deploy.yaml', stringify({ name: 'blog', source: '.', run, rollout }))
     debian.run('fleetctl', '--key', '/root/ci.key', 'deploy', '/root/blog', '--detach')
     await eventually('the blog to answer', () => served(debian, 8082) === 'blog', { seen: journal })
@@ -169,8 +172,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(served(debian, 80)).toBe('served')
     const status = (): string => debian.attempt('fleetctl', 'status', 'blog').output.replace(/\s+/g, ' ')
     await eventually('the cause', () => status().includes('port 80, which belongs to app web'), { seen: status })
-    debian.run('fleetctl', 'rollout', 'undo', '--app', 'blog')
-    await eventually('the blog to stop', () => nginx().length === 1, { seen: status })
+    await eventually('the deploy to fail', () => nginx().length === 1, { seconds: 60, seen: status })
   })
 
   test('systemctl reload applies a config change without a restart, even if /bin/kill is missing', async () => {
