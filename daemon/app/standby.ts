@@ -39,7 +39,7 @@ export async function standBy(config: Config, cause: FleetError, log: Logger): P
     )
   remind()
   const reminder = setInterval(remind, REMINDER_MS)
-  const ports = await openPortGuard(view.path, log)
+  const ports = await openPortGuard({ dataDir: view.path, log })
   const drivers = await startDrivers(config, view, { ...(await programHostOf(config, view, log)), ports }, log)
   const drained = new Set((await shouldUndrain(view, log)) ? drivers : [])
   // Report readiness even in standby, or systemd would time out and restart the service.

@@ -125,7 +125,11 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const acceptsReleases = config.releases ?? dataDir.acceptsReleases
   const resources = createProgramHost({ config, labels: live.expectedLabels, images, secrets })
   const running = runningWorkload(config.dataDir, layers.all)
-  const ports = await openPortGuard(config.dataDir, log)
+  const ports = await openPortGuard({
+    dataDir: config.dataDir,
+    log,
+    isRestricted: (app): boolean => isolation.coDeployed(app, undefined) !== undefined,
+  })
   const isolation = createIsolation({
     ports,
     ...{ authority: node.trust.authority, group: () => node.labels().group, images, host: resources, running },

@@ -1,10 +1,12 @@
 // Decides who owns which port. A port belongs to the first app that listens on it. Declaring a port claims nothing,
 // because a check may go to another app's port, and a service may be served by a proxy.
 import * as z from 'zod'
-import { firstShared, type PortRange, rangeSchema } from './ranges.ts'
+import { firstShared, overlaps, type PortRange, rangeSchema } from './ranges.ts'
 
 /** The owner of the daemon's ports, and of the services in fleetd.yaml that name no layer. No app can have this name. */
 export const HOST = '(host)'
+export const describeOwner = (owner: string): string => (owner === HOST ? 'the host' : `app ${owner}`)
+
 /** Bounds the rules. An owner with more claims loses the ones that it has not used for longest. */
 export const MAX_CLAIMS = 256
 
@@ -18,11 +20,12 @@ export const claimsSchema = z.record(
   }),
 )
 export type Claims = z.infer<typeof claimsSchema>
+type Claim = Claims[string]['ports'][number]
 
 /** How one owner uses the host's ports now. */
-export interface PortUse {
+export interface Observation {
   readonly name: string
-  /** Identifies the running release. Undefined if the app is not deployed here, which ends its claims. */
+  /** Identifies the running release and its settings. Undefined if the app is not deployed here, which ends its claims. */
   readonly version: string | undefined
   readonly listening: readonly PortRange[]
   /** A container's ports. They were checked before the container started, so they are always claimed. */
@@ -38,8 +41,9 @@ export interface Conflict {
   readonly owner: string
 }
 
-export const portsOf = (claims: Claims, name: string): PortRange[] =>
-  Object.hasOwn(claims, name) ? claims[name]!.ports.map(({ range }) => range) : []
+const claimsOf = (claims: Claims, name: string): Claim[] => (Object.hasOwn(claims, name) ? claims[name]!.ports : [])
+
+export const portsOf = (claims: Claims, name: string): PortRange[] => claimsOf(claims, name).map(({ range }) => range)
 
 /** Lists the owners whose ports an app may not take. */
 export function rivalsOf(claims: Claims, name: string, mayTake: readonly string[] | undefined): string[] {
@@ -55,43 +59,37 @@ export function conflictIn(claims: Claims, range: PortRange, owners: readonly st
   return undefined
 }
 
-const overlaps = (range: PortRange, others: readonly PortRange[]): boolean => firstShared(range, others) !== undefined
-
 /** Returns the new claims, and the apps that listen on a port that they may not take. */
 export function updateClaims(
   claims: Claims,
-  uses: readonly PortUse[],
+  seen: readonly Observation[],
 ): { claims: Claims; blocked: Map<string, Conflict> } {
+  const deployed = seen.filter(({ version }) => version !== undefined).map(({ name }) => name)
   const blocked = new Map<string, Conflict>()
-  const deployed = new Set(uses.filter(({ version }) => version !== undefined).map(({ name }) => name))
-
-  function claimedBy({ name, listening, published, mayTake }: PortUse): PortRange[] {
-    const own = portsOf(claims, name)
-    const rivals = rivalsOf(claims, name, mayTake).filter(other => deployed.has(other))
+  const contested: PortRange[] = []
+  const takenOver: PortRange[] = []
+  const inUse = seen.map(({ name, listening, published, mayTake }) => {
+    const isNew = (range: PortRange): boolean => !overlaps(range, portsOf(claims, name))
+    const rivals = rivalsOf(claims, name, mayTake).filter(other => deployed.includes(other))
     const allowed = listening.filter(range => {
-      const conflict = overlaps(range, own) ? undefined : conflictIn(claims, range, rivals)
-      if (conflict !== undefined) blocked.set(name, conflict)
-      return conflict === undefined
+      const conflict = isNew(range) ? conflictIn(claims, range, rivals) : undefined
+      if (conflict === undefined) return true
+      blocked.set(name, conflict)
+      contested.push(range)
+      return false
     })
+    if (mayTake === undefined) takenOver.push(...[...published, ...allowed].filter(isNew))
     return [...published, ...allowed]
-  }
+  })
 
-  const claimed = uses.map(claimedBy)
-  const inUse = claimed.flat()
-  const entries = uses.map(({ name, version, declared, isSettled, mayTake }, at): [string, Claims[string]] => {
-    if (version === undefined) return [name, { ports: [], ...(mayTake && { mayTake: [...mayTake] }) }]
-    const current = claimed[at]!
-    const unused = (Object.hasOwn(claims, name) ? claims[name]!.ports : []).filter(
-      ({ range }) => !overlaps(range, current),
-    )
-    // An app that is down or starting keeps all its ports. Later, it loses one that another owner has taken over, or
-    // that only an earlier release wanted.
-    const kept = unused.filter(
-      claim =>
-        !isSettled || (!overlaps(claim.range, inUse) && (claim.version === version || overlaps(claim.range, declared))),
-    )
-    const ports = [...current.map(range => ({ range, version })), ...kept].slice(0, MAX_CLAIMS)
-    return [name, { ports, ...(mayTake && { mayTake: [...mayTake] }) }]
+  const entries = seen.map(({ name, version, declared, isSettled, mayTake }, at): [string, Claims[string]] => {
+    const restriction = mayTake && { mayTake: [...mayTake] }
+    if (version === undefined) return [name, { ports: [], ...restriction }]
+    const isWanted = (claim: Claim): boolean =>
+      !isSettled || claim.version === version || overlaps(claim.range, [...declared, ...contested])
+    const unused = claimsOf(claims, name).filter(({ range }) => !overlaps(range, [...inUse[at]!, ...takenOver]))
+    const ports = [...inUse[at]!.map(range => ({ range, version })), ...unused.filter(isWanted)]
+    return [name, { ports: ports.slice(0, MAX_CLAIMS), ...restriction }]
   })
   return { claims: Object.fromEntries(entries), blocked }
 }

@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { arch, release } from 'node:os'
 import { join, relative } from 'node:path'
 import { runCommand } from '../../base/command.ts'
@@ -14,27 +14,28 @@ const RELOAD_MS = 10_000
 export class Firewall {
   /** Why the rules are not in force, with the remedy. */
   problem: string | undefined
-  private loaded: { readonly script: string; readonly at: number } | undefined
+  private tried: { readonly key: string; readonly at: number } | undefined
 
-  /** `force` loads unchanged rules too. A rule holds the id of its cgroup, so it does not match one that is recreated. */
-  async apply(claims: Claims, force = false): Promise<void> {
+  async apply(claims: Claims): Promise<void> {
     const apps = Object.keys(claims).filter(app => claims[app]!.mayTake !== undefined)
-    if (apps.length === 0 && this.loaded === undefined) return
-    this.problem = AppGroup.problem() ?? kernelProblem()
-    if (this.problem !== undefined) return
-    const groups = new Map(
-      apps.flatMap(app => {
-        const path = new AppGroup(app).existing()
-        return path === undefined ? [] : [[app, relative(CGROUPS, path)] as const]
-      }),
-    )
-    if (groups.size === 0 && this.loaded === undefined) return
+    const unsupported = AppGroup.problem() ?? kernelProblem()
+    if (unsupported !== undefined) {
+      this.problem = unsupported
+      return
+    }
+    const paths = apps.flatMap(app => {
+      const path = new AppGroup(app).existing()
+      return path === undefined ? [] : [{ app, path }]
+    })
+    if (paths.length === 0 && this.tried === undefined) return
+    const groups = new Map(paths.map(({ app, path }) => [app, relative(CGROUPS, path)]))
     // Only the machine's root cgroup has no type.
     const script = rulesOf(claims, { groups, isNamespace: existsSync(join(CGROUPS, 'cgroup.type')) })
-    const at = performance.now()
-    if (!force && script === this.loaded?.script && at - this.loaded.at < RELOAD_MS) return
+    // A rule holds the inode number of its cgroup, so it does not match one that has been recreated.
+    const [key, at] = [`${paths.map(({ path }) => statSync(path).ino)} ${script}`, performance.now()]
+    if (key === this.tried?.key && at - this.tried.at < RELOAD_MS) return
     this.problem = await load(script)
-    if (this.problem === undefined) this.loaded = groups.size === 0 ? undefined : { script, at }
+    this.tried = paths.length === 0 ? undefined : { key, at }
   }
 }
 

@@ -1,14 +1,14 @@
-// Finds out which owner listens on which port.
+// Finds out which owner has which port now.
 import { readFile } from 'node:fs/promises'
 import { AppGroup, holderOf, socketsOf, tcpListeners, udpListeners } from '../drivers/index.ts'
-import { firstShared, type PortRange, rangeOf } from './ranges.ts'
+import type { Observation } from './claims.ts'
+import { overlaps, type PortRange, rangeOf, withoutEphemeral } from './ranges.ts'
 
 /** Multicast DNS and SSDP, whose programs share one port. */
 const SHARED_UDP_PORTS = [5353, 1900]
 
-export interface Listening {
-  readonly name: string
-  readonly declared: readonly PortRange[]
+export interface PortOwner extends Omit<Observation, 'listening' | 'isSettled'> {
+  readonly isHealthy: boolean
   pids(): Promise<readonly number[]>
   /** True if fleetd does not start the owner's programs. It then owns whatever else listens on a declared port. */
   readonly isExternal: boolean
@@ -19,42 +19,61 @@ interface Socket {
   readonly inode: string
 }
 
-/** Lists the sockets on fixed ports. A port that the kernel hands out at random counts only if an owner declares it. */
-async function fixedSockets(declared: readonly PortRange[]): Promise<Socket[]> {
-  const ephemeral = await readFile('/proc/sys/net/ipv4/ip_local_port_range', 'utf8').catch(() => '32768 60999')
-  const [low = 0, high = 0] = ephemeral.trim().split(/\s+/).map(Number)
-  const udp = (await udpListeners()).filter(({ port }) => !SHARED_UDP_PORTS.includes(port))
-  return Object.entries({ tcp: await tcpListeners(), udp })
-    .flatMap(([protocol, all]) => all.map(({ port, inode }) => ({ range: rangeOf({ port, protocol }), inode })))
-    .filter(({ range }) => range.first < low || range.first > high || firstShared(range, declared) !== undefined)
+export class Listening {
+  private udpSeen = new Set<string>()
+  /** The processes are searched again only if the sockets or the owners have changed. */
+  private last: { readonly key: string; readonly ports: Map<string, PortRange[]> } | undefined
+
+  async observe(owners: readonly PortOwner[]): Promise<(PortOwner & Pick<Observation, 'listening'>)[]> {
+    const ephemeral = await ephemeralPorts()
+    const declared = owners.flatMap(owner => owner.declared)
+    const sockets = (await this.sockets(declared)).filter(
+      ({ range }) => range.first < ephemeral.first || range.first > ephemeral.last || overlaps(range, declared),
+    )
+    const key = JSON.stringify([sockets.map(({ inode }) => inode), owners])
+    if (this.last?.key !== key) this.last = { key, ports: await attribute(sockets, owners) }
+    const { ports } = this.last
+    return owners.map(owner => ({
+      ...owner,
+      listening: ports.get(owner.name)!,
+      published: owner.published.flatMap(range => withoutEphemeral(range, ephemeral)),
+    }))
+  }
+
+  /** A UDP client's socket looks like a server's, so one on an undeclared port counts only from its second sighting. */
+  private async sockets(declared: readonly PortRange[]): Promise<Socket[]> {
+    const tcp = (await tcpListeners()).map(({ port, inode }) => ({ range: rangeOf({ port, protocol: 'tcp' }), inode }))
+    const udp = (await udpListeners())
+      .filter(({ port }) => !SHARED_UDP_PORTS.includes(port))
+      .map(({ port, inode }) => ({ range: rangeOf({ port, protocol: 'udp' }), inode }))
+    const lasting = udp.filter(({ range, inode }) => this.udpSeen.has(inode) || overlaps(range, declared))
+    this.udpSeen = new Set(udp.map(({ inode }) => inode))
+    return [...tcp, ...lasting]
+  }
 }
 
-async function attribute(sockets: readonly Socket[], owners: readonly Listening[]): Promise<Map<string, PortRange[]>> {
+async function ephemeralPorts(): Promise<Omit<PortRange, 'protocol'>> {
+  const text = await readFile('/proc/sys/net/ipv4/ip_local_port_range', 'utf8').catch(() => '')
+  const [first = 32_768, last = 60_999] = text.match(/\d+/g)?.map(Number) ?? []
+  return { first, last }
+}
+
+async function attribute(sockets: readonly Socket[], owners: readonly PortOwner[]): Promise<Map<string, PortRange[]>> {
   const held = new Map<string, Set<string>>()
   for (const { name, pids } of owners) held.set(name, new Set((await pids()).flatMap(socketsOf)))
   const ports = new Map<string, Map<string, PortRange>>(owners.map(({ name }) => [name, new Map()]))
-  for (const { range, inode } of sockets) {
-    const owner =
-      owners.find(({ name }) => held.get(name)!.has(inode)) ?? (await externalOwner({ range, inode }, owners))
+  for (const socket of sockets) {
+    const { range, inode } = socket
+    const owner = owners.find(({ name }) => held.get(name)!.has(inode)) ?? (await externalOwner(socket, owners))
     if (owner !== undefined) ports.get(owner.name)!.set(`${range.protocol} ${range.first}`, range)
   }
   return new Map([...ports].map(([name, ranges]) => [name, [...ranges.values()]]))
 }
 
-async function externalOwner({ range, inode }: Socket, owners: readonly Listening[]): Promise<Listening | undefined> {
-  const owner = owners.find(({ isExternal, declared }) => isExternal && firstShared(range, declared) !== undefined)
+/** Never credits an app's container or command to another owner, which would lock the app out of its own port. */
+async function externalOwner({ range, inode }: Socket, owners: readonly PortOwner[]): Promise<PortOwner | undefined> {
+  if (owners.some(({ published }) => overlaps(range, published))) return undefined
+  const owner = owners.find(({ isExternal, declared }) => isExternal && overlaps(range, declared))
   const holder = owner && (await holderOf(inode))
-  // A restricted app's own command must not claim a port for another owner, which would lock the app out of it.
   return holder === undefined || (await AppGroup.appOf(holder.pid)) !== undefined ? undefined : owner
-}
-
-/** Returns a function that lists each owner's ports. It searches the processes again only if the sockets have changed. */
-export function createListeningLookup(): (owners: readonly Listening[]) => Promise<Map<string, PortRange[]>> {
-  let last: { readonly key: string; readonly ports: Map<string, PortRange[]> } | undefined
-  return async owners => {
-    const sockets = await fixedSockets(owners.flatMap(({ declared }) => declared))
-    const key = JSON.stringify([sockets.map(({ inode }) => inode), owners])
-    if (last?.key !== key) last = { key, ports: await attribute(sockets, owners) }
-    return last.ports
-  }
 }

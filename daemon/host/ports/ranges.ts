@@ -24,6 +24,20 @@ export function firstShared(range: PortRange, others: readonly PortRange[]): num
   return other && Math.max(other.first, range.first)
 }
 
+export const overlaps = (range: PortRange, others: readonly PortRange[]): boolean =>
+  firstShared(range, others) !== undefined
+
+/**
+ * Leaves the kernel's ephemeral ports out of a range of several ports. Outgoing connections get such ports, and a rule
+ * for a whole range of them would reject their replies.
+ */
+export function withoutEphemeral(range: PortRange, ephemeral: Omit<PortRange, 'protocol'>): PortRange[] {
+  if (range.first === range.last) return [range]
+  const below = { ...range, last: Math.min(range.last, ephemeral.first - 1) }
+  const above = { ...range, first: Math.max(range.first, ephemeral.last + 1) }
+  return [below, above].filter(({ first, last }) => first <= last)
+}
+
 const PUBLISHED = /(?:^|:)(\d+)(?:-(\d+))?:[\d-]+(?:\/(\w+))?$/
 
 /** Returns the host's ports in a container's mapping. Omits a mapping that lets the engine choose any port. */
@@ -32,6 +46,10 @@ export function publishedPorts(mapping: string): PortRange[] {
   const { data } = rangeSchema.safeParse({ protocol, first: Number(first), last: Number(last) })
   return data === undefined ? [] : [data]
 }
+
+/** Like `publishedPorts`, but also omits a range from which the engine chooses one port. */
+export const fixedPorts = (mapping: string): PortRange[] =>
+  publishedPorts(mapping).filter(({ first, last }) => first === last || /-\d+(\/\w+)?$/.test(mapping))
 
 /** Lists the ports of the host that an app publishes, offers as a service or checks. Variables must be expanded. */
 export function declaredPorts({

@@ -10,7 +10,6 @@ const TABLE = 'inet fleetd'
  * levels up. A level that is wrong matches nothing.
  */
 const HIDDEN_LEVELS = 8
-const REFUSALS = { tcp: 'reject with tcp reset', udp: 'reject' } as const
 
 export interface CgroupLayout {
   /** Maps each restricted app to its cgroup's path below /sys/fs/cgroup. */
@@ -19,7 +18,10 @@ export interface CgroupLayout {
 }
 
 function setOf(ranges: readonly PortRange[], protocol: string): string | undefined {
-  const items = ranges.filter(range => range.protocol === protocol).map(({ first, last }) => `${first}-${last}`)
+  const items = ranges
+    .filter(range => range.protocol === protocol)
+    // Older versions of nft reject a range of one port.
+    .map(({ first, last }) => (first === last ? `${first}` : `${first}-${last}`))
   return items.length === 0 ? undefined : `{ ${[...new Set(items)].sort().join(', ')} }`
 }
 
@@ -34,15 +36,23 @@ function matchesOf(claims: Claims, app: string, protocol: string): string[] {
 /** Returns a script for `nft -f`, which replaces the table in one transaction. */
 export function rulesOf(claims: Claims, { groups, isNamespace }: CgroupLayout): string {
   if (groups.size === 0) return `table ${TABLE}\ndelete table ${TABLE}\n`
-  const rules: string[] = []
-  for (const [app, group] of groups) {
+  const input = ['type filter hook input priority filter']
+  const chains = chain('refuse', ['reject with tcp reset', 'reject'])
+  for (const [at, [app, group]] of [...groups].entries()) {
     const depth = group.split('/').length
     const levels = Array.from({ length: isNamespace ? HIDDEN_LEVELS + 1 : 1 }, (_, hidden) => depth + hidden)
+    chains.push(
+      ...chain(
+        `app${at}`,
+        levels.map(level => `socket cgroupv2 level ${level} "${group}" jump refuse`),
+      ),
+    )
     // Match every packet, not only the first: a SYN that reuses a connection in TIME_WAIT has no cgroup to match.
-    for (const [protocol, refusal] of Object.entries(REFUSALS))
-      for (const match of matchesOf(claims, app, protocol))
-        for (const level of levels) rules.push(`${match} socket cgroupv2 level ${level} "${group}" ${refusal}`)
+    for (const protocol of ['tcp', 'udp'])
+      input.push(...matchesOf(claims, app, protocol).map(match => `${match} jump app${at}`))
   }
-  const chain = ['chain input {', 'type filter hook input priority filter', ...rules, '}']
-  return [`table ${TABLE}`, `flush table ${TABLE}`, `table ${TABLE} {`, ...chain, '}', ''].join('\n')
+  const table = [`table ${TABLE} {`, ...chains, ...chain('input', input), '}']
+  return [`table ${TABLE}`, `flush table ${TABLE}`, ...table, ''].join('\n')
 }
+
+const chain = (name: string, rules: readonly string[]): string[] => [`chain ${name} {`, ...rules, '}']

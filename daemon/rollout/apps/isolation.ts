@@ -26,10 +26,10 @@ import {
   releaseWorkload,
   type Workload,
 } from '../../host/drivers/index.ts'
-import { declaredPorts, HOST, type PortGuard, rangeOf } from '../../host/ports/index.ts'
+import { declaredPorts, describeOwner, HOST, type PortGuard, rangeOf } from '../../host/ports/index.ts'
 import type { ServicesConfig } from '../../host/services/index.ts'
 import type { Images } from '../../images/index.ts'
-import { assertMayPublish, type OwnedPorts } from './port-owners.ts'
+import { assertMayChangePorts, type NamedPorts } from './port-owners.ts'
 import { assertMayOffer, type ServiceLookup, serviceClashes } from './service-owners.ts'
 import {
   type AppPlace,
@@ -154,26 +154,28 @@ export function createIsolation(init: IsolationInit): AppIsolation {
 
   async function assertPortsAreFree(
     layer: string,
-    { runtime, run }: Workload,
+    workload: Workload,
     deployer: Delegate,
     installed: readonly (Workload | undefined)[],
   ): Promise<void> {
-    if (runtime !== 'container') return
+    if (workload.runtime !== 'container') return
     const variables = await host.variables()
     const isOther = (app: string | undefined): boolean => app === undefined || (app !== layer && !deployer.deploys(app))
     const configured = Object.values(init.configuredServices).filter(service => isOther(service.layer))
-    const claimed = (owner: string) => init.ports?.portsOf(owner) ?? []
-    const owners: OwnedPorts[] = [
-      { name: "the host's configuration", ports: [...configured.map(rangeOf), ...claimed(HOST)] },
-    ]
-    for (const app of init.layers().filter(isOther)) {
+    const apps = init.layers().filter(isOther)
+    const declared: NamedPorts[] = [{ name: "the host's configuration", ports: configured.map(rangeOf) }]
+    for (const app of apps) {
       const other = await init.running(app)
-      const declared = other === undefined ? [] : declaredPorts(expandRun(other.run, variables))
-      owners.push({ name: `app ${app}`, ports: [...declared, ...claimed(app)] })
+      if (other !== undefined)
+        declared.push({ name: `app ${app}`, ports: declaredPorts(expandRun(other.run, variables)) })
     }
-    const published = installed.flatMap(each => (each?.runtime === 'container' ? each.run.ports : []))
-    const added = { ...run, ports: run.ports.filter(port => !published.includes(port)) }
-    assertMayPublish(layer, expandRun(added, variables).ports, owners)
+    const portsOf = (owner: string) => init.ports?.portsOf(owner) ?? []
+    const claimed = [HOST, ...apps].map(owner => ({ name: describeOwner(owner), ports: portsOf(owner) }))
+    const mappingsOf = (each: Workload | undefined): string[] =>
+      each?.runtime === 'container' ? expandRun(each.run, variables).ports : []
+    const [current = [], ...earlier] = installed.map(mappingsOf)
+    const had = { current, earlier: earlier.flat(), claimed: portsOf(layer) }
+    assertMayChangePorts(layer, mappingsOf(workload), had, { declared, claimed })
   }
 
   return {

@@ -6,6 +6,7 @@ import { operator } from '../../compat/support.ts'
 import { busyboxImage, PODMAN_NEEDS, privatePodman, tarOf, writeFiles } from '../../support/containers.ts'
 import { fleetctl, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
+import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import { expectExit, PATIENT } from '../deploy/fleet.ts'
 import { deployOf, OWN_USER, usersOf } from './app-users.ts'
@@ -66,6 +67,15 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
       code: 5,
       stderr: expect.stringContaining('port 15432 belongs to app db'),
     })
+
+    // The cache listens on a port that it does not declare.
+    const cachePort = await freePort()
+    const command = `exec busybox httpd -f -p 127.0.0.1:${cachePort}`
+    expectExit(await host.ctl(...deployOf(box, 'cache', { user: 'daemon', command, checks: [] })), 0)
+    const onCachePort = await container({ ports: [`${cachePort}:80`] })
+    await expect
+      .poll(async () => (await deployer(...onCachePort, '--dry-run')).stderr, { timeout: 30_000 })
+      .toContain(`port ${cachePort} belongs to app cache`)
 
     const shared = `${join(project, 'shared')}:/shared`
     expectExit(await host.ctl(...(await container({ volumes: [shared] }))), 0)

@@ -77,8 +77,8 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
       ['tcp', 'udp'].every(protocol => host.pids().includes(pidAt(app, `${protocol}${port}`))),
     )
   const untilRecorded = (port: number) =>
-    eventually(`port ${port} to be recorded`, () =>
-      readFileSync(join(daemon.dir, 'app-ports.json'), 'utf8').includes(`${port}`),
+    eventually(`UDP port ${port} to be recorded`, () =>
+      readFileSync(join(daemon.dir, 'app-ports.json'), 'utf8').includes(`"udp","first":${port}`),
     )
   const untilStatus = (app: string, text: string) =>
     eventually(`the status of ${app} to say "${text}"`, async () => {
@@ -96,6 +96,13 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
   const makeGroups = (): void => {
     for (const unit of ['fleetd.service', 'fleetd-programs.service']) mkdirSync(groupOf(unit), { recursive: true })
   }
+  async function reboot(meanwhile?: () => void): Promise<void> {
+    await eventually('all processes to end', killAll)
+    host.run('nft', 'flush', 'ruleset')
+    makeGroups()
+    meanwhile?.()
+    daemon = await daemon.restart({ flags: [] })
+  }
 
   beforeAll(async () => {
     world = createWorld()
@@ -111,7 +118,7 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
     expectExit(await daemon.ctl(...release('db', [DB])), 0)
     await untilHolds('db', DB)
     expectExit(await deployer(...release('shop', [SHOP, DB, DNS])), 0)
-    await untilHolds('shop', SHOP)
+    await Promise.all([DB, SHOP, DNS].map(untilRecorded))
   })
   afterAll(async () => {
     await box?.close()
@@ -145,10 +152,7 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
   })
 
   test('after a reboot, it does not get the port of an app that starts later', async () => {
-    await eventually('all processes to end', killAll)
-    host.run('nft', 'flush', 'ruleset')
-    makeGroups()
-    daemon = await daemon.restart({ flags: [] })
+    await reboot()
     await untilHolds('shop', DB)
     expect([answerAt(DB), answerAt(SHOP)]).toEqual([REFUSED, 'shop'])
   })
@@ -193,7 +197,6 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
   })
 
   test('apps of one key may take over a port from each other', async () => {
-    await untilRecorded(SHOP)
     expectExit(await deployer(...release('cart', [SHOP])), 0)
     takeDown('shop', SHOP)
     await untilHolds('cart', SHOP)
@@ -204,6 +207,12 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
     expectExit(await daemon.ctl('undeploy', 'db'), 0)
     expectExit(await deployer(...release('cart', [DB], { checks: [{ tcp: `127.0.0.1:${DB}` }] })), 0)
     expect(answerAt(DB)).toBe('cart')
+  })
+
+  test('after a reboot without the record of ports, it still starts in its cgroup', async () => {
+    await reboot(() => rmSync(join(daemon.dir, 'app-ports.json')))
+    await untilHolds('cart', DB)
+    expect(readFileSync(`/proc/${pidAt('cart', `tcp${DB}`)}/cgroup`, 'utf8')).toContain('/restricted-cart/')
   })
 
   test('status says so if the host cannot load the rules', async () => {

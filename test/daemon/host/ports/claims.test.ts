@@ -1,18 +1,24 @@
 import { expect, test } from 'vitest'
-import { type Claims, MAX_CLAIMS, type PortUse, portsOf, updateClaims } from '../../../../daemon/host/ports/claims.ts'
+import {
+  type Claims,
+  MAX_CLAIMS,
+  type Observation,
+  portsOf,
+  updateClaims,
+} from '../../../../daemon/host/ports/claims.ts'
 
 const tcp = (first: number, last = first) => ({ protocol: 'tcp' as const, first, last })
 const DB = [tcp(5432)]
 
-const use = (name: string, changes: Partial<PortUse> = {}): PortUse => ({
+const use = (name: string, changes: Partial<Observation> = {}): Observation => ({
   ...{ name, version: 'v1', listening: [], published: [], declared: [], isSettled: false, mayTake: undefined },
   ...changes,
 })
-const db = (changes?: Partial<PortUse>) => use('db', changes)
-const blog = (changes?: Partial<PortUse>) => use('blog', { mayTake: ['blog'], ...changes })
+const db = (changes?: Partial<Observation>) => use('db', changes)
+const blog = (changes?: Partial<Observation>) => use('blog', { mayTake: ['blog'], ...changes })
 
 /** Applies the observations in order, and returns the last result. */
-const after = (...steps: PortUse[][]) =>
+const after = (...steps: Observation[][]) =>
   steps.reduce(({ claims }, uses) => updateClaims(claims, uses), updateClaims({} as Claims, []))
 
 test.each([
@@ -55,12 +61,21 @@ test.each([
   ['runs a new release that declares the port', { version: 'v2', isSettled: true, declared: DB }, DB],
   ['runs a new release that does not use the port', { version: 'v2', isSettled: true }, []],
 ])('the claims of an app that has stopped listening and %s', (_state, changes, kept) => {
-  const { claims } = after([db({ listening: DB })], [db(changes), blog({ listening: DB })])
+  const { claims } = after([db({ listening: DB })], [db(changes)])
   expect(portsOf(claims, 'db')).toEqual(kept)
 })
 
+test('a new release keeps an unused port while another app is in its way there', () => {
+  const waiting = [db({ version: 'v2', isSettled: true }), blog({ listening: DB })]
+  expect(after([db({ listening: DB })], waiting, waiting).blocked.has('blog')).toBe(true)
+})
+
+test("a restricted app's container does not take over the claim of an app that is down", () => {
+  expect(portsOf(after([db({ listening: DB })], [db(), blog({ published: DB })]).claims, 'db')).toEqual(DB)
+})
+
 test("an app cannot keep a port in reserve once an operator's app listens there", () => {
-  const steps = [[blog({ listening: DB })], [db({ listening: DB }), blog({ isSettled: true, declared: DB })]]
+  const steps = [[blog({ listening: DB })], [db({ listening: DB }), blog({ declared: DB })]]
   expect(after(...steps, [db(), blog({ listening: DB })]).blocked.get('blog')).toEqual({ port: 5432, owner: 'db' })
 })
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { publishedPorts } from '../../../../daemon/host/ports/ranges.ts'
+import { fixedPorts, publishedPorts, withoutEphemeral } from '../../../../daemon/host/ports/ranges.ts'
 import { rulesOf } from '../../../../daemon/host/ports/rules.ts'
 
 const owning = (...mappings: string[]) => mappings.flatMap(publishedPorts).map(range => ({ range, version: 'v1' }))
@@ -11,18 +11,29 @@ const claims = {
 const groups = new Map([['blog', 'a.slice/b.service/restricted-blog']])
 
 test("refuses a restricted app's sockets on the ports of other owners and of the resolver", () => {
-  const socket = 'socket cgroupv2 level 3 "a.slice/b.service/restricted-blog"'
-  expect(rulesOf(claims, { groups, isNamespace: false }).match(/.*socket.*/g)).toEqual([
-    `ip daddr 169.254.53.53 tcp dport 53 ${socket} reject with tcp reset`,
-    `tcp dport { 5432-5432 } tcp dport != { 80-80 } ${socket} reject with tcp reset`,
-    `ip daddr 169.254.53.53 udp dport 53 ${socket} reject`,
-    `udp dport { 6000-6009 } ${socket} reject`,
+  expect(rulesOf(claims, { groups, isNamespace: false }).match(/.*jump.*/g)).toEqual([
+    'socket cgroupv2 level 3 "a.slice/b.service/restricted-blog" jump refuse',
+    'ip daddr 169.254.53.53 tcp dport 53 jump app0',
+    'tcp dport { 5432 } tcp dport != { 80 } jump app0',
+    'ip daddr 169.254.53.53 udp dport 53 jump app0',
+    'udp dport { 6000-6009 } jump app0',
   ])
 })
 
 test('also tries deeper levels in a cgroup namespace', () => {
-  const levels = rulesOf(claims, { groups, isNamespace: true }).match(/(?<=5432.* level )\d+/g)
+  const levels = rulesOf(claims, { groups, isNamespace: true }).match(/(?<= level )\d+/g)
   expect(levels?.map(Number)).toEqual([3, 4, 5, 6, 7, 8, 9, 10, 11])
+})
+
+test.each([
+  ['50051:80', ['50051-50051']],
+  ['8000-8009:8000-8009/udp', ['8000-8009']],
+  ['1024-30000:80', []],
+  ['32768-60999:32768-60999', []],
+  ['30000-65535:30000-65535/udp', ['30000-32767', '61000-65535']],
+])('the mapping %s claims %j, so that replies to outgoing connections pass', (mapping, claimed) => {
+  const ranges = fixedPorts(mapping).flatMap(range => withoutEphemeral(range, { first: 32_768, last: 60_999 }))
+  expect(ranges.map(({ first, last }) => `${first}-${last}`)).toEqual(claimed)
 })
 
 test.each(['99999:80', '0:80', '90-80:80', '80:80/sctp'])('ignores the mapping %s, which nft would reject', mapping => {

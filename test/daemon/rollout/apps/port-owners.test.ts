@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { declaredPorts } from '../../../../daemon/host/ports/index.ts'
-import { assertMayPublish } from '../../../../daemon/rollout/apps/port-owners.ts'
+import { declaredPorts, publishedPorts } from '../../../../daemon/host/ports/index.ts'
+import { assertMayChangePorts, assertMayPublish } from '../../../../daemon/rollout/apps/port-owners.ts'
 import { settings } from '../../../../protocol/index.ts'
 
 const publishing = (mapping: string, run: object) => () =>
@@ -37,4 +37,32 @@ test.each([
 
 test('a deployer cannot hide a port in a variable of the release', () => {
   expect(publishing('${FLEET_LAYER}:80', SERVICE)).toThrow('its variable has no value')
+})
+
+const changingTo = (mapping: string, had: object, how: 'declared' | 'claimed') => () =>
+  assertMayChangePorts(
+    'blog',
+    [mapping],
+    { current: [], earlier: [], claimed: [], ...had },
+    {
+      declared: [],
+      claimed: [],
+      [how]: [{ name: 'app db', ports: publishedPorts('5432:1') }],
+    },
+  )
+
+test.each([
+  ['adds it', '5432:80', {}],
+  ['had it in an earlier release', '5432:80', { earlier: ['5432:80'] }],
+  ['adds it in a range with a port of its own', '5431-5432:80-81', { claimed: publishedPorts('5431:80') }],
+])('a release is refused a port that another app listens on if it %s', (_how, mapping, had) => {
+  expect(changingTo(mapping, had, 'claimed')).toThrow('port 5432 belongs to app db')
+})
+
+test.each([
+  ['it has the port now', { current: ['5432:80'] }, 'claimed'],
+  ['it still owns the port too', { earlier: ['5432:80'], claimed: publishedPorts('5432:80') }, 'claimed'],
+  ['it had the port, which the other app only declares', { earlier: ['5432:80'] }, 'declared'],
+] as const)("a release may publish another app's port if %s", (_why, had, how) => {
+  expect(changingTo('5432:80', had, how)).not.toThrow()
 })
