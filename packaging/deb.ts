@@ -66,11 +66,10 @@ function writeControl(tree: string, version: string, architecture: Architecture,
     'Section: admin',
     'Priority: optional',
     `Depends: ${['adduser', 'init-system-helpers (>= 1.54)', ...depends].join(', ')}`,
-    // Not a dependency, so that a host without a mirror can still upgrade. Only deployers' programs need it.
-    'Recommends: nftables',
-    // List nodejs under Suggests, so that `apt autoremove` does not remove it. Earlier fleetd packages installed nodejs
-    // as a dependency, and apps may rely on it.
-    ...(runtime === undefined ? [] : ['Suggests: nodejs']),
+    // Only deployers' programs need nftables, and apt fails on a host without a mirror if it is recommended.
+    // List nodejs, so that `apt autoremove` does not remove it. Earlier fleetd packages installed nodejs as a
+    // dependency, and apps may rely on it.
+    `Suggests: ${runtime === undefined ? '' : 'nodejs, '}nftables`,
     'Description: peer-to-peer daemon for deploying software to a fleet',
     ' fleetd runs on every host. The daemons track members and their health, pass',
     ' images to each other in verified chunks, and roll them out a few hosts at a',
