@@ -74,6 +74,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   let failure = ''
   let renewing = false
   let isLeaving = false
+  /** Stays set until the next drain begins, because the first ledger values after a start may be older than the drain. */
   let isForgotten = store.damage?.hasLost(`state/${DRAIN_FILE}`) === true
   if (before !== null) hostLock.resume(HOST)
 
@@ -82,6 +83,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     for (const effect of machine.step(now(), next)) perform(effect)
     const { intent, asking, quiet } = machine.view()
     if (intent === null && !asking) hostLock.end(HOST)
+    else isForgotten = false
     if (intent !== null) failure = intent.failure
     // Call `onChange` only if the state differs, because each call is gossiped to the whole fleet.
     const summary = `${quiet} ${intent?.reason}`
@@ -195,7 +197,6 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         })
         input({ type: 'granted', permit: held })
       }
-      isForgotten = false
       input({ type: 'ledger', value })
       const { intent } = machine.view()
       const stays = intent?.act === 'leave' || intent?.act === 'stay'

@@ -16,8 +16,9 @@ const nothing = async () => undefined
  * Creates a host that runs `app` and `db`. The ledger granted it a permit when it ran only `app`, but the host never
  * received the reply.
  */
-function hostWithEarlierPermit(purpose: object) {
+function hostWithEarlierPermit(purpose: object, lostFile?: string) {
   const ledger = group().roll('v1').roll('db1', { layer: 'db' })
+  const beforeGrant = ledger.value
   ledger.act(grant(node, { ...purpose, apps: ['app'] }))
   async function propose(_group: string, action: LedgerAction) {
     const refusal = ledger.attempt(action)
@@ -28,11 +29,12 @@ function hostWithEarlierPermit(purpose: object) {
   const init = {
     ...{ node, zone: 'z', group: () => 'web', groups: { propose }, down: () => [], hostLock: createHostLock() },
     ...{ note: nothing, onChange: nothing, now: () => NOW, log: quiet, random: seededRandom(1) },
-    layers: ['app', 'db'].map(name => ({ name, isGone: () => false })),
-    store: { readFile: nothing, writeDurably: nothing },
+    layers: ['app', 'db'].map(name => ({ name, isGone: () => false, drain: async () => ({ answer: 'ok' }) })),
+    store: { readFile: nothing, writeDurably: nothing, damage: { hasLost: (file: string) => file === lostFile } },
+    ...{ evacuation: { pending: () => [] }, quiesce: nothing },
     downtime: { drain: async () => [] },
   }
-  return { ledger, init: { ...init, permits: createHostPermits(init as never) } as never }
+  return { ledger, beforeGrant, init: { ...init, permits: createHostPermits(init as never) } as never }
 }
 
 test('a reboot does not reuse a permit that was granted before an app was added to the host', async () => {
@@ -49,4 +51,25 @@ test('a drain does not reuse a permit that was granted before an app was added t
   onTestFinished(() => drains.stop())
   await expect(drains.drain('new disk', '', soon())).rejects.toThrow('as the drain was starting; try again')
   await expect.poll(() => ledger.value.permits).toEqual([])
+})
+
+test('a host that lost the record of its drain stays drained, even if it first sees a ledger from before the drain', async () => {
+  const { ledger, beforeGrant, init } = hostWithEarlierPermit({ drain: true }, 'state/drain')
+  const drains = await createDrains(init)
+  onTestFinished(() => drains.stop())
+  drains.observe(beforeGrant)
+  drains.observe(ledger.value)
+  await expect.poll(() => drains.report()?.act).toBe('stay')
+  expect(ledger.value.permits).toMatchObject([{ kind: 'drain' }])
+})
+
+test('a host that lost the record of a drain is not drained by the permit of a later request that failed', async () => {
+  const { ledger, init } = hostWithEarlierPermit({ drain: true }, 'state/drain')
+  const drains = await createDrains(init)
+  onTestFinished(() => drains.stop())
+  const withPermit = ledger.value
+  await expect(drains.drain('new disk', '', soon())).rejects.toThrow('try again')
+  await expect.poll(() => drains.report()).toBeNull()
+  drains.observe(withPermit)
+  expect(drains.isQuiet()).toBe(false)
 })
