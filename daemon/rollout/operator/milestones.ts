@@ -51,7 +51,7 @@ export function milestonesOf(app: AppState, plans: PlanLookup, flagsOf: FlagsOf)
     // An aborted rollout counts even if the ledger records no updated host, because a host may have been in the middle
     // of its update, or may have run a local plan while offline.
     const isIrreversible = isMarked && phase !== 'rolled-back'
-    // Only a rollout that brought the layer to the image, or may have changed its data for good, moves a known image.
+    // Only a rollout that brought the layer to the image, or may have irreversibly changed data, moves a known image.
     const moves =
       phase === 'done'
         ? plan?.purpose !== 'restart'

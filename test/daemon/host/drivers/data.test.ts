@@ -62,7 +62,7 @@ function host() {
   }
 }
 
-test('empty directories are no data, and files below a dot are told from others', async () => {
+test('empty directories do not count as data, and files in a top-level dot directory count as hidden', async () => {
   const { data } = host()
   expect(await contentsOf(data)).toBe('none')
   mkdirSync(join(data, 'volumes/db'), { recursive: true })
