@@ -135,7 +135,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     format: 'esm',
     // classic-level finds its native prebuild beside its own package.json, so it stays outside the bundle.
     external: ['classic-level'],
-    alias: { 'msgpackr-extract': './protocol/msgpack-strings.ts' },
+    alias: { 'msgpackr-extract': './protocol/codec/msgpack-strings.ts' },
     banner: { js: `${DAEMON_HEADER}\n${FROM_COMMONJS}` },
     plugins: [
       onlyEnglish(),

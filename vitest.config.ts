@@ -12,7 +12,8 @@ const PURE = ['protocol', 'membership', 'rollout/!(images)', 'sim'].map(folder =
 
 /** Tests of rules that hold in both ledger formats. Each runs a second time with the format of fleetd 0.1 and 0.2. */
 const BOTH_FORMATS = [
-  'ledger/{acceptor,apply,departures,newer-values,readmit,recovery,seat,stages,local/reconcile,plans/validate}',
+  'ledger/rules/{apply,departures,readmit,stages}',
+  'ledger/{paxos/acceptor,state/newer-values,state/seat,voters/recovery,local/reconcile,plans/validate}',
   'replacement/{consent,converge,cut-off,head-start,in-flight,permit,replacement,target,upgrade-path}',
   'host/drift/divergence',
 ].map(files => `test/rollout/${files}.test.ts`)

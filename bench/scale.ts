@@ -41,7 +41,7 @@ const AUDIT_HEAD_INTERVAL_MS = 2
 const PATIENCE_SECONDS = 120
 
 const program = join(dirname(FLEETD), 'test/scale/fleetd.js')
-await bundleDaemon(program, { 'daemon/ledger/askers.ts': 'bench/scale/askers.ts' })
+await bundleDaemon(program, { 'daemon/ledger/voter/askers.ts': 'bench/scale/askers.ts' })
 const figures: Figure[] = []
 for (const size of values.members.split(',').map(Number)) {
   const box = await sandbox()

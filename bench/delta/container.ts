@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { releaseManifest } from '../../cli/apps/release.ts'
+import { releaseManifest } from '../../cli/apps/deploy/release.ts'
 import { createContext } from '../../cli/context.ts'
 import { openContainer } from '../../cli/images/build/container/index.ts'
 import { measure, upload } from '../../cli/images/build/index.ts'

@@ -59,7 +59,7 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
   const order: NodeId[] = []
   const traffic = new LedgerTraffic(count, plan.bytes.byteLength)
   let announced = { value: begun, at: Number.NEGATIVE_INFINITY }
-  /** Gossips the newest ledger value, with the same rate limit as daemon/ledger/notice-publisher.ts. */
+  /** Gossips the newest ledger value, with the same rate limit as daemon/ledger/gossip/notice-publisher.ts. */
   const announce = (value: LedgerValue): void => {
     if (value !== world.watch.newest()) return
     const due = announced.at + noticeDelayMs(announced.value, value)

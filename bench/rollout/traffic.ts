@@ -1,5 +1,5 @@
-import type { Base } from '../../daemon/ledger/announcements.ts'
-import { encodeAnswer } from '../../daemon/ledger/outcome-deltas.ts'
+import { encodeAnswer } from '../../daemon/ledger/client/outcome-deltas.ts'
+import type { Base } from '../../daemon/ledger/gossip/announcements.ts'
 import { baseIdOf, encodeDelta, MAX_ANNOUNCED_DELTA_BYTES, type NodeId } from '../../protocol/index.ts'
 import { encodeProposal, encodeReply, encodeRequest, encodeValue, type LedgerValue } from '../../rollout/index.ts'
 import type { LedgerMessage } from '../../test/sim/ledger/types.ts'

@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { pino } from 'pino'
-import { encodeEvents } from '../../daemon/network/events-topic.ts'
+import { encodeEvents } from '../../daemon/network/gossip/events-topic.ts'
 import { createLibp2pNetwork, type Network } from '../../daemon/network/index.ts'
 import {
   decodeFrame,

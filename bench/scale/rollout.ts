@@ -1,10 +1,10 @@
 // The rollout of `bench scale`: the daemon is the only voter, and the mock peer asks for each host's permit.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { wallClock } from '../../daemon/base/clock.ts'
-import { PROPOSE_SERVICE } from '../../daemon/ledger/forwarder.ts'
+import { PROPOSE_SERVICE } from '../../daemon/ledger/client/forwarder.ts'
 import { millis, type NodeId, PLAN, type Plan, type RolloutDraft } from '../../protocol/index.ts'
 import { decodeOutcome, encodeProposal, type LedgerAction, type ProposerOutcome } from '../../rollout/index.ts'
-import { MAX_BATCH } from '../../rollout/ledger/batch.ts'
+import { MAX_BATCH } from '../../rollout/ledger/paxos/batch.ts'
 import { APP, GROUP, type MockHost, type Release } from './hosts.ts'
 import type { MockPeer } from './peer.ts'
 

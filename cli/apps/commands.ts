@@ -2,7 +2,7 @@ import { storedVersion } from '../../protocol/input/names.ts'
 import { countOrShare, duration, lineCount, reason, sinceTime, version } from '../input/values.ts'
 import { type Flag, flagsUnder, forApp, type Spec } from '../spec.ts'
 import { ENV, withEnv } from './env-flag.ts'
-import { status } from './status.ts'
+import { status } from './status/status.ts'
 
 const load = () => import('./index.ts')
 
@@ -90,7 +90,7 @@ export const APPS: readonly Spec[] = [
     flags: [{ flags: '--group <group>', help: 'only this group' }, ENV],
     example: `fleetctl ps shop
     lists each host that runs or should run the app, with its release and health`,
-    load: async () => forApp(withEnv((await import('./ps.ts')).ps)),
+    load: async () => forApp(withEnv((await import('./status/ps.ts')).ps)),
   },
   {
     usage: 'scale <app> <replicas>',
@@ -181,7 +181,7 @@ export const APPS: readonly Spec[] = [
       { flags: '-t, --timestamps', help: 'show when each line was written' },
     ],
     example: 'fleetctl logs shop --follow --tail 20',
-    load: async () => forApp(withEnv((await import('./logs.ts')).run)),
+    load: async () => forApp(withEnv((await import('./status/logs.ts')).run)),
   },
   {
     usage: 'run [app] [command...]',

@@ -26,7 +26,7 @@ export const withEnv =
   }
 
 async function groupOf(environment: string, app: string | undefined): Promise<string> {
-  const { path, chosen, all } = await (await import('./file.ts')).readDestinations('.', environment)
+  const { path, chosen, all } = await (await import('./file/file.ts')).readDestinations('.', environment)
   if (chosen.group === undefined)
     throw new FleetError(
       'bad-input',

@@ -23,7 +23,7 @@ export async function findApp(
   if (apps.length === 0 && unknown.length > 0)
     throw new FleetError('no-quorum', `cannot read the ledger of group ${unknown.join(', ')}; see "fleetctl doctor"`)
   if (apps.length <= 1) return apps[0]
-  const named = await (await import('./file.ts')).deployFileGroup(app)
+  const named = await (await import('./file/file.ts')).deployFileGroup(app)
   const found = apps.find(each => each.group === named)
   if (found !== undefined) return found
   throw new FleetError(

@@ -34,7 +34,7 @@ export async function complete(line: readonly string[], terminal: Terminal, inte
 }
 
 async function environmentsIn(place: string): Promise<Completion[]> {
-  const { all } = await (await import('../apps/file.ts')).readDestinations(place)
+  const { all } = await (await import('../apps/file/file.ts')).readDestinations(place)
   return all.flatMap(({ environment, group }) =>
     environment === undefined ? [] : [{ word: environment, help: group === undefined ? '' : `group ${group}` }],
   )

@@ -1,8 +1,8 @@
 import { stat } from 'node:fs/promises'
 import { FleetError } from '../../protocol/errors.ts'
+import { mayBeToken, notAFile } from '../../protocol/identity/key-material.ts'
+import { bearerIn, MAX_TOKEN_FILE_BYTES } from '../../protocol/identity/token-file.ts'
 import { decodeText } from '../../protocol/input/text.ts'
-import { mayBeToken, notAFile } from '../../protocol/key-material.ts'
-import { bearerIn, MAX_TOKEN_FILE_BYTES } from '../../protocol/token-file.ts'
 import { readUpTo } from '../input/read-input.ts'
 
 const API = 'the API'

@@ -1,4 +1,4 @@
-import { isReachable } from '../../protocol/member-status.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
 import { span as inWords, plural, size } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 

@@ -1,8 +1,8 @@
 import type { MissingImage } from '../../protocol/api/explanation.ts'
 import type { MemberView } from '../../protocol/api/index.ts'
-import { describeMissing } from '../../protocol/diagnosis.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
 import { missingImagesInText } from '../../protocol/legacy/missing-image-text.ts'
-import { isReachable } from '../../protocol/member-status.ts'
+import { describeMissing } from '../../protocol/rollouts/diagnosis.ts'
 import type { Context } from '../context.ts'
 import type { Check, Finding } from './types.ts'
 

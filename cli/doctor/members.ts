@@ -1,7 +1,7 @@
 import type { MemberView } from '../../protocol/api/index.ts'
 import { describeRejection } from '../../protocol/authority/refusals.ts'
+import { isLiving, withoutSuperseded } from '../../protocol/identity/namesakes.ts'
 import { diagnoseHost, type HostDiagnosis, isReachable, type PermitView, reclaimAfterOf } from '../../protocol/index.ts'
-import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 import { isRebootingVoter } from './voters.ts'

@@ -1,4 +1,4 @@
-import { isReachable } from '../../protocol/member-status.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
 import { type Check, type Facts, names } from './types.ts'
 
 /**

@@ -1,8 +1,8 @@
 import pLimit from 'p-limit'
 import type { AppView, MemberView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
-import { isReachable } from '../../protocol/member-status.ts'
-import { ledgerStateOf, leftRunning, missingReplicas, overcommittedHosts } from '../apps/misplaced.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
+import { ledgerStateOf, leftRunning, missingReplicas, overcommittedHosts } from '../apps/status/misplaced.ts'
 import type { Context } from '../context.ts'
 import type { Facts, ReleaseFact } from './types.ts'
 

@@ -1,6 +1,6 @@
 import type { MemberView } from '../../protocol/api/index.ts'
-import { isReachable } from '../../protocol/member-status.ts'
-import { USE_PLACEMENT } from '../apps/misplaced.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
+import { USE_PLACEMENT } from '../apps/status/misplaced.ts'
 import { plural } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names, type ReleaseFact, unreadableIn } from './types.ts'
 

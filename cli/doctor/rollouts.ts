@@ -1,6 +1,6 @@
-import { hostText } from '../../protocol/diagnosis.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
 import type { RolloutStatusView } from '../../protocol/index.ts'
-import { isReachable } from '../../protocol/member-status.ts'
+import { hostText } from '../../protocol/rollouts/diagnosis.ts'
 import { plural } from '../output/text.ts'
 import { flagsFor } from '../rollouts/find.ts'
 import { alternativesOf, reasonsOf, sentenceOf } from '../rollouts/reasons.ts'

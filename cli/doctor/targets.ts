@@ -1,6 +1,6 @@
 import type { Divergence, Standing } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
-import { isReachable } from '../../protocol/member-status.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural, short } from '../output/text.ts'
 import { diagnoseMember } from './members.ts'

@@ -1,5 +1,5 @@
-import { AGENT_LAYER } from '../../protocol/agent.ts'
-import { isReachable } from '../../protocol/member-status.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
+import { AGENT_LAYER } from '../../protocol/rollouts/agent.ts'
 import { isOlder } from '../version.ts'
 import { type Facts, type Finding, names } from './types.ts'
 

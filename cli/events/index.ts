@@ -2,8 +2,8 @@
 
 import type { EventView, LogLevel, MonitorItem } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
+import { isReachable } from '../../protocol/identity/member-status.ts'
 import { LIMITS } from '../../protocol/limits.ts'
-import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { readUpTo } from '../input/read-input.ts'
 import { block } from '../output/fit.ts'

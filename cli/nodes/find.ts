@@ -1,6 +1,6 @@
 import type { MemberView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
-import { membersCalled } from '../../protocol/namesakes.ts'
+import { membersCalled } from '../../protocol/identity/namesakes.ts'
 import type { Context } from '../context.ts'
 
 /**

@@ -1,7 +1,7 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import type { RolloutStatusView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
-import type { RolloutPhase } from '../../protocol/phase.ts'
+import type { RolloutPhase } from '../../protocol/rollouts/phase.ts'
 import { followPreDeploy } from '../apps/jobs/pre-deploy.ts'
 import type { Context } from '../context.ts'
 import { fitted } from '../output/fit.ts'

@@ -1,6 +1,6 @@
-import { AGENT_LAYER } from '../../protocol/agent.ts'
 import type { HostStage, RolloutHost, RolloutStatusView } from '../../protocol/api/index.ts'
-import { hasSucceeded } from '../../protocol/jobs.ts'
+import { AGENT_LAYER } from '../../protocol/rollouts/agent.ts'
+import { hasSucceeded } from '../../protocol/rollouts/jobs.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 

@@ -1,7 +1,8 @@
 // Tells a user who starts or follows a rollout that the group has no quorum, instead of letting the command time out.
-import { AGENT_LAYER } from '../../protocol/agent.ts'
+
 import type { GroupVoters, RolloutStatusView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
+import { AGENT_LAYER } from '../../protocol/rollouts/agent.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'

@@ -1,7 +1,7 @@
 // Reports that a group has lost its quorum (a majority of its voters), or is at risk of losing it.
 import type { GroupVoters, Result, RolloutStatusView } from '../../protocol/api/index.ts'
-import { distinctLosses, quorumLoss, quorumRemedy } from '../../protocol/diagnosis.ts'
 import { FleetError } from '../../protocol/errors.ts'
+import { distinctLosses, quorumLoss, quorumRemedy } from '../../protocol/rollouts/diagnosis.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 

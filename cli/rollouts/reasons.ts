@@ -1,6 +1,6 @@
 // Explains why a rollout is in its current phase, and which commands can move it forward.
 import type { Remedy, RolloutStatusView } from '../../protocol/api/index.ts'
-import { describeMissing, obstaclesOf, orderRemedy, remedyText } from '../../protocol/diagnosis.ts'
+import { describeMissing, obstaclesOf, orderRemedy, remedyText } from '../../protocol/rollouts/diagnosis.ts'
 import { flagsFor, hasEnded } from './find.ts'
 
 type Orders = Pick<RolloutStatusView, 'group' | 'app' | 'alternatives'>

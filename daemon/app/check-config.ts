@@ -26,7 +26,7 @@ import { readTokenFile } from '../base/token-file.ts'
 import { readOperatorKey } from '../cluster/operator-key.ts'
 import type { Config } from '../config/index.ts'
 import { configuredLabels, labelsUnder } from '../config/live-config.ts'
-import { assertInterfacesExist } from '../network/advertised.ts'
+import { assertInterfacesExist } from '../network/addresses/advertised.ts'
 import { addressChecks } from './check-addresses.ts'
 
 type Check = () => unknown

@@ -10,14 +10,14 @@ import {
   spacingOf,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
-import { Announcements } from './announcements.ts'
+import { Quorum, type QuorumDeps } from './client/quorum.ts'
+import { Announcements } from './gossip/announcements.ts'
+import { GroupNews, type NewsDeps } from './gossip/news.ts'
+import { NoticePublisher, type NoticePublisherDeps } from './gossip/notice-publisher.ts'
+import { openNotice, type SignedAnnouncement, type SignedValue } from './gossip/notices.ts'
 import { GroupView } from './group-view.ts'
 import { needsMemberProposers } from './legacy/member-proposers.ts'
-import { GroupNews, type NewsDeps } from './news.ts'
-import { NoticePublisher, type NoticePublisherDeps } from './notice-publisher.ts'
-import { openNotice, type SignedAnnouncement, type SignedValue } from './notices.ts'
-import { OwnVoter, type OwnVoterDeps } from './own-voter.ts'
-import { Quorum, type QuorumDeps } from './quorum.ts'
+import { OwnVoter, type OwnVoterDeps } from './voter/own-voter.ts'
 
 /**
  * The ledger polling intervals during a rollout and when idle. Only voters poll by quorum read, and only during a

@@ -2,13 +2,13 @@
 // reach its voters. ledger.ts puts both behind one object. This folder stores and orders decisions; daemon/rollout acts
 // on them. The rules for granting a permit are in the top-level rollout/ledger.
 
-export { planRefused } from './audit-entries.ts'
+export { refusalError } from './client/refusal-error.ts'
 export type { GroupLedgers } from './group-ledgers.ts'
 export { createLedger, type Ledger } from './ledger.ts'
 export { assertPerApp, mayConvert, readsAppLedger } from './legacy/format.ts'
-export type { EffectiveLedger, FollowedLedger } from './local.ts'
-export { ledgersAhead } from './local.ts'
-export { createPlans, type Plans } from './plans.ts'
-export type { Recoveries } from './recovery.ts'
-export { refusalError } from './refusal-error.ts'
-export type { VoterReport } from './voter-report.ts'
+export type { EffectiveLedger, FollowedLedger } from './local/local.ts'
+export { ledgersAhead } from './local/local.ts'
+export { planRefused } from './plans/audit-entries.ts'
+export { createPlans, type Plans } from './plans/plans.ts'
+export type { Recoveries } from './recovery/recovery.ts'
+export type { VoterReport } from './voter/report.ts'

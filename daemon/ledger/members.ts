@@ -2,9 +2,9 @@ import type { Address, NodeId } from '../../protocol/index.ts'
 import { budgetOf } from '../../protocol/index.ts'
 import type { GroupRules } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { HandoverStore } from './handover-store.ts'
 import { mayConvert } from './legacy/format.ts'
-import type { Plans } from './plans.ts'
+import type { Plans } from './plans/plans.ts'
+import type { HandoverStore } from './reconfiguration/handover-store.ts'
 
 /** What a group's ledger needs to know about members. */
 export interface LedgerMembers {

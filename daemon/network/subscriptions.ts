@@ -1,6 +1,6 @@
 import type { NodeId } from '../../protocol/index.ts'
-import { type DeltaKind, dispatchDelta } from './deltas-topic.ts'
-import { dispatchEvents, type EventsKind } from './events-topic.ts'
+import { type DeltaKind, dispatchDelta } from './gossip/deltas-topic.ts'
+import { dispatchEvents, type EventsKind } from './gossip/events-topic.ts'
 import type { GossipVerdict, NetworkEvents, Topic } from './network.ts'
 
 export type LinkListener = Partial<Omit<NetworkEvents, 'gossip'>>

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { DEPLOY_SCHEMA } from '../../cli/apps/schema-name.ts'
+import { DEPLOY_SCHEMA } from '../../cli/apps/file/schema-name.ts'
 import { ROOT } from '../project.ts'
 import { deployYamlPage } from './pages/deploy-yaml.ts'
 import { fleetctlPage } from './pages/fleetctl.ts'

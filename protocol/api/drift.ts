@@ -1,7 +1,7 @@
 import * as z from 'zod'
+import { check } from '../codec/schema.ts'
 import { FleetError } from '../errors.ts'
 import { LIMITS } from '../limits.ts'
-import { check } from '../schema.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { list, nodeRef } from './fields.ts'
 import { standingSchema } from './rollouts.ts'

@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { evidenceSchema } from '../evidence.ts'
+import { evidenceSchema } from '../images/evidence.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { list, nodeRef } from './fields.ts'
 

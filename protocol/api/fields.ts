@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import type { FleetId } from '../ids.ts'
+import type { FleetId } from '../identity/ids.ts'
 import { storedVersion } from '../input/names.ts'
 
 /**

@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { imageName, imageVersion, manifestSchema, provenanceSchema } from '../manifest.ts'
+import { imageName, imageVersion, manifestSchema, provenanceSchema } from '../images/manifest.ts'
 import { counter, digest, label, nodeId, publicKey } from '../statements/fields.ts'
 import { imageRef, list } from './fields.ts'
 

@@ -1,8 +1,8 @@
 import { createCipheriv, createDecipheriv, createPrivateKey, randomBytes, scryptSync } from 'node:crypto'
 import * as z from 'zod'
 import { FleetError } from '../errors.ts'
-import type { PublicKey } from '../ids.ts'
-import { type KeyPair, keyPairFromSeed } from '../keys.ts'
+import type { PublicKey } from '../identity/ids.ts'
+import { type KeyPair, keyPairFromSeed } from '../identity/keys.ts'
 import { publicKey } from '../statements/fields.ts'
 
 /** OWASP's first recommended scrypt (RFC 7914) parameters: 128 MiB and about half a second per guess. */

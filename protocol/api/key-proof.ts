@@ -1,5 +1,5 @@
-import type { PublicKey } from '../ids.ts'
-import { type KeyPair, verifySignature } from '../keys.ts'
+import type { PublicKey } from '../identity/ids.ts'
+import { type KeyPair, verifySignature } from '../identity/keys.ts'
 
 /**
  * The HTTP authentication scheme with which a client proves that it holds a key:

@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import { PHASES } from '../phase.ts'
+import { PHASES } from '../rollouts/phase.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { recoverySchema } from '../statements/recovery.ts'
 import { coordination, milestoneSchema, placementSchema, selectorSchema, strategy } from '../statements/rollout.ts'

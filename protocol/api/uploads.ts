@@ -1,6 +1,6 @@
 import * as z from 'zod'
+import { INDEX_ENTRY_BYTES, manifestSchema } from '../images/manifest.ts'
 import { LIMITS } from '../limits.ts'
-import { INDEX_ENTRY_BYTES, manifestSchema } from '../manifest.ts'
 import { counter, digest } from '../statements/fields.ts'
 import { document, imageRef, list } from './fields.ts'
 import { builtSchema, progressSchema } from './images.ts'

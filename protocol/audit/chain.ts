@@ -1,5 +1,5 @@
-import type { Digest, Millis, NodeId } from '../ids.ts'
-import { sha256 } from '../keys.ts'
+import type { Digest, Millis, NodeId } from '../identity/ids.ts'
+import { sha256 } from '../identity/keys.ts'
 import { type AuditEntry, type AuditEntryInput, type ReadLine, readLine, sealEntry } from './entry.ts'
 
 /** The newest entry of a log; seq 0 means that the log is empty. */

@@ -1,7 +1,7 @@
 import * as z from 'zod'
-import type { Digest } from '../ids.ts'
-import { sha256 } from '../keys.ts'
-import { check } from '../schema.ts'
+import { check } from '../codec/schema.ts'
+import type { Digest } from '../identity/ids.ts'
+import { sha256 } from '../identity/keys.ts'
 import { counter, digest, reason, recordOf, time } from '../statements/fields.ts'
 
 /** The kinds of audit entry. A log written by a newer version may contain others. */

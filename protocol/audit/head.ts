@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { counter, digest, nodeId } from '../statements/fields.ts'
+import type { StatementKind } from '../statements/statement.ts'
 
 /**
  * A node's signed claim that entry `seq` of its audit log has this hash, which covers all earlier entries too. Peers

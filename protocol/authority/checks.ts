@@ -1,8 +1,8 @@
 import { FleetError } from '../errors.ts'
-import { type Millis, type NodeId, type PublicKey, publicKeyOf } from '../ids.ts'
+import { type Millis, type NodeId, type PublicKey, publicKeyOf } from '../identity/ids.ts'
 import { LIMITS } from '../limits.ts'
-import type { Statement } from '../statement.ts'
 import type { Policy } from '../statements/policy.ts'
+import type { Statement } from '../statements/statement.ts'
 import type { Authority } from './types.ts'
 
 export function wasEverOperator(authority: Authority, statement: Statement<unknown>): boolean {

@@ -1,4 +1,4 @@
-import { type NodeId, type PublicKey, publicKeyOf } from '../ids.ts'
+import { type NodeId, type PublicKey, publicKeyOf } from '../identity/ids.ts'
 import type { Policy } from '../statements/policy.ts'
 
 /** Returns the keys of all operators, publishers, deployers and members of a fleet. */

@@ -1,10 +1,10 @@
-import { AGENT_LAYER } from '../agent.ts'
 import { FleetError } from '../errors.ts'
-import type { PublicKey } from '../ids.ts'
-import type { Manifest } from '../manifest.ts'
-import type { Statement } from '../statement.ts'
+import type { PublicKey } from '../identity/ids.ts'
+import type { Manifest } from '../images/manifest.ts'
+import { AGENT_LAYER } from '../rollouts/agent.ts'
 import type { Deployer, Policy } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
+import type { Statement } from '../statements/statement.ts'
 
 /** The resources that a deployer key is being used for. Omitted fields are not checked. */
 export interface Use {

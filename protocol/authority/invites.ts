@@ -1,6 +1,6 @@
 import { FleetError } from '../errors.ts'
-import { open, type Statement } from '../statement.ts'
 import { CERTIFICATE, type Certificate, INVITE, INVITE_REVOCATION, type Invite } from '../statements/admission.ts'
+import { open, type Statement } from '../statements/statement.ts'
 import { assertOperator, isSignedByOperator, wasEverOperator } from './checks.ts'
 import { openOrReuse } from './last-opened.ts'
 import type { Authority } from './types.ts'

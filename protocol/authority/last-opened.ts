@@ -1,5 +1,5 @@
-import type { FleetId } from '../ids.ts'
-import { open, type Statement, type StatementKind } from '../statement.ts'
+import type { FleetId } from '../identity/ids.ts'
+import { open, type Statement, type StatementKind } from '../statements/statement.ts'
 
 const last = new Map<StatementKind<unknown>, { readonly bytes: Buffer; readonly statement: Statement<unknown> }>()
 

@@ -1,5 +1,5 @@
 import { FleetError } from '../errors.ts'
-import type { Feature } from '../release.ts'
+import type { Feature } from '../images/release.ts'
 import type { Policy } from '../statements/policy.ts'
 import { assertDeployersUnderstood } from './grants.ts'
 import { mayHaveDroppedDeployers } from './legacy/dropped-deployers.ts'

@@ -1,9 +1,9 @@
 import { FleetError } from '../errors.ts'
-import type { PublicKey } from '../ids.ts'
-import type { Manifest } from '../manifest.ts'
-import type { Statement } from '../statement.ts'
+import type { PublicKey } from '../identity/ids.ts'
+import type { Manifest } from '../images/manifest.ts'
 import type { Policy } from '../statements/policy.ts'
 import type { RunOrder } from '../statements/run.ts'
+import type { Statement } from '../statements/statement.ts'
 import { signaturesMissing } from './checks.ts'
 import { covers, grantsOf, useOf } from './grants.ts'
 

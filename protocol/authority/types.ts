@@ -1,7 +1,7 @@
-import type { FleetId, NodeId } from '../ids.ts'
-import type { Statement } from '../statement.ts'
+import type { FleetId, NodeId } from '../identity/ids.ts'
 import type { Revocation } from '../statements/admission.ts'
 import type { Policy } from '../statements/policy.ts'
+import type { Statement } from '../statements/statement.ts'
 
 /**
  * An immutable snapshot of who may sign what. It holds the revocations and the whole policy chain, because older

@@ -1,8 +1,8 @@
 // Earlier fleetd versions pack some sources differently. Rebuilding an existing image version after an upgrade must
 // give the same image as before, or one version would name two images.
-import type { Digest } from '../ids.ts'
-import { sha256 } from '../keys.ts'
-import { encodeManifest, type Manifest } from '../manifest.ts'
+import type { Digest } from '../identity/ids.ts'
+import { sha256 } from '../identity/keys.ts'
+import { encodeManifest, type Manifest } from '../images/manifest.ts'
 
 /** The options that reproduce how an earlier fleetd version packed a source. */
 export interface EarlierPacking {

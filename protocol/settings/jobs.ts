@@ -1,7 +1,7 @@
 import * as z from 'zod'
-import { PRE_DEPLOY } from '../jobs.ts'
 import { LIMITS } from '../limits.ts'
-import { isTimeZone, scheduleProblem } from '../schedule.ts'
+import { PRE_DEPLOY } from '../rollouts/jobs.ts'
+import { isTimeZone, scheduleProblem } from '../time/schedule.ts'
 import { duration } from './durations.ts'
 import { command } from './text.ts'
 

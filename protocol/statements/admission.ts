@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { bytes, label, nodeClass, nodeId, publicKey, reason, tags, time } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 import { joinTags, splitTags } from './tags.ts'
 
 /**

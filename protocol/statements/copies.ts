@@ -1,8 +1,8 @@
 import * as z from 'zod'
+import { imageName, imageVersion } from '../images/manifest.ts'
 import { LIMITS } from '../limits.ts'
-import { imageName, imageVersion } from '../manifest.ts'
-import type { StatementKind } from '../statement.ts'
 import { digest } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /**
  * An order from an operator or publisher that sets how many replicas of an image the fleet keeps. The newest order for

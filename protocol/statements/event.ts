@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { bytes, counter, nodeId } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /**
  * A user event's name. It may not contain control characters, because handlers receive the name in an environment

@@ -1,7 +1,7 @@
 import * as z from 'zod'
-import type { Address, Digest, Millis, NodeId, PublicKey } from '../ids.ts'
+import { openEnum } from '../codec/newer.ts'
+import type { Address, Digest, Millis, NodeId, PublicKey } from '../identity/ids.ts'
 import { LIMITS } from '../limits.ts'
-import { openEnum } from '../newer.ts'
 
 // Field schemas shared by the statements. They turn untrusted text into branded types.
 

@@ -1,6 +1,6 @@
 import * as z from 'zod'
-import type { StatementKind } from '../statement.ts'
 import { digest, label, nodeId } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /** A statement in which a leaving node names its successor as the initial voter for groups created in the future. */
 const handoverSchema = z.object({

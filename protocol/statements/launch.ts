@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { bytes, digest, label, nodeId, publicKey } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /**
  * A node's signed request to be replaced by a new host. No host can replace the node without this request. The private

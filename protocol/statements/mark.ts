@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { label, nodeId, reason, time } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /**
  * An operator's order to one node. To prevent replay, an order can be used only once and expires a few minutes after

@@ -1,9 +1,9 @@
 import * as z from 'zod'
+import { enumOr, openEnum } from '../codec/newer.ts'
 import { packedCoordinate } from '../coordinate.ts'
 import { LIMITS } from '../limits.ts'
-import { enumOr, openEnum } from '../newer.ts'
-import type { StatementKind } from '../statement.ts'
 import { address, bytes, counter, digest, label, nodeClass, nodeId, reason, tags, time } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 import { hostTags, joinTags, splitTags } from './tags.ts'
 
 /** A service's name: one label of DNS (RFC 1035, 2.3.1), in lower case. */

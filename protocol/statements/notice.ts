@@ -1,8 +1,8 @@
 import * as z from 'zod'
-import { BASE_ID_BYTES } from '../byte-delta.ts'
+import { BASE_ID_BYTES } from '../codec/byte-delta.ts'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { bytes, counter, label } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /**
  * A gossiped copy of a ledger value that a node has read or written. Other nodes use it to show status and to wake up

@@ -1,9 +1,9 @@
 import * as z from 'zod'
+import { openObject } from '../codec/newer.ts'
 import { LIMITS } from '../limits.ts'
-import { openObject } from '../newer.ts'
-import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, publicKey, recordOf } from './fields.ts'
 import { secretName } from './secret.ts'
+import type { StatementKind } from './statement.ts'
 
 /** The minimum for `reclaimAfter`. It is longer than a host may rely on a permit without rereading the ledger. */
 export const MIN_RECLAIM_AFTER_MS = 10_000

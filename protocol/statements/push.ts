@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { bytes, digest, nodeId, reference, repository, time } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /** What a tag or digest points to after a push to the registry. */
 const pushedSchema = z.object({

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { bytes, counter, digest, label, nodeId } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /** A query's name. Names that start with `_` are internal: they are acknowledged but not passed to handlers. */
 export const queryName = z

@@ -1,8 +1,8 @@
 import * as z from 'zod'
-import type { NodeId } from '../ids.ts'
+import type { NodeId } from '../identity/ids.ts'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, reason, recordOf, time } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /**
  * The number of ledger epochs in an era, the span between two recoveries. A new ledger starts at epoch 1, and normally

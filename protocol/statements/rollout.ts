@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { counter, digest, fastIfLong, label, nodeId, reason, time } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 export const strategy = z.enum(['rolling', 'canary', 'waves', 'surge', 'at-once'])
 export type Strategy = z.infer<typeof strategy>

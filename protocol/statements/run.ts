@@ -1,9 +1,9 @@
 import * as z from 'zod'
-import { RUN_OUTCOMES } from '../jobs.ts'
 import { LIMITS } from '../limits.ts'
+import { RUN_OUTCOMES } from '../rollouts/jobs.ts'
 import { text } from '../settings/text.ts'
-import type { StatementKind } from '../statement.ts'
 import { digest, label, nodeId, time } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 export const runResultSchema = z.object({
   outcome: z.enum(RUN_OUTCOMES),

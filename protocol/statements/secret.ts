@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import type { StatementKind } from '../statement.ts'
 import { digest, label, nodeId } from './fields.ts'
+import type { StatementKind } from './statement.ts'
 
 /** A secret's name, which is also the name of the environment variable that programs read it from. */
 export const secretName = z

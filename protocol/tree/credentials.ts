@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { FleetError } from '../errors.ts'
-import type { PublicKey } from '../ids.ts'
+import type { PublicKey } from '../identity/ids.ts'
+import { keyPairFromSeed } from '../identity/keys.ts'
 import { decodeText } from '../input/text.ts'
-import { keyPairFromSeed } from '../keys.ts'
 import { type FileEntry, headOf, type SourceEntry } from './entry.ts'
 import { quote, type Warnings } from './warnings.ts'
 

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { CHUNK, cut } from '../chunker.ts'
-import type { Digest } from '../ids.ts'
-import type { ChunkRef } from '../manifest.ts'
+import type { Digest } from '../identity/ids.ts'
+import { CHUNK, cut } from '../images/chunker.ts'
+import type { ChunkRef } from '../images/manifest.ts'
 import type { Tree } from './parts.ts'
 
 /** The size of the read buffer. It fits in the CPU cache while the data is read, chunked and hashed. */

@@ -1,9 +1,9 @@
 import { isReachable, type Millis, type NodeId, PRE_DEPLOY } from '../../protocol/index.ts'
 import { openRunOf } from '../ledger/apps/runs.ts'
-import { isFenced } from '../ledger/exclusions.ts'
-import { appsOf } from '../ledger/read.ts'
-import type { ActionOf, JobRun, LedgerValue } from '../ledger/value.ts'
-import { majorityOf } from '../ledger/voter-selection.ts'
+import { isFenced } from '../ledger/rules/exclusions.ts'
+import { appsOf } from '../ledger/state/read.ts'
+import type { ActionOf, JobRun, LedgerValue } from '../ledger/state/value.ts'
+import { majorityOf } from '../ledger/voters/selection.ts'
 
 // Lets voters mark a job run as lost when its host cannot report the result.
 

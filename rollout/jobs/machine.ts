@@ -8,8 +8,8 @@ import {
   type RunResult,
 } from '../../protocol/index.ts'
 import { jobOf, openRunOf, runOf } from '../ledger/apps/runs.ts'
-import { activePhase, isForward } from '../ledger/stages.ts'
-import type { ActionOf, AppState, JobRun } from '../ledger/value.ts'
+import { activePhase, isForward } from '../ledger/rules/stages.ts'
+import type { ActionOf, AppState, JobRun } from '../ledger/state/value.ts'
 import { type Claim, claimFor, type JobHost, nextClaim, nextTurn } from './next-claim.ts'
 
 const RETRY_MS = 2_000

@@ -1,6 +1,6 @@
 import { type Millis, nextTime, type Schedule, timesBetween } from '../../protocol/index.ts'
 import { jobOf } from '../ledger/apps/runs.ts'
-import type { AppState } from '../ledger/value.ts'
+import type { AppState } from '../ledger/state/value.ts'
 import { deployedAt, MAX_LATE_MS, scheduleText } from './next-claim.ts'
 
 /** The maximum number of consecutive missed runs that are counted. */

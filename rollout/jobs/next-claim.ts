@@ -9,8 +9,8 @@ import {
 } from '../../protocol/index.ts'
 import { isUsed } from '../ledger/apps/jobs.ts'
 import { jobOf, openRunOf } from '../ledger/apps/runs.ts'
-import { activePhase } from '../ledger/stages.ts'
-import type { AppState } from '../ledger/value.ts'
+import { activePhase } from '../ledger/rules/stages.ts'
+import type { AppState } from '../ledger/state/value.ts'
 
 /** How long after its scheduled time a job may still start. Any later, the run counts as missed. */
 export const MAX_LATE_MS = 5 * 60_000

@@ -1,13 +1,16 @@
-// A group's ledger: a CASPaxos register that holds the rollout state and the permits. apply.ts is the reducer, apps/
-// holds the reducer's rules, and read.ts queries a ledger value. proposer.ts and acceptor.ts are the two Paxos roles.
+// A group's ledger: a CASPaxos register that holds the rollout state and the permits. paxos/ is the register, state/ is
+// what it holds, and voters/ decides who stores it. rules/apply.ts is the reducer, and apps/ holds its rules for one app.
 
-export { agreesWith, installedIn, type VoterContext, type VoterState, vote } from './acceptor.ts'
-export { apply, type GroupRules, genesis, plansNeeded, successor, withRules } from './apply.ts'
 export { endOf, isGone } from './apps/history.ts'
 export { placementAfter } from './apps/progress.ts'
 export { awaitsPreDeploy, jobOf, preDeployOf } from './apps/runs.ts'
 export { settled } from './apps/target.ts'
-export { type Asker, admit, forbidden, type Sender } from './authorize.ts'
+export { type Absences, dueForReclaim, trackAbsences } from './duties/reclaim.ts'
+export { isSoaking, soakBlockers, soakStallsAt } from './duties/soak.ts'
+export { awaited, stalled } from './duties/stall.ts'
+export { isForwardableToAll } from './legacy/actions.ts'
+export { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
+export { agreesWith, installedIn, type VoterContext, type VoterState, vote } from './paxos/acceptor.ts'
 export {
   type Batch,
   type Change,
@@ -16,20 +19,11 @@ export {
   lingerMs,
   nextWrite,
   takesBatches,
-} from './batch.ts'
-export { countBits, hasBit } from './bits.ts'
-export { budgetOutsideRollout, disrupts, overAppBudget, overBudget, zoneIn } from './budget.ts'
-export { type CatchUp, type CatchUpInput, catchUp, lossText } from './catch-up.ts'
-export { type Claim, credibleClaim, isTrustedNotice, MAX_VERSION_JUMP } from './claims.ts'
-export { createLedgerClient, type LedgerClient } from './client.ts'
-export { type Presence, skippable, vacantSeat } from './departures.ts'
-export { countOverflow, isDenied, isFenced, withExclusionsOf } from './exclusions.ts'
-export { fastReject } from './fast-reject.ts'
-export { KnownEpoch } from './known-epoch.ts'
-export { mayCloseEpoch, nextLeaveStep, type SeenEpoch, seeEpoch } from './leaving.ts'
-export { leftoversOf } from './leftovers.ts'
-export { isForwardableToAll } from './legacy/actions.ts'
-export { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
+} from './paxos/batch.ts'
+export { type CatchUp, type CatchUpInput, catchUp, lossText } from './paxos/catch-up.ts'
+export { type Claim, credibleClaim, isTrustedNotice, MAX_VERSION_JUMP } from './paxos/claims.ts'
+export { createLedgerClient, type LedgerClient } from './paxos/client.ts'
+export { fastReject } from './paxos/fast-reject.ts'
 export {
   type Ballot,
   compareBallots,
@@ -47,24 +41,25 @@ export {
   type ProposerOutcome,
   type VoterReply,
   type VoterRequest,
-} from './messages.ts'
-export { noticeDelayMs, noticeSpacingMs, spacingOf } from './notice-pacing.ts'
-export { isNewer, type Position } from './position.ts'
+} from './paxos/messages.ts'
+export { noticeDelayMs, noticeSpacingMs, spacingOf } from './paxos/notice-pacing.ts'
+export { isNewer, type Position } from './paxos/position.ts'
 export {
   createProposer,
   type Proposer,
   type ProposerEffect,
   type ProposerInput,
-} from './proposer.ts'
-export type { Prepared } from './proposer-phases.ts'
-export * from './read.ts'
-export { WRITTEN_OFF } from './readmit.ts'
-export { causeOf, describePhase, describeReason } from './reasons.ts'
-export { type Absences, dueForReclaim, trackAbsences } from './reclaim.ts'
-export { draftRecovery, dropsPlacement, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './recovery.ts'
-export { isRefusal, refuse } from './refusal.ts'
-export { rosterIndex } from './roster.ts'
-export { isSoaking, soakBlockers, soakStallsAt } from './soak.ts'
+} from './paxos/proposer.ts'
+export type { Prepared } from './paxos/proposer-phases.ts'
+export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './paxos/voter.ts'
+export { apply, type GroupRules, genesis, plansNeeded, successor, withRules } from './rules/apply.ts'
+export { type Asker, admit, forbidden, type Sender } from './rules/authorize.ts'
+export { budgetOutsideRollout, disrupts, overAppBudget, overBudget, zoneIn } from './rules/budget.ts'
+export { type Presence, skippable, vacantSeat } from './rules/departures.ts'
+export { countOverflow, isDenied, isFenced, withExclusionsOf } from './rules/exclusions.ts'
+export { leftoversOf } from './rules/leftovers.ts'
+export { WRITTEN_OFF } from './rules/readmit.ts'
+export { isRefusal, refuse } from './rules/refusal.ts'
 export {
   activePhase,
   countSettled,
@@ -75,9 +70,11 @@ export {
   soakOf,
   stageStart,
   stagesOf,
-} from './stages.ts'
-export { awaited, stalled } from './stall.ts'
-export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } from './succession.ts'
+} from './rules/stages.ts'
+export { countBits, hasBit } from './state/bits.ts'
+export * from './state/read.ts'
+export { causeOf, describePhase, describeReason } from './state/reasons.ts'
+export { rosterIndex } from './state/roster.ts'
 export {
   type ActionOf,
   type App,
@@ -97,8 +94,10 @@ export {
   type PlanLookup,
   type Refusal,
   type UnavailableMember,
-} from './value.ts'
-export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './voter.ts'
+} from './state/value.ts'
+export { KnownEpoch } from './voters/known-epoch.ts'
+export { mayCloseEpoch, nextLeaveStep, type SeenEpoch, seeEpoch } from './voters/leaving.ts'
+export { draftRecovery, dropsPlacement, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './voters/recovery.ts'
 export {
   type ChooseVoters,
   chooseWithoutSilent,
@@ -109,4 +108,5 @@ export {
   type VoterCandidate,
   votersAfterLeave,
   withGone,
-} from './voter-selection.ts'
+} from './voters/selection.ts'
+export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } from './voters/succession.ts'

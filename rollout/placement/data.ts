@@ -3,7 +3,7 @@
 import { type LayerData, type NodeId, type Placement, type Plan, UNDEPLOY_VERSIONS } from '../../protocol/index.ts'
 import { MAX_DATA_HOSTS } from '../ledger/apps/data.ts'
 import { isGone } from '../ledger/apps/history.ts'
-import type { App, DataHost, DataRecord, HistoryEntry, PlanLookup } from '../ledger/value.ts'
+import type { App, DataHost, DataRecord, HistoryEntry, PlanLookup } from '../ledger/state/value.ts'
 
 /**
  * What a host has on disk for an app. `restored`: files that the app did not write under this node, so an operator has

@@ -1,5 +1,5 @@
 import type { NodeId, Placement, Selector } from '../../protocol/index.ts'
-import type { App } from '../ledger/state.ts'
+import type { App } from '../ledger/state/state.ts'
 
 /** The host attributes that plans and placements select on. */
 export interface HostLabels {

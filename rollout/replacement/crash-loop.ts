@@ -1,5 +1,5 @@
 import type { Millis } from '../../protocol/index.ts'
-import { hasBit } from '../ledger/bits.ts'
+import { hasBit } from '../ledger/state/bits.ts'
 import { missedDeadline } from './cut-off.ts'
 import type { Crashes, ReplacementState } from './state.ts'
 import type { Exit, ReplaceIntent } from './types.ts'

@@ -1,6 +1,6 @@
 import type { Digest, Millis } from '../../protocol/index.ts'
 import { isLocalToken } from '../ledger/local/ledger.ts'
-import { activePhase, isForward } from '../ledger/stages.ts'
+import { activePhase, isForward } from '../ledger/rules/stages.ts'
 import type { ReplacementState, Stage } from './state.ts'
 import { outagesCountFrom, timesTried } from './system.ts'
 import type { ReleaseIntent, ReplaceIntent } from './types.ts'

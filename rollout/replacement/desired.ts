@@ -10,11 +10,11 @@ import {
 } from '../../protocol/index.ts'
 import { awaitsPreDeploy } from '../ledger/apps/runs.ts'
 import { settled } from '../ledger/apps/target.ts'
-import { hasBit } from '../ledger/bits.ts'
-import { isDenied } from '../ledger/exclusions.ts'
-import { rosterIndex } from '../ledger/roster.ts'
-import { activePhase, hasFailed, isForward, isOver } from '../ledger/stages.ts'
-import type { AppState, HistoryEntry, Hold, PlanLookup, Target, Terms } from '../ledger/value.ts'
+import { isDenied } from '../ledger/rules/exclusions.ts'
+import { activePhase, hasFailed, isForward, isOver } from '../ledger/rules/stages.ts'
+import { hasBit } from '../ledger/state/bits.ts'
+import { rosterIndex } from '../ledger/state/roster.ts'
+import type { AppState, HistoryEntry, Hold, PlanLookup, Target, Terms } from '../ledger/state/value.ts'
 import { type HostLabels, isPlaced, selectorsOf } from '../placement/index.ts'
 
 /** The inputs for deciding which image one layer of one host should run. */

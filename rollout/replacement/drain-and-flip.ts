@@ -1,6 +1,6 @@
 import { type Millis, millis, windowsAt } from '../../protocol/index.ts'
-import { activePhase, hasFailed } from '../ledger/stages.ts'
-import type { AppState, LedgerValue } from '../ledger/value.ts'
+import { activePhase, hasFailed } from '../ledger/rules/stages.ts'
+import type { AppState, LedgerValue } from '../ledger/state/value.ts'
 import { moveOf } from './acquire-permit.ts'
 import { hasConsent, runsNothing } from './gates.ts'
 import { backoff, heldPermit, type ReplacementState, recordRead, setStatus } from './state.ts'

@@ -1,11 +1,11 @@
 import { type Digest, type Millis, type NodeId, type Plan, type Statement, windowsAt } from '../../protocol/index.ts'
 import { awaitsPreDeploy } from '../ledger/apps/runs.ts'
-import { hasBit } from '../ledger/bits.ts'
-import { disrupts, zoneIn } from '../ledger/budget.ts'
-import { describePhase } from '../ledger/reasons.ts'
-import { seatOf } from '../ledger/seat.ts'
-import { activePhase, isForward, stageEnd, stagesOf } from '../ledger/stages.ts'
-import type { AppState, PermitKind } from '../ledger/value.ts'
+import { disrupts, zoneIn } from '../ledger/rules/budget.ts'
+import { activePhase, isForward, stageEnd, stagesOf } from '../ledger/rules/stages.ts'
+import { hasBit } from '../ledger/state/bits.ts'
+import { describePhase } from '../ledger/state/reasons.ts'
+import { seatOf } from '../ledger/state/seat.ts'
+import type { AppState, PermitKind } from '../ledger/state/value.ts'
 import type { Consent } from './types.ts'
 
 // The conditions that a node waits for before it requests a permit, based on the last known ledger value.

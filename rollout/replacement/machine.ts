@@ -1,6 +1,6 @@
 import { type Digest, INSTALLED_SYSTEM, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
-import { coversApps } from '../ledger/state.ts'
-import type { Permit } from '../ledger/value.ts'
+import { coversApps } from '../ledger/state/state.ts'
+import type { Permit } from '../ledger/state/value.ts'
 import type { HostLabels } from '../placement/index.ts'
 import {
   askReady,

@@ -1,5 +1,5 @@
 import type { Millis } from '../../protocol/index.ts'
-import type { Permit } from '../ledger/value.ts'
+import type { Permit } from '../ledger/state/value.ts'
 import { reconcile } from './acquire-permit.ts'
 import { canFallBack, strikesAfter } from './cut-off.ts'
 import { becomeIdle, noteSetback, type ReplacementState, save, setStatus } from './state.ts'

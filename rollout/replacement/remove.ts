@@ -1,5 +1,5 @@
 import type { Millis } from '../../protocol/index.ts'
-import type { LedgerValue } from '../ledger/value.ts'
+import type { LedgerValue } from '../ledger/state/value.ts'
 import { moveOf, reconcile } from './acquire-permit.ts'
 import { clearIntent } from './release-permit.ts'
 import { backoff, becomeIdle, type ReplacementState, recordRead, setStatus } from './state.ts'

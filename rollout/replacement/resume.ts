@@ -1,6 +1,6 @@
 import type { Millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
-import type { LedgerValue } from '../ledger/value.ts'
+import type { LedgerValue } from '../ledger/state/value.ts'
 import { drain, reread, resumeFlip, returnToService } from './drain-and-flip.ts'
 import { proposeRelease, released } from './release-permit.ts'
 import { backoff, heldPermit, type ReplacementState, recordRead, setStatus } from './state.ts'

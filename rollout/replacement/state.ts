@@ -10,9 +10,9 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { isLocalLedger } from '../ledger/local/ledger.ts'
-import { isNewer } from '../ledger/position.ts'
-import { appState } from '../ledger/read.ts'
-import type { AppState, LedgerValue, Permit, PlanLookup } from '../ledger/value.ts'
+import { isNewer } from '../ledger/paxos/position.ts'
+import { appState } from '../ledger/state/read.ts'
+import type { AppState, LedgerValue, Permit, PlanLookup } from '../ledger/state/value.ts'
 import type { HostLabels } from '../placement/index.ts'
 import type { ReplacementTarget } from './target.ts'
 import type {

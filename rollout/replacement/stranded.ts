@@ -1,5 +1,5 @@
 import { isLocalLedger, isLocalToken } from '../ledger/local/ledger.ts'
-import { activePhase, isForward } from '../ledger/stages.ts'
+import { activePhase, isForward } from '../ledger/rules/stages.ts'
 import type { ReplacementState } from './state.ts'
 import type { Intent } from './types.ts'
 

@@ -1,6 +1,6 @@
 import type { Millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
-import type { LedgerValue } from '../ledger/value.ts'
+import type { LedgerValue } from '../ledger/state/value.ts'
 import { PERMIT_READ_VALID_MS, returnToService } from './drain-and-flip.ts'
 import { backoff, heldPermit, POLL_MS, type ReplacementState, recordRead, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'

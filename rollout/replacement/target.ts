@@ -1,9 +1,9 @@
 import { type Digest, type Millis, type NodeId, type Plan, type Statement, shortNameOf } from '../../protocol/index.ts'
-import { hasBit } from '../ledger/bits.ts'
+import { isPausedByStall } from '../ledger/duties/stall.ts'
 import { describePhase, isFenced, settled } from '../ledger/index.ts'
-import { WRITTEN_OFF } from '../ledger/readmit.ts'
-import { activePhase, cannotRollBack, isBehind, isForward, isOver, rollbackImage } from '../ledger/stages.ts'
-import { isPausedByStall } from '../ledger/stall.ts'
+import { WRITTEN_OFF } from '../ledger/rules/readmit.ts'
+import { activePhase, cannotRollBack, isBehind, isForward, isOver, rollbackImage } from '../ledger/rules/stages.ts'
+import { hasBit } from '../ledger/state/bits.ts'
 import { isPlaced } from '../placement/index.ts'
 import { type Desired, type DesiredInput, desiredImage, isLeftOut, positionOf } from './desired.ts'
 import {

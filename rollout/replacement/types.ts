@@ -1,5 +1,5 @@
 import type { Digest, Health, LayerState, Millis, NodeId } from '../../protocol/index.ts'
-import type { LedgerValue, Permit, PermitKind, PlanLookup, Refusal } from '../ledger/value.ts'
+import type { LedgerValue, Permit, PermitKind, PlanLookup, Refusal } from '../ledger/state/value.ts'
 import type { HostLabels } from '../placement/index.ts'
 
 /**

@@ -1,7 +1,7 @@
 import { INSTALLED_SYSTEM, type Millis, millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
 import { isLocalToken } from '../ledger/local/ledger.ts'
-import { activePhase, isForward } from '../ledger/stages.ts'
+import { activePhase, isForward } from '../ledger/rules/stages.ts'
 import { canFallBack, isLastAttempt, missedDeadline, PROMPT_RETURN_MS } from './cut-off.ts'
 import { release } from './release-permit.ts'
 import { POLL_MS, type ReplacementState, type Stage, save, setStatus } from './state.ts'

@@ -38,9 +38,9 @@ test('preserves unknown fields from a newer fleetd, but rejects a plan or policy
   onTestFinished(() => box.close())
   const program = join(ROOT, 'dist/test/newer/fleetd.js')
   const replaced = {
-    'protocol/statement.ts': 'test/compat/newer/statement.ts',
-    'protocol/newer.ts': 'test/compat/newer/newer.ts',
-    'rollout/ledger/apply.ts': 'test/compat/newer/apply.ts',
+    'protocol/statements/statement.ts': 'test/compat/newer/statement.ts',
+    'protocol/codec/newer.ts': 'test/compat/newer/newer.ts',
+    'rollout/ledger/rules/apply.ts': 'test/compat/newer/apply.ts',
   }
   await bundleDaemon(program, replaced, '9.0.0')
   const hosts = await box.fleet(3, at => ({

@@ -1,6 +1,6 @@
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { openDataDir } from '../../daemon/base/state/index.ts'
-import { createAcceptedOffers } from '../../daemon/ledger/accepted-offers.ts'
+import { createAcceptedOffers } from '../../daemon/ledger/reconfiguration/accepted-offers.ts'
 import { type LedgerView, millis } from '../../protocol/index.ts'
 import { sandbox } from '../support/daemons.ts'
 import { addHost, terminate, votersBecome } from '../support/voters.ts'

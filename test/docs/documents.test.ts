@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os'
 import { dirname, join, relative, resolve } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { readDeployFile } from '../../cli/apps/file.ts'
+import { readDeployFile } from '../../cli/apps/file/file.ts'
 import { loadConfig } from '../../daemon/config/index.ts'
 import { CI_FILES } from '../parts.ts'
 import { commandsOf, fencesOf, headingsOf, linksOf, pathsOf, problemIn } from './read.ts'

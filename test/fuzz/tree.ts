@@ -1,5 +1,5 @@
 import { Packr } from 'msgpackr'
-import { assertPlain } from '../../protocol/msgpack-guard.ts'
+import { assertPlain } from '../../protocol/codec/msgpack-guard.ts'
 
 /**
  * A decoded msgpack value that the fuzzer can mutate. Uses Map so that keys of any name or type are preserved, and

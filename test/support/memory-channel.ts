@@ -1,6 +1,6 @@
 import { pushable } from 'it-pushable'
-import { unpooledMemory } from '../../daemon/network/frame-memory.ts'
 import type { Channel } from '../../daemon/network/network.ts'
+import { unpooledMemory } from '../../daemon/network/streams/frame-memory.ts'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 
 /** How many frames a receiver buffers before the sender blocks, like a transport's flow-control window. */

@@ -1,4 +1,4 @@
-import { addressOf } from '../../daemon/network/address.ts'
+import { addressOf } from '../../daemon/network/addresses/address.ts'
 import type { RequestHandler } from '../../daemon/network/network.ts'
 import {
   type Admission,

@@ -1,9 +1,9 @@
 // Converts a Compose service's `image` and `build` keys.
 import { relative, resolve } from 'node:path'
 import type { LocalImage } from '../../images/build/container/engine.ts'
-import { findDockerfile } from '../build.ts'
-import { isRemoteContext, PLATFORM } from '../build-section.ts'
-import { contextWarning, NO_FACTS, readDockerfile } from '../dockerfile.ts'
+import { findDockerfile } from '../deploy/build.ts'
+import { isRemoteContext, PLATFORM } from '../file/build-section.ts'
+import { contextWarning, NO_FACTS, readDockerfile } from '../init/dockerfile.ts'
 import { hasMarker, isCredential } from './credentials.ts'
 import type { Field } from './field.ts'
 import { type Project, pathFrom } from './project.ts'

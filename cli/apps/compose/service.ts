@@ -1,4 +1,4 @@
-import type { ImageFacts } from '../dockerfile.ts'
+import type { ImageFacts } from '../init/dockerfile.ts'
 import type { Field } from './field.ts'
 import type { Software } from './software.ts'
 

@@ -1,5 +1,5 @@
 import type { JobView } from '../../../protocol/api/index.ts'
-import { describeResult, hasSucceeded } from '../../../protocol/jobs.ts'
+import { describeResult, hasSucceeded } from '../../../protocol/rollouts/jobs.ts'
 import type { Context } from '../../context.ts'
 import type { Tint } from '../../output/paint.ts'
 import { type TableColumn, tableFor } from '../../output/table.ts'

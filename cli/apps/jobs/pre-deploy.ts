@@ -1,7 +1,7 @@
 import type { RolloutStatusView } from '../../../protocol/api/index.ts'
-import { describeResult, PRE_DEPLOY } from '../../../protocol/jobs.ts'
+import { describeResult, PRE_DEPLOY } from '../../../protocol/rollouts/jobs.ts'
 import type { Context } from '../../context.ts'
-import { printable } from '../logs.ts'
+import { printable } from '../status/logs.ts'
 
 const OUTPUT_LINES = 20
 

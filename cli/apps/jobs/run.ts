@@ -19,9 +19,9 @@ import type { Context } from '../../context.ts'
 import { plain } from '../../output/text.ts'
 import { type Signer, signerOf } from '../../trust/signer.ts'
 import { readStatement, saveStatement } from '../../trust/statement-file.ts'
+import { manifestOf } from '../deploy/release.ts'
 import { requireApp } from '../group.ts'
-import { printableJson } from '../logs.ts'
-import { manifestOf } from '../release.ts'
+import { printableJson } from '../status/logs.ts'
 import { runSession } from './session.ts'
 
 const VALID_MS = { atOnce: 10 * 60_000, forApproval: 24 * 60 * 60_000 }

@@ -21,7 +21,7 @@ import {
   runFrame,
   runMessages,
   runReplySchema,
-} from '../../../protocol/run-session.ts'
+} from '../../../protocol/rollouts/run-session.ts'
 import type { Context, Terminal } from '../../context.ts'
 
 const SILENCE_MS = 20 * RUN_HEARTBEAT_MS

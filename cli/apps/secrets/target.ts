@@ -1,6 +1,6 @@
 import { FleetError, type MemberView, secretName } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
-import { deployFileGroup } from '../file.ts'
+import { deployFileGroup } from '../file/file.ts'
 
 export interface GroupOption {
   readonly group?: string

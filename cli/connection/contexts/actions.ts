@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { FleetError } from '../../../protocol/errors.ts'
-import { mayBeToken, notAFile } from '../../../protocol/key-material.ts'
+import { mayBeToken, notAFile } from '../../../protocol/identity/key-material.ts'
 import type { Context } from '../../context.ts'
 import { type TableColumn, tableFor } from '../../output/table.ts'
 import { assertEndpoint } from '../client.ts'

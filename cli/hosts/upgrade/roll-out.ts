@@ -1,6 +1,6 @@
 import { AGENT_LAYER, type Digest, type NodeId } from '../../../protocol/index.ts'
-import { warn } from '../../apps/preflight.ts'
-import { withQuickPace } from '../../apps/roll-out.ts'
+import { warn } from '../../apps/deploy/preflight.ts'
+import { withQuickPace } from '../../apps/deploy/roll-out.ts'
 import type { Context } from '../../context.ts'
 import { readRollout } from '../../rollouts/find.ts'
 import { follow } from '../../rollouts/follow.ts'

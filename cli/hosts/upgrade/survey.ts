@@ -1,6 +1,6 @@
+import { isReachable } from '../../../protocol/identity/member-status.ts'
 import { AGENT_LAYER, agentArchitectureOf, type Digest, type MemberView } from '../../../protocol/index.ts'
-import { isReachable } from '../../../protocol/member-status.ts'
-import { listed } from '../../apps/preflight.ts'
+import { listed } from '../../apps/deploy/preflight.ts'
 import { isOlder } from '../../version.ts'
 
 export type Host = Pick<MemberView, 'id' | 'name' | 'group' | 'status' | 'version' | 'features' | 'layers'>

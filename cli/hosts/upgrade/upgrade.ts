@@ -1,6 +1,6 @@
 import { AGENT_LAYER, ARCHITECTURE_LABEL, FleetError, type Manifest, storedVersion } from '../../../protocol/index.ts'
-import { listed, warn } from '../../apps/preflight.ts'
-import { digestOf, publish } from '../../apps/release.ts'
+import { listed, warn } from '../../apps/deploy/preflight.ts'
+import { digestOf, publish } from '../../apps/deploy/release.ts'
 import type { Context } from '../../context.ts'
 import type { ContentFields } from '../../images/build/content.ts'
 import { measure } from '../../images/build/index.ts'

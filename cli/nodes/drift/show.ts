@@ -1,6 +1,6 @@
 // Read-only commands for drift, hotfixes and evidence.
 import type { Divergence, DriftReportView, EvidenceList, Hotfixes, LayerDrift } from '../../../protocol/api/index.ts'
-import { runningName } from '../../../protocol/system.ts'
+import { runningName } from '../../../protocol/rollouts/system.ts'
 import type { Context } from '../../context.ts'
 import { fields, type TableColumn, tableFor } from '../../output/table.ts'
 import { plain, plural, releaseName, short, size, span, stamp } from '../../output/text.ts'

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { FleetError } from '../../../protocol/errors.ts'
-import { keyContentOf, mayBeKey, notAFile } from '../../../protocol/key-material.ts'
+import { keyContentOf, mayBeKey, notAFile } from '../../../protocol/identity/key-material.ts'
 
 /** The placeholder for the key's file name when FLEETCTL_KEY contains the key itself. */
 export const KEY_IN_VARIABLE = '$FLEETCTL_KEY'

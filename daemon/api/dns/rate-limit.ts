@@ -1,7 +1,7 @@
 import { createTokenBucket, type TokenBucket } from '../../../membership/index.ts'
 import type { Millis } from '../../../protocol/index.ts'
 import { clientKeyOf } from '../../base/client-key.ts'
-import { isLoopback } from '../../network/address.ts'
+import { isLoopback } from '../../network/addresses/address.ts'
 
 export interface DnsRateLimits {
   /** The rate and burst of queries for each client. */

@@ -1,4 +1,4 @@
-import { CHUNK } from '../../../protocol/chunker.ts'
+import { CHUNK } from '../../../protocol/images/chunker.ts'
 
 /** Part of an upload, in memory that the daemon shares with its chunker thread. */
 export interface ChunkWindow {

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { CHUNK, cut } from '../../../protocol/chunker.ts'
+import { CHUNK, cut } from '../../../protocol/images/chunker.ts'
 import { chunkOf, type VerifiedChunk } from '../../../rollout/index.ts'
 import { type ChunkWindow, withCarry, writeCarry } from './chunk-window.ts'
 

@@ -4,7 +4,7 @@ import { createDataOwners, type DataOwners } from '../../host/drivers/index.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import { openPortGuard } from '../../host/ports/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
-import { usableAddresses } from '../../network/advertised.ts'
+import { usableAddresses } from '../../network/addresses/advertised.ts'
 import {
   type AppPeers,
   createAppPeers,

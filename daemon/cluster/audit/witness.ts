@@ -8,7 +8,7 @@ import {
   type Random,
 } from '../../../protocol/index.ts'
 import { type HeadList, type StoredHead, takeHead } from '../../../rollout/index.ts'
-import { encodeEvents } from '../../network/events-topic.ts'
+import { encodeEvents } from '../../network/gossip/events-topic.ts'
 import type { Network } from '../../network/index.ts'
 import { verdictOf } from '../incoming.ts'
 import type { HeadCarrier } from '../members/report-deltas.ts'

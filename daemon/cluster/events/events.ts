@@ -21,7 +21,7 @@ import {
 } from '../../../protocol/index.ts'
 import type { DamageLog } from '../../base/state/index.ts'
 import { createWakeTimer, type WakeTimer } from '../../base/wake-timer.ts'
-import { encodeEvents } from '../../network/events-topic.ts'
+import { encodeEvents } from '../../network/gossip/events-topic.ts'
 import type { GossipVerdict, Network, NetworkEvents } from '../../network/index.ts'
 import type { EventBus, UserEvent } from '../event-bus.ts'
 import { verdictOf } from '../incoming.ts'

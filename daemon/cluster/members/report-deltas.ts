@@ -12,7 +12,7 @@ import {
   type Statement,
   type Vitals,
 } from '../../../protocol/index.ts'
-import { encodeDeltaMessage } from '../../network/deltas-topic.ts'
+import { encodeDeltaMessage } from '../../network/gossip/deltas-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
 import { messageParser, verdictOf } from '../incoming.ts'
 

@@ -14,7 +14,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { matcherOf } from '../../../protocol/patterns/index.ts'
-import { encodeEvents } from '../../network/events-topic.ts'
+import { encodeEvents } from '../../network/gossip/events-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
 import type { IncomingQuery } from '../event-bus.ts'
 import { verdictOf } from '../incoming.ts'

@@ -15,7 +15,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { encodeEvents } from '../../network/events-topic.ts'
+import { encodeEvents } from '../../network/gossip/events-topic.ts'
 import type { Network } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
 import { createReturnPath } from './return-path.ts'

@@ -22,7 +22,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import { AntiEntropy } from '../../cluster/anti-entropy.ts'
 import { createAuthorRateLimiter, verdictOf } from '../../cluster/incoming.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
-import { encodeEvents } from '../../network/events-topic.ts'
+import { encodeEvents } from '../../network/gossip/events-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
 import {
   decodeIds,

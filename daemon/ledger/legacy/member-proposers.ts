@@ -1,8 +1,8 @@
 // Compatibility with fleetd 0.1, where every member proposes for itself and voters accept only some forwarded actions.
 import { LIMITS, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { agreesWith, type VoterReply, type VoterRequest } from '../../../rollout/index.ts'
+import { type ProposeFor, withVoterTime } from '../client/proposal-server.ts'
 import type { LedgerMembers } from '../members.ts'
-import { type ProposeFor, withVoterTime } from '../proposal-server.ts'
 
 /** Whether any of these nodes runs fleetd 0.1, in which case a non-voter has to propose for itself. */
 export const needsMemberProposers = (members: Pick<LedgerMembers, 'isOldRelease'>, nodes: readonly NodeId[]): boolean =>

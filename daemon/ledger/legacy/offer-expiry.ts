@@ -1,5 +1,5 @@
 import type { Millis } from '../../../protocol/index.ts'
-import type { AcceptedOffer } from '../accepted-offers.ts'
+import type { AcceptedOffer } from '../reconfiguration/accepted-offers.ts'
 
 /**
  * The longest that fleetd 0.2 takes to ask members to become voters and then propose the new voter set, unless its

@@ -10,9 +10,9 @@ import {
   type Server,
   type TLSSocket,
 } from 'node:tls'
-import type { Endpoint } from '../address.ts'
-import { FRAMES_PER_TURN, type Frames } from '../frames.ts'
+import type { Endpoint } from '../addresses/address.ts'
 import type { FrameMemory } from '../network.ts'
+import { FRAMES_PER_TURN, type Frames } from '../streams/frames.ts'
 import { createFrameReader } from './frame-reader.ts'
 import type { BulkOffer } from './offer.ts'
 import { type Pieces, piecesFor, piecesOf } from './pieces.ts'

@@ -1,6 +1,6 @@
 import type { Connection } from '@libp2p/interface'
 import { type Address, type NodeId, parseNodeId } from '../../../protocol/index.ts'
-import { parseAddress } from '../address.ts'
+import { parseAddress } from '../addresses/address.ts'
 
 /** The address of a member that cannot be dialled directly. It names a relay to which the member stays connected. */
 export interface RelayedAddress {

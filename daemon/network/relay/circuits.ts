@@ -1,7 +1,7 @@
 import { type Connection, type PeerId, start, stop, type Transport } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { type Address, FleetError, type NodeId } from '../../../protocol/index.ts'
-import type { Session } from '../sessions.ts'
+import type { Session } from '../admission/sessions.ts'
 import { parseRelayed, type RelayedAddress, relayedAddress } from './address.ts'
 import { componentsFor, type RelayContext } from './components.ts'
 

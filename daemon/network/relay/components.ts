@@ -2,9 +2,9 @@ import type { CircuitRelayServerComponents, CircuitRelayTransportComponents } fr
 import type { PeerId, StreamHandler } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { type Address, FleetError, type NodeId } from '../../../protocol/index.ts'
-import type { Libp2pNode } from '../node.ts'
-import type { Sessions } from '../sessions.ts'
-import { silentLogger } from '../silent-logger.ts'
+import type { Sessions } from '../admission/sessions.ts'
+import type { Libp2pNode } from '../libp2p/node.ts'
+import { silentLogger } from '../libp2p/silent-logger.ts'
 import { isRelayed } from './address.ts'
 
 /** The dependencies of the relay code. */

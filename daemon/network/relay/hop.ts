@@ -1,6 +1,6 @@
 import { type Stream, type StreamHandler, start, stop } from '@libp2p/interface'
 import { FleetError } from '../../../protocol/index.ts'
-import { onStreamEnd } from '../muxer.ts'
+import { onStreamEnd } from '../libp2p/muxer.ts'
 import { componentsFor, type RelayContext } from './components.ts'
 import type { RelaySlots } from './slots.ts'
 

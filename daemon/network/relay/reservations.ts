@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { Logger } from 'pino'
 import type { Address, NodeId } from '../../../protocol/index.ts'
-import type { Session } from '../sessions.ts'
+import type { Session } from '../admission/sessions.ts'
 import type { Circuits } from './circuits.ts'
 import { RESERVATION_TTL_MS } from './slots.ts'
 

@@ -20,7 +20,7 @@ import {
   runFrame,
   runMessages,
   runRequestSchema,
-} from '../../../protocol/run-session.ts'
+} from '../../../protocol/rollouts/run-session.ts'
 import { loadTls } from '../../base/lazy-tls.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Task, TaskStreams, Terminal } from '../../host/drivers/index.ts'

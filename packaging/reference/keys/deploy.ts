@@ -1,6 +1,6 @@
 // Describes the keys of deploy.yaml.
-import { MAX_ENVIRONMENTS } from '../../../cli/apps/environments.ts'
-import { deployFileSchema } from '../../../cli/apps/file.ts'
+import { MAX_ENVIRONMENTS } from '../../../cli/apps/file/environments.ts'
+import { deployFileSchema } from '../../../cli/apps/file/file.ts'
 import { LIMITS } from '../../../protocol/index.ts'
 import { describeKeys } from './from-zod.ts'
 import { ROLLOUT } from './rollout.ts'
@@ -111,7 +111,7 @@ export function deployKeys(): Key[] {
   return describeKeys(schemas, FILE).map(allowEmpty)
 }
 
-/** Marks the top-level and `run` keys that may be left empty, to match `withoutEmptyKeys` in cli/apps/file.ts. */
+/** Marks the top-level and `run` keys that may be left empty, to match `withoutEmptyKeys` in cli/apps/file/file.ts. */
 function allowEmpty(key: Key): Key {
   const { name, shape, isRequired } = key
   return {

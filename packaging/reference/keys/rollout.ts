@@ -1,5 +1,5 @@
 // Describes the `rollout` section of deploy.yaml.
-import { withQuickPace } from '../../../cli/apps/roll-out.ts'
+import { withQuickPace } from '../../../cli/apps/deploy/roll-out.ts'
 import { coordination, strategy } from '../../../cli/input/values.ts'
 import { NO_GATES } from '../../../protocol/index.ts'
 import { formatDuration } from '../../../protocol/input/duration.ts'

@@ -1,4 +1,4 @@
-import { DEPLOY_SCHEMA, SCHEMA_LINE } from '../../../cli/apps/schema-name.ts'
+import { DEPLOY_SCHEMA, SCHEMA_LINE } from '../../../cli/apps/file/schema-name.ts'
 import { settings } from '../../../protocol/index.ts'
 import { deployKeys, ENVIRONMENTS } from '../keys/deploy.ts'
 import { type Key, keysIn } from '../keys/types.ts'

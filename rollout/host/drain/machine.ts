@@ -1,5 +1,5 @@
 import { type Millis, millis, type NodeId, type Random } from '../../../protocol/index.ts'
-import type { LedgerValue, Permit } from '../../ledger/value.ts'
+import type { LedgerValue, Permit } from '../../ledger/state/value.ts'
 
 /** Poll intervals for a busy drain hook and for the host's health. */
 const POLL_MS = { busy: 10_000, well: 500 }

@@ -11,7 +11,6 @@ import {
   type Remedy,
   type Standing,
 } from '../../../protocol/index.ts'
-import { hasBit } from '../../ledger/bits.ts'
 import {
   type AppState,
   isBehind,
@@ -23,6 +22,7 @@ import {
   rosterIndex,
   settled,
 } from '../../ledger/index.ts'
+import { hasBit } from '../../ledger/state/bits.ts'
 import type { HostLabels } from '../../placement/index.ts'
 import { type Desired, desiredImage } from '../../replacement/desired.ts'
 

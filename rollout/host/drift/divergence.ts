@@ -1,6 +1,6 @@
 import type { Digest, LayerStatus, Millis, NodeId, Standing } from '../../../protocol/index.ts'
-import { isOver } from '../../ledger/stages.ts'
-import type { AppState } from '../../ledger/value.ts'
+import { isOver } from '../../ledger/rules/stages.ts'
+import type { AppState } from '../../ledger/state/value.ts'
 
 /** A member that has a layer or should have it. */
 export interface LayerHost {

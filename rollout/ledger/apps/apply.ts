@@ -8,14 +8,23 @@ import {
   type Plan,
   PRE_DEPLOY,
 } from '../../../protocol/index.ts'
-import { fence, isFenced } from '../exclusions.ts'
-import { isRefusal, refuse } from '../refusal.ts'
-import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
-import { isSoakStalled } from '../soak.ts'
-import { isOver } from '../stages.ts'
-import { stalled } from '../stall.ts'
-import { coversHost } from '../state.ts'
-import type { ActionOf, App, AppLedger, AppState, FormatAction, LedgerAction, PlanLookup, Refusal } from '../value.ts'
+import { isSoakStalled } from '../duties/soak.ts'
+import { stalled } from '../duties/stall.ts'
+import { fence, isFenced } from '../rules/exclusions.ts'
+import { isRefusal, refuse } from '../rules/refusal.ts'
+import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../rules/replay.ts'
+import { isOver } from '../rules/stages.ts'
+import { coversHost } from '../state/state.ts'
+import type {
+  ActionOf,
+  App,
+  AppLedger,
+  AppState,
+  FormatAction,
+  LedgerAction,
+  PlanLookup,
+  Refusal,
+} from '../state/value.ts'
 import { operatorReason, stateOf, withState } from './app.ts'
 import { recordData } from './data.ts'
 import { isForHost, permitFor } from './grant.ts'

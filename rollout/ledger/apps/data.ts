@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import { refuse } from '../refusal.ts'
-import type { ActionOf, AppLedger, Refusal } from '../value.ts'
+import { refuse } from '../rules/refusal.ts'
+import type { ActionOf, AppLedger, Refusal } from '../state/value.ts'
 import { stateOf, withState } from './app.ts'
 
 /** How many hosts with data the ledger lists for one app. The oldest are kept, since they decide what may start. */

@@ -1,6 +1,6 @@
 import { isUndeployment } from '../../../protocol/index.ts'
-import { countSettled, isOver } from '../stages.ts'
-import type { App, HistoryEntry } from '../state.ts'
+import { countSettled, isOver } from '../rules/stages.ts'
+import type { App, HistoryEntry } from '../state/state.ts'
 import { NO_ROLLOUT } from './app.ts'
 
 /** The maximum number of generations in an app's history. */

@@ -1,5 +1,6 @@
 import { isUndeployment, type Plan } from '../../../protocol/index.ts'
-import { refuse } from '../refusal.ts'
+import { isPausedByStall } from '../duties/stall.ts'
+import { refuse } from '../rules/refusal.ts'
 import {
   activePhase,
   cannotRollBack,
@@ -9,9 +10,8 @@ import {
   isOver,
   limitReached,
   rollbackImage,
-} from '../stages.ts'
-import { isPausedByStall } from '../stall.ts'
-import type { AppState, Reason, Refusal } from '../value.ts'
+} from '../rules/stages.ts'
+import type { AppState, Reason, Refusal } from '../state/value.ts'
 import { advance, nextStage, withoutFenced, wrongPhase } from './progress.ts'
 import { held } from './target.ts'
 

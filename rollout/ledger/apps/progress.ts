@@ -1,10 +1,8 @@
 import { isUndeployment, LIMITS, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
-import { clearBit, hasBit, setBit } from '../bits.ts'
-import { skippable } from '../departures.ts'
-import { deny, isFenced } from '../exclusions.ts'
-import { refuse } from '../refusal.ts'
-import { rosterIndex } from '../roster.ts'
-import { seatOf } from '../seat.ts'
+import { isPausedByStall } from '../duties/stall.ts'
+import { skippable } from '../rules/departures.ts'
+import { deny, isFenced } from '../rules/exclusions.ts'
+import { refuse } from '../rules/refusal.ts'
 import {
   activePhase,
   countSettled,
@@ -16,9 +14,11 @@ import {
   phaseOf,
   rollbackImage,
   soakAfterStage,
-} from '../stages.ts'
-import { isPausedByStall } from '../stall.ts'
-import { type ActionOf, type AppState, isHostPermit, type Permit, type Reason, type Refusal } from '../value.ts'
+} from '../rules/stages.ts'
+import { clearBit, hasBit, setBit } from '../state/bits.ts'
+import { rosterIndex } from '../state/roster.ts'
+import { seatOf } from '../state/seat.ts'
+import { type ActionOf, type AppState, isHostPermit, type Permit, type Reason, type Refusal } from '../state/value.ts'
 import { fingerprintOf, operatorReason } from './app.ts'
 import { awaitsPreDeploy, isPreDeploying } from './runs.ts'
 import { completed, held, rolledBack } from './target.ts'

@@ -1,5 +1,5 @@
 import { hasSucceeded, type Plan, PRE_DEPLOY } from '../../../protocol/index.ts'
-import type { App, Job, JobRun } from '../state.ts'
+import type { App, Job, JobRun } from '../state/state.ts'
 
 // Read-only queries on the runs of an app's jobs. The code that updates runs is in jobs.ts.
 

@@ -1,5 +1,5 @@
 import { encode } from '../../../protocol/index.ts'
-import type { AppLedger } from '../value.ts'
+import type { AppLedger } from '../state/value.ts'
 
 /** Caches the encoded size of each app and permit. Every action needs the total size but changes only a few items. */
 const sizes = new WeakMap<object, number>()

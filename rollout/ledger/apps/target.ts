@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Millis, Plan, Selector, Statement } from '../../../protocol/index.ts'
-import type { App, Hold, Target, Terms } from '../state.ts'
+import type { App, Hold, Target, Terms } from '../state/state.ts'
 
 // Updates an app's target, the image that its hosts should run, when a rollout ends.
 

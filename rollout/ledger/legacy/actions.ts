@@ -1,4 +1,4 @@
-import type { LedgerAction } from '../value.ts'
+import type { LedgerAction } from '../state/value.ts'
 
 /**
  * Whether fleetd 0.1 would misread the action. Such an action is sent in a field that 0.1 ignores. A 0.1 voter then

@@ -1,11 +1,9 @@
 import type { Millis, NodeId, Plan } from '../../../protocol/index.ts'
-import { clearBit, countBits, emptyBits, hasBit, setBit } from '../bits.ts'
-import { skippable } from '../departures.ts'
-import { deny, fence, isDenied, isFenced } from '../exclusions.ts'
-import { isRefusal, refuse } from '../refusal.ts'
-import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
-import { rosterIndex } from '../roster.ts'
-import { seatOf } from '../seat.ts'
+import { stalled } from '../duties/stall.ts'
+import { skippable } from '../rules/departures.ts'
+import { deny, fence, isDenied, isFenced } from '../rules/exclusions.ts'
+import { isRefusal, refuse } from '../rules/refusal.ts'
+import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../rules/replay.ts'
 import {
   activePhase,
   cannotRollBack,
@@ -17,9 +15,11 @@ import {
   phaseOf,
   rollbackImage,
   stagesOf,
-} from '../stages.ts'
-import { stalled } from '../stall.ts'
-import { type FormatAction, isHostPermit, type LedgerAction, type Permit, type Refusal } from '../value.ts'
+} from '../rules/stages.ts'
+import { clearBit, countBits, emptyBits, hasBit, setBit } from '../state/bits.ts'
+import { rosterIndex } from '../state/roster.ts'
+import { seatOf } from '../state/seat.ts'
+import { type FormatAction, isHostPermit, type LedgerAction, type Permit, type Refusal } from '../state/value.ts'
 import { refuseIfFull } from './capacity.ts'
 import { grantPermit } from './grant-permit.ts'
 import { appendHistory } from './history.ts'

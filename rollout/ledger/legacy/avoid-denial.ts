@@ -1,9 +1,9 @@
 import { LIMITS } from '../../../protocol/index.ts'
-import { apply } from '../apply.ts'
-import { isDenied } from '../exclusions.ts'
-import { isRefusal } from '../refusal.ts'
-import { rollbackImage } from '../stages.ts'
-import { isPerApp, type LedgerAction, type LedgerValue, type PlanLookup } from '../value.ts'
+import { apply } from '../rules/apply.ts'
+import { isDenied } from '../rules/exclusions.ts'
+import { isRefusal } from '../rules/refusal.ts'
+import { rollbackImage } from '../rules/stages.ts'
+import { isPerApp, type LedgerAction, type LedgerValue, type PlanLookup } from '../state/value.ts'
 
 const WRITTEN_OFF = ' failed: it was written off while it was being replaced: '
 

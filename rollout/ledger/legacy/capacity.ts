@@ -1,6 +1,6 @@
 import { encode } from '../../../protocol/index.ts'
-import { refuse } from '../refusal.ts'
-import type { LedgerAction, Refusal } from '../value.ts'
+import { refuse } from '../rules/refusal.ts'
+import type { LedgerAction, Refusal } from '../state/value.ts'
 import type { LegacyValue } from './value.ts'
 
 /** The maximum size of a ledger value that fleetd 0.1 and 0.2 can read. */

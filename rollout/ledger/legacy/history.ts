@@ -1,6 +1,6 @@
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
-import { countSettled } from '../stages.ts'
-import type { HistoryEntry } from '../value.ts'
+import { countSettled } from '../rules/stages.ts'
+import type { HistoryEntry } from '../state/value.ts'
 import type { Generation, LegacyValue } from './value.ts'
 
 /** How many generations a ledger remembers. The oldest is dropped first. */

@@ -1,5 +1,5 @@
 import { type Millis, millis, type Plan } from '../../../protocol/index.ts'
-import { isLastStage, isReversed, phaseOf, soakAfterStage } from '../stages.ts'
+import { isLastStage, isReversed, phaseOf, soakAfterStage } from '../rules/stages.ts'
 import type { LegacyValue } from './value.ts'
 
 /**

@@ -1,5 +1,5 @@
 import type { Digest, Millis, RolloutPhase } from '../../../protocol/index.ts'
-import type { Budget, HistoryEntry, Progress, Register, Terms } from '../state.ts'
+import type { Budget, HistoryEntry, Progress, Register, Terms } from '../state/state.ts'
 
 /** The ledger of fleetd 0.1 and 0.2, which has one rollout for the whole group. */
 export interface LegacyValue extends Register, Progress {

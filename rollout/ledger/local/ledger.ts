@@ -1,10 +1,10 @@
 import type { Millis, NodeId, Plan, Statement } from '../../../protocol/index.ts'
-import { hasBit } from '../bits.ts'
 import { applyLegacy, genesis } from '../legacy/apply.ts'
 import type { LegacyValue } from '../legacy/value.ts'
-import { isRefusal, refuse } from '../refusal.ts'
-import { activePhase, isForward, isOver } from '../stages.ts'
-import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
+import { isRefusal, refuse } from '../rules/refusal.ts'
+import { activePhase, isForward, isOver } from '../rules/stages.ts'
+import { hasBit } from '../state/bits.ts'
+import type { LedgerAction, LedgerValue, Refusal } from '../state/value.ts'
 import { singleNodePlan } from './single-node-plan.ts'
 
 /**

@@ -1,9 +1,9 @@
 import type { Digest, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
 import type { HostLabels } from '../../placement/index.ts'
-import { hasBit } from '../bits.ts'
-import { appState, phaseOfPlan } from '../read.ts'
-import { isOver } from '../stages.ts'
-import type { LedgerValue } from '../value.ts'
+import { isOver } from '../rules/stages.ts'
+import { hasBit } from '../state/bits.ts'
+import { appState, phaseOfPlan } from '../state/read.ts'
+import type { LedgerValue } from '../state/value.ts'
 import type { LocalLedger } from './ledger.ts'
 import type { LocalState } from './state.ts'
 

@@ -7,10 +7,10 @@ import {
   type Plan,
   type Statement,
 } from '../../../protocol/index.ts'
-import { withExclusionsOf } from '../exclusions.ts'
 import { initialAfter } from '../legacy/shared-local-ledger.ts'
-import { decodeValue, encodeValue } from '../messages.ts'
-import { isPerApp, type LedgerValue } from '../value.ts'
+import { decodeValue, encodeValue } from '../paxos/messages.ts'
+import { withExclusionsOf } from '../rules/exclusions.ts'
+import { isPerApp, type LedgerValue } from '../state/value.ts'
 import { type LocalLedger, localGenesis } from './ledger.ts'
 
 /**

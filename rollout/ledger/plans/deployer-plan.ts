@@ -1,6 +1,6 @@
 import type { NodeId, Plan } from '../../../protocol/index.ts'
-import { appState } from '../read.ts'
-import type { LedgerValue, PlanLookup } from '../value.ts'
+import { appState } from '../state/read.ts'
+import type { LedgerValue, PlanLookup } from '../state/value.ts'
 
 const HOUR_MS = 3_600_000
 /**

@@ -8,9 +8,9 @@ import {
   type Policy,
   type Statement,
 } from '../../../protocol/index.ts'
-import { phaseOfPlan } from '../read.ts'
-import { isOver } from '../stages.ts'
-import type { LedgerValue, PlanLookup } from '../value.ts'
+import { isOver } from '../rules/stages.ts'
+import { phaseOfPlan } from '../state/read.ts'
+import type { LedgerValue, PlanLookup } from '../state/value.ts'
 import { overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
 
 /** Why a correctly signed plan may not start. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { status } from '../../../cli/apps/status.ts'
+import { status } from '../../../cli/apps/status/status.ts'
 import type { Context } from '../../../cli/context.ts'
 import { run as doctor } from '../../../cli/doctor/index.ts'
 import { rolloutExplain, rolloutStatus } from '../../../cli/rollouts/status.ts'

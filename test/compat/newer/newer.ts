@@ -1,8 +1,8 @@
-import { notUnderstood as notUnderstoodToday } from '../../../protocol/newer.ts'
+import { notUnderstood as notUnderstoodToday } from '../../../protocol/codec/newer.ts'
 
-export * from '../../../protocol/newer.ts'
+export * from '../../../protocol/codec/newer.ts'
 
-/** Simulates a newer protocol/newer.ts that understands the critical field `freeze`. */
+/** Simulates a newer protocol/codec/newer.ts that understands the critical field `freeze`. */
 export const notUnderstood: typeof notUnderstoodToday = (schema, body, critical, issue) =>
   notUnderstoodToday(
     schema,

@@ -1,7 +1,7 @@
-import { sign as signAsToday } from '../../../protocol/statement.ts'
 import type { Vitals } from '../../../protocol/statements/member.ts'
+import { sign as signAsToday } from '../../../protocol/statements/statement.ts'
 
-export * from '../../../protocol/statement.ts'
+export * from '../../../protocol/statements/statement.ts'
 
 function newerBody(domain: string, body: object): object {
   if (domain === 'fleetd/record/1')
@@ -19,7 +19,7 @@ function newerBody(domain: string, body: object): object {
 }
 
 /**
- * Simulates a newer protocol/statement.ts that adds unknown fields and enum values to every statement that it signs.
+ * Simulates a newer protocol/statements/statement.ts that adds unknown fields and enum values to every statement that it signs.
  */
 export const sign: typeof signAsToday = (kind, fleet, clock, body, keys) => ({
   ...signAsToday(kind, fleet, clock, newerBody(kind.domain, body as object) as typeof body, keys),

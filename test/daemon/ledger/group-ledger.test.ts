@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { NoticePublisher } from '../../../daemon/ledger/gossip/notice-publisher.ts'
 import { GroupLedger } from '../../../daemon/ledger/group-ledger.ts'
-import { NoticePublisher } from '../../../daemon/ledger/notice-publisher.ts'
 import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'

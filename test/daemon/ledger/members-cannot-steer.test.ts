@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from 'vitest'
-import { signNotice } from '../../../daemon/ledger/notices.ts'
+import { signNotice } from '../../../daemon/ledger/gossip/notices.ts'
 import { ANNOUNCEMENT, encode, type Millis, NOTICE, ORDER, type Order, sign } from '../../../protocol/index.ts'
 import {
   apply,

@@ -1,8 +1,8 @@
-import { createAskerCheck } from '../../../daemon/ledger/askers.ts'
 import { createLedgerTable, type LedgerTableInit } from '../../../daemon/ledger/group-ledgers.ts'
-import { HandoverStore } from '../../../daemon/ledger/handover-store.ts'
 import { createPlans } from '../../../daemon/ledger/index.ts'
-import { serveVoter, type VoterServerInit } from '../../../daemon/ledger/voter-server.ts'
+import { HandoverStore } from '../../../daemon/ledger/reconfiguration/handover-store.ts'
+import { createAskerCheck } from '../../../daemon/ledger/voter/askers.ts'
+import { serveVoter, type VoterServerInit } from '../../../daemon/ledger/voter/server.ts'
 import type { Network } from '../../../daemon/network/index.ts'
 import {
   CERTIFICATE,

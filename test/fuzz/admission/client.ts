@@ -1,6 +1,6 @@
 import { createHmac, randomBytes } from 'node:crypto'
 import type { Socket } from 'node:net'
-import { ADMISSION_PROTOCOL } from '../../../daemon/network/handshake.ts'
+import { ADMISSION_PROTOCOL } from '../../../daemon/network/admission/handshake.ts'
 import { decode, encode, type NodeId } from '../../../protocol/index.ts'
 import { handshake, type Identity } from './noise.ts'
 import { negotiate, type Pipe, prefixed, readPrefixed, socketPipe, yamuxStream } from './wire.ts'

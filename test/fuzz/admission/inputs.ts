@@ -1,4 +1,4 @@
-import { ADMISSION_PROTOCOL } from '../../../daemon/network/handshake.ts'
+import { ADMISSION_PROTOCOL } from '../../../daemon/network/admission/handshake.ts'
 import type { Random } from '../../../protocol/index.ts'
 import { mutate } from '../mutate.ts'
 import { type Corruption, keyMessage } from './noise.ts'

@@ -1,5 +1,5 @@
 import packet from 'dns-packet'
-import { createDiscovery, serviceTag } from '../../../daemon/network/mdns.ts'
+import { createDiscovery, serviceTag } from '../../../daemon/network/mdns/mdns.ts'
 import type { Address, NodeId } from '../../../protocol/index.ts'
 import { Broken, type Target } from '../target.ts'
 import { NODE, PEER } from '../world.ts'

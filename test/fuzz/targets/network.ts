@@ -1,10 +1,8 @@
 import { createHmac } from 'node:crypto'
 import type { Stream } from '@libp2p/interface'
 import { encode as prefixed } from 'it-length-prefixed'
-import { unpooledMemory } from '../../../daemon/network/frame-memory.ts'
-import { type Frames, frames } from '../../../daemon/network/frames.ts'
-import { ADMISSION_FRAME, introduceAsDialer, introduceAsListener } from '../../../daemon/network/handshake.ts'
-import { parseAnswer, parseOpen } from '../../../daemon/network/links.ts'
+import { ADMISSION_FRAME, introduceAsDialer, introduceAsListener } from '../../../daemon/network/admission/handshake.ts'
+import { parseAnswer, parseOpen } from '../../../daemon/network/links/links.ts'
 import {
   decodeRequest,
   decodeResponse,
@@ -13,7 +11,9 @@ import {
   encodeResponse,
   RPC_FRAME,
   type RpcRequest,
-} from '../../../daemon/network/rpc-messages.ts'
+} from '../../../daemon/network/rpc/messages.ts'
+import { unpooledMemory } from '../../../daemon/network/streams/frame-memory.ts'
+import { type Frames, frames } from '../../../daemon/network/streams/frames.ts'
 import { checkCertificate, decode, encode, FleetError } from '../../../protocol/index.ts'
 import { assertSame, Broken, crowd, HOSTILE, nils, type Target } from '../target.ts'
 import { AUTHORITY, CERTIFICATE_OF_NODE, NODE, NOW, PEER } from '../world.ts'

@@ -1,4 +1,5 @@
 import { AUDIT_HEAD } from '../../../protocol/audit/head.ts'
+import { ENDORSEMENT } from '../../../protocol/images/manifest.ts'
 import {
   checkCertificate,
   encode,
@@ -26,7 +27,6 @@ import {
   withPolicy,
   withRevocation,
 } from '../../../protocol/index.ts'
-import { ENDORSEMENT } from '../../../protocol/manifest.ts'
 import { CERTIFICATE, INVITE, REVOCATION } from '../../../protocol/statements/admission.ts'
 import { COPIES_ORDER } from '../../../protocol/statements/copies.ts'
 import { EVENT } from '../../../protocol/statements/event.ts'

@@ -1,5 +1,5 @@
+import { packChain } from '../../../protocol/identity/token.ts'
 import { encode, formatToken, type InviteToken, parseToken } from '../../../protocol/index.ts'
-import { packChain } from '../../../protocol/token.ts'
 import { assertSame, HOSTILE, nils, type Target } from '../target.ts'
 import { AUTHORITY, INVITE_OF_NODE, INVITED, NOW, OPERATOR } from '../world.ts'
 

@@ -1,6 +1,6 @@
-// Replaces rollout/ledger/budget.ts, so that the voters grant any number of permits. The named exports below override
+// Replaces rollout/ledger/rules/budget.ts, so that the voters grant any number of permits. The named exports below override
 // the originals from `export *`.
-export * from '../../../rollout/ledger/budget.ts'
+export * from '../../../rollout/ledger/rules/budget.ts'
 
 export const overBudget = (): undefined => undefined
 export const overAppBudget = overBudget

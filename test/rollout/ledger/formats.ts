@@ -15,7 +15,7 @@ import {
 } from '../../../rollout/index.ts'
 import { convert, summariesOf } from '../../../rollout/ledger/legacy/convert.ts'
 import type { LegacyValue } from '../../../rollout/ledger/legacy/value.ts'
-import type { Progress } from '../../../rollout/ledger/state.ts'
+import type { Progress } from '../../../rollout/ledger/state/state.ts'
 import { knownPlans, NODES } from './fixtures.ts'
 
 // Helpers that let a test run on both ledger formats. vitest.config.ts lists the test files that also run on the legacy

@@ -1,6 +1,6 @@
 import type { NodeId, Plan } from '../../../protocol/index.ts'
 import { appState, isRefusal, type LedgerAction } from '../../../rollout/index.ts'
-import type { ActionOf } from '../../../rollout/ledger/value.ts'
+import type { ActionOf } from '../../../rollout/ledger/state/value.ts'
 import { image, knownPlans, NODES, NOW, plan } from './fixtures.ts'
 import { attempt, FORMAT, type Format, ledgerWith } from './formats.ts'
 

@@ -1,9 +1,9 @@
 import type { Plan } from '../../../protocol/index.ts'
-import { zoneIn } from '../../../rollout/ledger/budget.ts'
-import { isFenced } from '../../../rollout/ledger/exclusions.ts'
-import { appsOf } from '../../../rollout/ledger/read.ts'
-import { coversHost } from '../../../rollout/ledger/state.ts'
-import type { LedgerValue } from '../../../rollout/ledger/value.ts'
+import { zoneIn } from '../../../rollout/ledger/rules/budget.ts'
+import { isFenced } from '../../../rollout/ledger/rules/exclusions.ts'
+import { appsOf } from '../../../rollout/ledger/state/read.ts'
+import { coversHost } from '../../../rollout/ledger/state/state.ts'
+import type { LedgerValue } from '../../../rollout/ledger/state/value.ts'
 
 /** Returns a description of each invariant that the ledger value violates, or an empty list if there are none. */
 export function invariants(value: LedgerValue): string[] {

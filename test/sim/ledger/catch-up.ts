@@ -13,7 +13,7 @@ import type { Host, World } from './types.ts'
 import { answer } from './voters.ts'
 import { seesAlive, useVotersOf } from './world.ts'
 
-// Lets a restarted voter catch up with the other voters before it votes, as daemon/ledger/own-voter.ts does. Used only
+// Lets a restarted voter catch up with the other voters before it votes, as daemon/ledger/voter/own-voter.ts does. Used only
 // in schedules in which voters lose their files.
 
 /** The catch-up timeouts are shorter than the daemon's, because these schedules last only 7 s. */

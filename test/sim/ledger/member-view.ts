@@ -1,7 +1,7 @@
 import { createMemberDirectory } from '../../../daemon/cluster/members/directory.ts'
 import type { Members } from '../../../daemon/cluster/members/members.ts'
-import { electorateOf } from '../../../daemon/ledger/electorate.ts'
 import { mayBeReplacingSystem, mayConvert } from '../../../daemon/ledger/legacy/format.ts'
+import { electorateOf } from '../../../daemon/ledger/reconfiguration/electorate.ts'
 import { createPresence } from '../../../daemon/rollout/absences.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'

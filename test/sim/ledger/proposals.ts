@@ -1,4 +1,4 @@
-import { CHANGE_TIMEOUT_MS } from '../../../daemon/ledger/voter-offers.ts'
+import { CHANGE_TIMEOUT_MS } from '../../../daemon/ledger/reconfiguration/voter-offers.ts'
 import { eraOf } from '../../../protocol/index.ts'
 import {
   type Change,
@@ -36,7 +36,7 @@ const MAX_MOVES = 3
 type Done = (outcome: ProposerOutcome) => void
 
 /**
- * Runs one proposal, or a read if `action` is null, as daemon/ledger/quorum.ts does. Proposals are forwarded to a
+ * Runs one proposal, or a read if `action` is null, as daemon/ledger/client/quorum.ts does. Proposals are forwarded to a
  * voter. A read normally runs on this host, and is forwarded only on failure. A host with no connections to the voters
  * tries forwarding first. If `inTurn` is false, the request bypasses the host's proposal queue.
  */
@@ -70,7 +70,7 @@ export function propose(
   attempt(0)
 }
 
-/** The voters to ask, in order, as daemon/ledger/forwarder.ts chooses them. */
+/** The voters to ask, in order, as daemon/ledger/client/forwarder.ts chooses them. */
 function delegatesOf(world: World, host: Host, action: LedgerAction | null): Host[] {
   const { voters } = believedBy(host)
   const own = voters.indexOf(host.node)
@@ -118,7 +118,7 @@ function forward(
   askFirst(delegatesOf(world, host, action))
 }
 
-/** Proposes on behalf of another member, as daemon/ledger/proposal-server.ts does. On error, `done` gets undefined. */
+/** Proposes on behalf of another member, as daemon/ledger/client/proposal-server.ts does. On error, `done` gets undefined. */
 export function proposeFor(
   world: World,
   from: Host,
@@ -154,7 +154,7 @@ export function proposeFor(
   drive(world, voter, action, answer, action !== null || takesBatches(voter.heard))
 }
 
-/** Serves a request to a voter, as daemon/ledger/voter-server.ts does. */
+/** Serves a request to a voter, as daemon/ledger/voter/server.ts does. */
 export function serve(
   world: World,
   from: Host,
@@ -191,7 +191,7 @@ export function serve(
   )
 }
 
-/** Runs a proposal on this host, as rollout/ledger/client.ts does. Queued proposals are lost if the daemon dies. */
+/** Runs a proposal on this host, as rollout/ledger/paxos/client.ts does. Queued proposals are lost if the daemon dies. */
 export function drive(
   world: World,
   host: Host,

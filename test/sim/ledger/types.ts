@@ -23,7 +23,7 @@ import type {
   VoterRequest,
   VoterState,
 } from '../../../rollout/index.ts'
-import type { Progress } from '../../../rollout/ledger/state.ts'
+import type { Progress } from '../../../rollout/ledger/state/state.ts'
 import type { Agenda } from '../heap.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'

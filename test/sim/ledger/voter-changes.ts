@@ -1,4 +1,4 @@
-import { REQUEST_TIMEOUT_MS } from '../../../daemon/ledger/voter-offers.ts'
+import { REQUEST_TIMEOUT_MS } from '../../../daemon/ledger/reconfiguration/voter-offers.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import {
   chooseWithoutSilent,

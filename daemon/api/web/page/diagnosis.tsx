@@ -1,5 +1,5 @@
-import { distinctLosses, obstaclesOf, quorumLoss, quorumRemedy } from '../../../../protocol/diagnosis.ts'
 import type { GroupVoters, RolloutStatusView } from '../../../../protocol/index.ts'
+import { distinctLosses, obstaclesOf, quorumLoss, quorumRemedy } from '../../../../protocol/rollouts/diagnosis.ts'
 import { useAnswer } from './live.ts'
 
 /**

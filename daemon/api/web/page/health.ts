@@ -1,5 +1,5 @@
 import type { AppHost, AppView, MemberView } from '../../../../protocol/index.ts'
-import { runsNothing } from '../../../../protocol/system.ts'
+import { runsNothing } from '../../../../protocol/rollouts/system.ts'
 import { CHANGING, type Fleet } from './fleet.ts'
 
 type Layer = MemberView['layers'][number]

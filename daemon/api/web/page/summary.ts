@@ -1,5 +1,5 @@
 import type { MemberView, RolloutList, RolloutStatusView } from '../../../../protocol/index.ts'
-import { runningName } from '../../../../protocol/system.ts'
+import { runningName } from '../../../../protocol/rollouts/system.ts'
 import { CONDITIONS, type Condition, compare, conditionOf, type Fleet } from './fleet.ts'
 
 export type Counts = Readonly<Record<Condition, number>>

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
-import { readDeployFile } from '../../../../cli/apps/file.ts'
+import { readDeployFile } from '../../../../cli/apps/file/file.ts'
 import { convert, web } from './support.ts'
 
 const VALUE = 'hunter2'

@@ -7,6 +7,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { type Api, type ApiHandlers, createApi } from '../../../../daemon/api/http/index.ts'
 import { problemSchema } from '../../../../protocol/api/problem.ts'
 import { ROUTES } from '../../../../protocol/api/routes.ts'
+import { ENDORSEMENT } from '../../../../protocol/images/manifest.ts'
 import {
   type RouteName as AnyRoute,
   auditGenesis,
@@ -23,7 +24,6 @@ import {
   sign,
   toDocument,
 } from '../../../../protocol/index.ts'
-import { ENDORSEMENT } from '../../../../protocol/manifest.ts'
 import { REVOCATION } from '../../../../protocol/statements/admission.ts'
 import { COPIES_ORDER } from '../../../../protocol/statements/copies.ts'
 import { MARK_ORDER } from '../../../../protocol/statements/mark.ts'

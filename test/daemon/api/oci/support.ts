@@ -8,7 +8,7 @@ import { UPLOAD_LIMITS, type UploadLimits } from '../../../../daemon/api/oci/upl
 import { createImages, type Images } from '../../../../daemon/images/index.ts'
 import { createReplicator, type Replicator } from '../../../../daemon/images/replicas/index.ts'
 import { createPushes, PUSH_REPLICAS, type Pushes } from '../../../../daemon/images/tags/index.ts'
-import { dispatchEvents } from '../../../../daemon/network/events-topic.ts'
+import { dispatchEvents } from '../../../../daemon/network/gossip/events-topic.ts'
 import type { Network } from '../../../../daemon/network/index.ts'
 import {
   type Authority,

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { createMembers, type MembersInit } from '../../../../daemon/cluster/members/members.ts'
-import { dispatchEvents } from '../../../../daemon/network/events-topic.ts'
+import { dispatchEvents } from '../../../../daemon/network/gossip/events-topic.ts'
 import { decodeFrame, lan } from '../../../../membership/index.ts'
 import {
   encode,

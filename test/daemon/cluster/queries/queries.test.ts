@@ -7,7 +7,7 @@ import {
   type QueryAnswer,
 } from '../../../../daemon/cluster/queries/index.ts'
 import { BATCHES, encodeBatch } from '../../../../daemon/cluster/queries/wire.ts'
-import { dispatchEvents, encodeEvents } from '../../../../daemon/network/events-topic.ts'
+import { dispatchEvents, encodeEvents } from '../../../../daemon/network/gossip/events-topic.ts'
 import type { GossipVerdict, Network } from '../../../../daemon/network/index.ts'
 import type { MemberSnapshot } from '../../../../membership/index.ts'
 import {

@@ -11,8 +11,8 @@ import {
   type SwarmMessage,
 } from '../../../../daemon/images/transfer/wire.ts'
 import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
-import { unpooledMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
+import { unpooledMemory } from '../../../../daemon/network/streams/frame-memory.ts'
 import { type ChunkRef, type Digest, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import { createSuperSeeder, type ImageStore, type StoredImage } from '../../../../rollout/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'

@@ -5,7 +5,7 @@ import { connect } from 'node:tls'
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { type StartCommand, serveSession } from '../../../../daemon/rollout/jobs/session.ts'
 import { FleetError, generateKeyPair } from '../../../../protocol/index.ts'
-import { RUN_PSK, RUN_TLS, runFrame, runMessages, runReplySchema } from '../../../../protocol/run-session.ts'
+import { RUN_PSK, RUN_TLS, runFrame, runMessages, runReplySchema } from '../../../../protocol/rollouts/run-session.ts'
 
 const AN_HOUR_MS = 3_600_000
 

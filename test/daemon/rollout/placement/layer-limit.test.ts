@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { missingReplicas } from '../../../../cli/apps/misplaced.ts'
+import { missingReplicas } from '../../../../cli/apps/status/misplaced.ts'
 import { appStatuses } from '../../../../daemon/rollout/apps/index.ts'
 import { draftPlacement } from '../../../../daemon/rollout/placement/draft.ts'
 import { reassignment } from '../../../../daemon/rollout/placement/hosts.ts'

@@ -18,7 +18,7 @@ import {
   type LedgerValue,
   recovered,
 } from '../../../../rollout/index.ts'
-import { deny } from '../../../../rollout/ledger/exclusions.ts'
+import { deny } from '../../../../rollout/ledger/rules/exclusions.ts'
 import { image, NODES, NOW, plan } from '../fixtures.ts'
 import { applied, attempt, ledgerWith } from '../formats.ts'
 

@@ -1,6 +1,6 @@
 import type { Digest, Placement, Plan, RolloutPhase } from '../../../../protocol/index.ts'
 import type { App, LedgerValue } from '../../../../rollout/index.ts'
-import type { Progress } from '../../../../rollout/ledger/state.ts'
+import type { Progress } from '../../../../rollout/ledger/state/state.ts'
 import type { Host, Rollout, World } from '../types.ts'
 
 // Reads ledger fields directly, in the legacy or the per-app format. The checks cannot use the production reader,

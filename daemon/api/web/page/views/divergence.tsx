@@ -1,5 +1,5 @@
 import type { Divergence, Hotfixes } from '../../../../../protocol/index.ts'
-import { runningName } from '../../../../../protocol/system.ts'
+import { runningName } from '../../../../../protocol/rollouts/system.ts'
 import type { Fleet } from '../fleet.ts'
 import { ageOf, numberOf, plural, short } from '../format.ts'
 import { healthParts, healthsOn, type Part } from '../health.ts'

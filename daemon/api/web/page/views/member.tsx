@@ -1,5 +1,5 @@
 import type { Explanation, Info, MemberView, Rtt } from '../../../../../protocol/index.ts'
-import { runningName } from '../../../../../protocol/system.ts'
+import { runningName } from '../../../../../protocol/rollouts/system.ts'
 import { Private } from '../access.tsx'
 import { CONDITION_WORDS, conditionOf, type Fleet } from '../fleet.ts'
 import { addressOf, ageOf, short } from '../format.ts'

@@ -1,6 +1,6 @@
 import { useMemo, useState } from 'preact/hooks'
 import type { MemberView } from '../../../../../protocol/index.ts'
-import { runningName } from '../../../../../protocol/system.ts'
+import { runningName } from '../../../../../protocol/rollouts/system.ts'
 import {
   CONDITION_WORDS,
   CONDITIONS,

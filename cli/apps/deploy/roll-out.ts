@@ -1,0 +1,82 @@
+import type { AppView, Digest } from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { PAUSED } from '../../rollouts/follow.ts'
+import { draftPlan, type PlanScope, type RolloutStartOptions, warnOfDelays } from '../../rollouts/start.ts'
+import { signAndSubmit } from '../../rollouts/submit.ts'
+import { type Signer, signsAlone } from '../../trust/signer.ts'
+import { endFailedFirstRollout } from '../legacy/failed-first-rollout.ts'
+import { supersede } from './devices.ts'
+import { listed, warn } from './preflight.ts'
+import { type Action, announce, appReport } from './report.ts'
+
+/** The default timings for apps. They are shorter than those of `rollout start`, which also updates whole systems. */
+const MIN_HEALTHY_MS = 10_000
+const DEADLINE_MS = 2 * 60_000
+
+export interface Rollout extends PlanScope {
+  readonly action: Action
+  readonly group: string
+  readonly layer: string
+  readonly image: Digest
+  readonly options: RolloutStartOptions
+}
+
+/** Fills in the rollout defaults for apps, which are shorter than those for whole-system updates. */
+export function withQuickPace(options: RolloutStartOptions): RolloutStartOptions {
+  const {
+    deadline = Math.max(DEADLINE_MS, 2 * (options.minHealthy ?? 0)),
+    minHealthy = Math.min(MIN_HEALTHY_MS, Math.floor(deadline / 2)),
+  } = options
+  return { maxFailed: 1, ...options, minHealthy, deadline }
+}
+
+/** Signs and submits the plan, and follows it unless `options.detach` is set. Returns the exit code. */
+export async function rollOut(context: Context, signer: Signer, rollout: Rollout): Promise<number> {
+  const { action, group, layer, image, options, supersedes, ...scope } = rollout
+  await endFailedFirstRollout(context, signer, group, layer)
+  const request = { ...withQuickPace(options), group, layer, image }
+  if (supersedes !== undefined && options.sign === undefined && signsAlone(signer)) {
+    // Draft the new plan before aborting the earlier rollout, so that a refused draft leaves that rollout running.
+    const { plan } = await draftPlan(context, signer.authority, request, { ...scope, supersedes })
+    await supersede(context, signer, plan, supersedes)
+  }
+  const drafted = await draftPlan(context, signer.authority, request, scope)
+  warnOfDelays(context, drafted)
+  const stopping = drafted.draft.stopping?.map(({ name }) => name)
+  if (stopping !== undefined && scope.placement !== undefined)
+    announce(
+      context,
+      `${layer} will be stopped on ${listed(stopping)} once the other hosts are healthy; its data will not be moved or deleted`,
+    )
+  const code = await signAndSubmit(context, signer, drafted, { ...options, report: appReport(context, layer, action) })
+  if (code !== PAUSED || !(await endFailedFirstRollout(context, signer, group, layer))) return code
+  warn(
+    context,
+    `there is no earlier release to go back to, so the rollout was aborted; deploy a fixed release, or run "fleetctl undeploy ${layer}"`,
+  )
+  return 1
+}
+
+export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<AppView['rollout']> =>
+  rollout !== null && rollout.phase !== 'rolled-back' && rollout.phase !== 'aborted'
+
+/**
+ * Returns rollout options for commands that read no deploy file: the budget, order and timings of the app's last
+ * deploy, overridden by any flags. With `isLocal`, each host updates by itself, so only the timings apply.
+ */
+export function paceOf(
+  { pace, hosts }: Pick<AppView, 'pace'> & { readonly hosts: readonly unknown[] },
+  flags: RolloutStartOptions,
+  isLocal = false,
+): RolloutStartOptions {
+  if (pace === null) return flags
+  const maxUnavailable = Math.max(1, Math.min(pace.maxUnavailable, hosts.length - 1))
+  const times =
+    flags.minHealthy === undefined && flags.deadline === undefined
+      ? { minHealthy: pace.minHealthy, deadline: pace.deadline }
+      : {}
+  if (isLocal) return { coordination: 'local', ...times, ...flags }
+  const zones = pace.maxPerZone === undefined ? {} : { maxPerZone: pace.maxPerZone }
+  const order = pace.orderBy === undefined ? {} : { orderBy: pace.orderBy }
+  return { maxUnavailable, ...zones, ...order, ...times, ...flags }
+}

@@ -1,0 +1,44 @@
+import type { AppHost, AppView } from '../../../protocol/api/index.ts'
+import type { Context } from '../../context.ts'
+import { type TableColumn, tableFor } from '../../output/table.ts'
+import { plural, releaseName } from '../../output/text.ts'
+import { printWarnings } from '../../output/warnings.ts'
+import { readApps, requireApp } from '../group.ts'
+
+type Row = Pick<AppHost, 'name' | 'version' | 'health' | 'problem' | 'standing'> & Pick<AppView, 'app' | 'group'>
+
+const COLUMNS: readonly TableColumn<Row>[] = [
+  { head: 'APP', cell: ({ app }) => app },
+  { head: 'GROUP', cell: ({ group }) => group },
+  { head: 'HOST', cell: ({ name }) => name },
+  { head: 'RELEASE', cell: ({ app, version }) => releaseName(app, version ?? '') },
+  { head: 'HEALTH', cell: ({ health }) => ({ text: health, tint: health === 'passing' ? 'green' : 'red' }) },
+  { head: 'NOTE', cell: ({ problem, standing }) => problem ?? standing?.reason ?? '' },
+]
+
+/** Lists an app's hosts, and adds a row for replicas assigned to hosts that the daemon omits, such as written-off ones. */
+function rowsOf({ app, group, hosts, assigned = 0 }: AppView): Row[] {
+  const rows = hosts.map(host => ({ app, group, ...host }))
+  if (assigned <= hosts.length) return rows
+  const problem = `no host runs ${plural(assigned - hosts.length, 'replica')}; see "fleetctl status ${app}"`
+  return [...rows, { app, group, name: '', version: null, health: 'unknown', problem }]
+}
+
+export async function ps(
+  context: Context,
+  name: string | undefined,
+  options: { readonly group?: string },
+): Promise<undefined> {
+  const { apps, unknown } = await readApps(context, { app: name, group: options.group })
+  if (name !== undefined && apps.length === 0) await requireApp(context, name, options.group)
+  const instances = apps.flatMap(({ app, group, hosts }) => hosts.map(host => ({ app, group, ...host })))
+  const rows = apps.flatMap(rowsOf)
+  printWarnings(
+    context,
+    unknown.map(group => `the ledger of group ${group} cannot be read; see "fleetctl doctor"`),
+  )
+  context.show({ instances, unknown }, () =>
+    rows.length === 0 ? `no host runs ${name ?? 'an app'}` : tableFor(context, COLUMNS, rows),
+  )
+  return
+}

@@ -1,0 +1,182 @@
+import * as z from 'zod'
+import { check, decode, encode, FleetError, fields, LIMITS, type NodeId, type Random } from '../../../protocol/index.ts'
+import {
+  type Claim,
+  credibleClaim,
+  isNewer,
+  type LedgerValue,
+  type Position,
+  type VoterState,
+} from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { Network } from '../../network/index.ts'
+import { alreadyRecoveredError } from '../client/refusal-error.ts'
+import type { GroupView } from '../group-view.ts'
+import { type NoticeDeps, openNotice, type SignedValue, signNotice } from './notices.ts'
+
+/**
+ * The RPC that asks a peer for a newer ledger value. The request holds a group and the epoch and version that the
+ * caller knows. The response is a signed notice of a newer value, or empty if the peer has none.
+ */
+const SERVICE = 'ledger-news'
+const requestSchema = z.tuple([fields.label, fields.counter, fields.counter])
+const REQUEST_TIMEOUT_MS = 5_000
+/** How long voter discovery waits for a second member to confirm or contradict the first answer. */
+const DISCOVERY_TIMEOUT_MS = 2_000
+/** How many neighbours are asked at once. */
+const FANOUT = 5
+const NO_POSITION: Position = { epoch: 0, version: 0 }
+
+export interface NewsDeps extends NoticeDeps {
+  /** Whether this node knew other members before it started. */
+  readonly hasHadPeers: () => Promise<boolean>
+  readonly random: Random
+}
+
+interface Witnessed {
+  readonly position: Position
+  /** Whether the result is final: a neighbour has answered, or this node has never had peers. */
+  readonly isComplete: boolean
+}
+
+export function serveNews(network: Network, newsOf: (group: string) => GroupNews | undefined): void {
+  network.serve(SERVICE, (_from, body) => {
+    const question = check(requestSchema, decode(body, LIMITS.name * 2))
+    if (!question.success) throw new FleetError('corrupt', 'malformed request for the latest state of a ledger')
+    const [group, epoch, version] = question.data
+    return newsOf(group)?.noticeAfter({ epoch, version }) ?? new Uint8Array()
+  })
+}
+
+/**
+ * Treats a signed ledger value as a report of who the voters are, from both its signer and the peer that relayed it.
+ */
+const claimsOf = (peer: NodeId, { value, signer }: SignedValue): Claim[] =>
+  [...new Set([peer, signer])].map(from => ({ from, value }))
+
+/** Exchanges a group's ledger values with peers, without a quorum. A value is trusted only with a voter's signature. */
+export class GroupNews {
+  readonly #view: GroupView
+  readonly #deps: NewsDeps
+  #kept: SignedValue | undefined
+
+  constructor(view: GroupView, deps: NewsDeps) {
+    this.#view = view
+    this.#deps = deps
+  }
+
+  /** Caches the newest voter-signed ledger value, so that it can be relayed with the voter's signature. */
+  keep(notice: SignedValue): void {
+    if (this.#kept === undefined || isNewer(notice.value, this.#kept.value)) this.#kept = notice
+  }
+
+  /** Returns the newest verified ledger value as a signed message, if that value is newer than `position`. */
+  noticeAfter(position: Position): Uint8Array | undefined {
+    // Never sign an unverified value. The requesting peer may mistake this node for a voter, or count the signature as
+    // a confirmation of the value.
+    const value = this.#view.newest('verified')
+    if (value === undefined || !isNewer(value, position)) return undefined
+    const kept = this.#kept
+    const canRelay = kept !== undefined && !isNewer(value, kept.value) && this.#deps.members.isMember(kept.signer)
+    return (canRelay ? kept : signNotice(this.#deps, value)).bytes
+  }
+
+  /** Asks one neighbour for a ledger value that is newer than `known`. */
+  async askNeighbour(
+    known: Position,
+    signal: AbortSignal,
+    peer: NodeId | undefined = this.#deps.random.pick(this.#deps.members.neighbours()),
+  ): Promise<SignedValue | undefined> {
+    return peer === undefined ? undefined : this.#ask(peer, known, signal)
+  }
+
+  /**
+   * Asks neighbours for the current voters, and sends future requests to those voters. With `widely`, asks other
+   * members too. `onFound` is called for each newer epoch.
+   */
+  async discover(outer: AbortSignal, options?: { widely: boolean; onFound(): void }): Promise<void> {
+    const { network, members } = this.#deps
+    const view = this.#view
+    const signal = timeLimit(DISCOVERY_TIMEOUT_MS, outer)
+    const known = view.value ?? NO_POSITION
+    const asked = new Set([network.self])
+    const claims: Claim[] = []
+    const follow = (isComplete: boolean): void => {
+      const { voters, epoch } = view.lastVoters()
+      const isNew = view.value === undefined && !voters.includes(network.self)
+      const value = credibleClaim(claims, { voters, epoch, isNew, isComplete, isAlive: members.isAlive })
+      if (value !== undefined) view.useVotersOf(value, 'unverified')
+      if (view.lastVoters().epoch !== epoch) options?.onFound()
+    }
+    const askAll = async (peers: readonly NodeId[], asksNamed: boolean): Promise<unknown> =>
+      Promise.allSettled(
+        peers.map(async peer => {
+          if (asked.has(peer)) return
+          asked.add(peer)
+          const notice = await this.#ask(peer, known, signal)
+          if (notice === undefined || !view.isKnownEra(notice.value)) return
+          claims.push(...claimsOf(peer, notice))
+          follow(false)
+          const isOpen = asksNamed && notice.value.epoch > view.lastVoters().epoch
+          if (isOpen) await askAll(notice.value.voters.filter(members.isAlive), false)
+        }),
+      )
+    const others =
+      options?.widely === true ? [...this.#sample(members.alive(view.group)), ...this.#sample(members.alive())] : []
+    await askAll([...this.#sample(members.neighbours()), ...others], true)
+    follow(!outer.aborted)
+  }
+
+  /**
+   * The newest value that this node or any live member has. Throws `refused` if a member has applied a recovery that
+   * this node lacks.
+   */
+  async gather(signal: AbortSignal): Promise<LedgerValue | undefined> {
+    const { members } = this.#deps
+    const view = this.#view
+    const known = view.newest()
+    const answers = await Promise.all(
+      members.alive().map(async peer => {
+        const notice = await this.#ask(peer, known ?? NO_POSITION, signal).catch(() => undefined)
+        if (notice !== undefined && !view.isKnownEra(notice.value)) throw alreadyRecoveredError(view.group, peer)
+        return notice === undefined ? [] : claimsOf(peer, notice)
+      }),
+    )
+    // Use the most lenient rules for trusting what members report. The result is only shown to an operator, never used
+    // to route requests.
+    const context = { ...view.lastVoters(), isNew: true, isComplete: true, isAlive: members.isAlive }
+    return credibleClaim(answers.flat(), context) ?? known
+  }
+
+  /** Finds the newest value that this node or a neighbour can prove was committed, to detect stale voter state. */
+  async witness({ first, value }: VoterState, signal: AbortSignal): Promise<Witnessed> {
+    const { members, hasHadPeers } = this.#deps
+    const asked = this.#sample(members.neighbours())
+    const answers = await Promise.allSettled(asked.map(peer => this.#ask(peer, value, signal)))
+    const proven = answers.flatMap(answer =>
+      answer.status === 'fulfilled' && answer.value !== undefined && first.voters.includes(answer.value.signer)
+        ? [answer.value.value]
+        : [],
+    )
+    const all: Position[] = [...proven, this.#view.newest() ?? NO_POSITION]
+    return {
+      position: all.reduce((a, b) => (isNewer(b, a) ? b : a)),
+      isComplete: answers.some(({ status }) => status === 'fulfilled') || !(await hasHadPeers()),
+    }
+  }
+
+  #sample(nodes: readonly NodeId[]): NodeId[] {
+    return this.#deps.random.shuffle(nodes).slice(0, FANOUT)
+  }
+
+  async #ask(peer: NodeId, known: Position, signal: AbortSignal): Promise<SignedValue | undefined> {
+    const { network, members } = this.#deps
+    const { group } = this.#view
+    const answer = await network.request(peer, SERVICE, encode([group, known.epoch, known.version]), {
+      signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
+      addresses: members.addresses(peer),
+    })
+    const notice = answer.byteLength > 0 ? openNotice(this.#deps, answer) : 'ignore'
+    return typeof notice === 'string' || notice.value.group !== group ? undefined : notice
+  }
+}

@@ -1,0 +1,270 @@
+import * as z from 'zod'
+import {
+  check,
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import { readsAppLedger } from '../legacy/format.ts'
+import type { LedgerMembers } from '../members.ts'
+import { type HandoverStore, handoversSchema } from './handover-store.ts'
+
+/**
+ * The RPC that sends a peer the chain of handovers from a given position on. Each handover passes on the role of
+ * initial voter for new groups. The response is the length of the peer's chain.
+ */
+const SYNC_SERVICE = 'handovers'
+const syncSchema = z.tuple([fields.counter, handoversSchema])
+/** The RPC that offers a peer the role of initial voter for new groups. The response says whether the peer accepts. */
+const OFFER_SERVICE = 'handover-offer'
+/**
+ * The RPC that asks a peer which handover of the initial-voter role it has at a given position in the chain of
+ * handovers. The response is a `Testimony`.
+ */
+const WITNESS_SERVICE = 'handover-witness'
+/**
+ * A member's answer when asked which handover of the initial-voter role it has at a given position in the chain: the
+ * handover's id, null if it has none, or false if it has not been connected long enough to be sure.
+ */
+const testimonySchema = z.union([fields.digest, z.null(), z.literal(false)])
+type Testimony = z.infer<typeof testimonySchema>
+const MAX_WITNESSES = 16
+/**
+ * The timeout for asking peers to confirm a transfer of the initial voter role. They are asked while this node serves a
+ * sync request, so this must be shorter than that request's timeout.
+ */
+const WITNESS_TIMEOUT_MS = 2_000
+/** How long a member must have had neighbours before it is assumed to know every transfer of the initial voter role. */
+const UP_TO_DATE_MS = 60_000
+const REQUEST_TIMEOUT_MS = 3_000
+/**
+ * The time limit for each step of a handover: finding the next initial voter, and sending the handover to that node. A
+ * node that accepts the role and then starts to leave also waits this long for the handover to arrive.
+ */
+const STEP_TIMEOUT_MS = 10_000
+const RETRY_MS = 200
+
+type Node = Pick<NodeContext, 'network' | 'directory' | 'trust' | 'random' | 'now' | 'log'>
+
+export interface SuccessionInit {
+  readonly handovers: HandoverStore
+  readonly members: Pick<LedgerMembers, 'addresses' | 'neighbours'>
+  /** Lists every group whose ledger this node may have created. */
+  readonly begun: () => Promise<readonly string[]>
+}
+
+/**
+ * When the node that is the initial voter for new groups leaves, hands that role to another member and tells all
+ * members.
+ */
+export class Succession {
+  readonly #node: Node
+  readonly #init: SuccessionInit
+  /** For each neighbour, how many handovers of the initial voter role this node has sent to it. */
+  #sent = new Map<NodeId, number>()
+  #accepted: { readonly from: NodeId; readonly until: number } | undefined
+  #isLeaving = false
+  /** Since when this node has had a neighbour whose fleetd supports handing over the role of initial voter. */
+  #linkedSince: Millis | undefined
+
+  constructor(node: Node, init: SuccessionInit) {
+    this.#node = node
+    this.#init = init
+    node.network.serve(SYNC_SERVICE, async (from, body) => {
+      const request = check(syncSchema, decode(body, LIMITS.rpcMessage))
+      if (!request.success)
+        throw new FleetError(
+          'corrupt',
+          'a peer sent malformed records of which node is the initial voter for new groups',
+        )
+      return encode(await this.#receive(from, ...request.data))
+    })
+    node.network.serve(WITNESS_SERVICE, async (_from, body) => {
+      const position = check(fields.counter, decode(body, LIMITS.name))
+      if (!position.success)
+        throw new FleetError(
+          'corrupt',
+          'a peer sent a malformed request for the records of which node is the initial voter for new groups',
+        )
+      return encode(await this.#testify(position.data))
+    })
+    node.network.serve(OFFER_SERVICE, async from => {
+      if ((await init.handovers.firstVoter()) !== from || this.#isLeaving) return encode(false)
+      this.#accepted = { from, until: node.now() + STEP_TIMEOUT_MS }
+      return encode(true)
+    })
+  }
+
+  /** Sends all handovers of the initial-voter role to the neighbours that may lack some. Never throws. */
+  async spread(): Promise<void> {
+    const { directory, now, log } = this.#node
+    const { handovers, members } = this.#init
+    const peers = members
+      .neighbours()
+      .flatMap(peer => directory.find(peer) ?? [])
+      .filter(readsAppLedger)
+    this.#linkedSince = peers.length === 0 ? undefined : (this.#linkedSince ?? now())
+    const { length } = await handovers.read().catch(() => [])
+    if (length === 0) return
+    const behind = peers.filter(({ id }) => this.#sent.get(id) !== length)
+    this.#sent = new Map(peers.map(({ id }) => [id, length]))
+    await Promise.all(
+      behind.map(({ id }) =>
+        this.#sync(id).catch(error => {
+          this.#sent.delete(id)
+          log.debug(
+            { peer: id, err: error },
+            'failed to tell a peer which node is now the initial voter for new groups; will retry',
+          )
+        }),
+      ),
+    )
+  }
+
+  /**
+   * If this node is the initial voter for new groups, passes that role to another member. Refuses to take the role
+   * until `stay` is called. A failure is logged, not thrown.
+   */
+  async leave(successor: NodeId | undefined): Promise<void> {
+    const { network, trust, log } = this.#node
+    this.#isLeaving = true
+    if (trust.authority() === undefined) return
+    try {
+      if ((await this.#settledFirstVoter()) === network.self) await this.#handOver(successor)
+    } catch (error) {
+      const cause = toFleetError(error).message
+      log.warn(
+        `failed to hand over the role of initial voter for new groups: ${cause}; a group created later may have no quorum until you bring this host back or recover that group's ledger`,
+      )
+    }
+  }
+
+  stay(): void {
+    this.#isLeaving = false
+  }
+
+  /**
+   * Stores a peer's handovers (signed transfers of the initial voter role), and returns how many this node now has. A
+   * handover signed by a revoked node is stored only if other members confirm it.
+   */
+  async #receive(sender: NodeId, from: number, statements: readonly Uint8Array[]): Promise<number> {
+    const { handovers } = this.#init
+    let length = await handovers.add(from, statements)
+    while (from <= length && length < from + statements.length) {
+      const signer = await handovers.firstVoter()
+      if (signer === undefined || !this.#node.trust.demand().revoked.has(signer)) break
+      const before = length
+      length = await handovers.add(from, statements, await this.#askWitnesses(sender, length))
+      if (length === before) break
+    }
+    return length
+  }
+
+  async #testify(position: number): Promise<Testimony> {
+    const isUpToDate = this.#linkedSince !== undefined && this.#node.now() - this.#linkedSince >= UP_TO_DATE_MS
+    return (await this.#init.handovers.read())[position]?.id ?? (isUpToDate ? null : false)
+  }
+
+  async #askWitnesses(sender: NodeId, position: number): Promise<Map<NodeId, Digest | null>> {
+    const { network, directory, random } = this.#node
+    const live = directory
+      .all()
+      .filter(each => !['failed', 'left'].includes(each.status) && each.id !== network.self && readsAppLedger(each))
+      .map(({ id }) => id)
+    const nearestFirst = new Set([sender, ...this.#init.members.neighbours(), ...random.shuffle(live)])
+    const asked = [...nearestFirst].filter(id => live.includes(id)).slice(0, MAX_WITNESSES)
+    const witnesses = new Map<NodeId, Digest | null>()
+    await Promise.all(
+      [network.self, ...asked].map(async id => {
+        const answer =
+          id === network.self ? this.#testify(position) : this.#ask(id, WITNESS_SERVICE, position, WITNESS_TIMEOUT_MS)
+        // Treat a missing answer as "there was no such handover", since that member might have contradicted the sender.
+        const testimony = await answer.then(testimonySchema.parse).catch(() => null)
+        if (testimony !== false) witnesses.set(id, testimony)
+      }),
+    )
+    return witnesses
+  }
+
+  async #settledFirstVoter(): Promise<NodeId | undefined> {
+    for (; ; await pause(RETRY_MS, new AbortController().signal)) {
+      const holder = await this.#init.handovers.firstVoter()
+      const accepted = this.#accepted
+      if (accepted === undefined || accepted.from !== holder || this.#node.now() >= accepted.until) return holder
+    }
+  }
+
+  async #handOver(successor: NodeId | undefined): Promise<void> {
+    const { handovers, begun } = this.#init
+    const candidates = this.#candidates(successor)
+    if (candidates.length === 0) return
+    const heir = await this.#findHeir(candidates)
+    await handovers.handTo(heir, begun)
+    this.#node.log.info({ heir }, 'another member has taken over from this node as the initial voter for new groups')
+    await Promise.all([this.#tell(heir), this.spread()])
+  }
+
+  #candidates(successor: NodeId | undefined): NodeId[] {
+    const { network, directory, random } = this.#node
+    const able = directory
+      .all()
+      .filter(each => each.status === 'alive' && each.id !== network.self && readsAppLedger(each))
+    const isUnsteady = (member: (typeof able)[number]): boolean =>
+      member.class === 'intermittent' || (directory.isSpare(member) && member.id !== successor)
+    return random
+      .shuffle(able)
+      .toSorted((a, b) => Number(isUnsteady(a)) - Number(isUnsteady(b)))
+      .map(({ id }) => id)
+  }
+
+  async #findHeir(candidates: readonly NodeId[]): Promise<NodeId> {
+    const signal = timeLimit(STEP_TIMEOUT_MS)
+    for (const peer of candidates) {
+      if (signal.aborted) break
+      const answer = await this.#sync(peer)
+        .then(() => this.#ask(peer, OFFER_SERVICE, null))
+        .catch(() => false)
+      if (answer === true) return peer
+    }
+    throw new FleetError('refused', 'no other member agreed to take over as the initial voter for new groups')
+  }
+
+  async #tell(heir: NodeId): Promise<void> {
+    for (const signal = timeLimit(STEP_TIMEOUT_MS); ; await pause(RETRY_MS, signal))
+      try {
+        return await this.#sync(heir)
+      } catch (error) {
+        if (signal.aborted) throw error
+      }
+  }
+
+  async #sync(peer: NodeId): Promise<void> {
+    const chain = await this.#init.handovers.read()
+    const from = fields.counter.parse(await this.#ask(peer, SYNC_SERVICE, [0, []]))
+    if (from >= chain.length) return
+    const length = await this.#ask(peer, SYNC_SERVICE, [from, chain.slice(from).map(({ bytes }) => bytes)])
+    if (fields.counter.parse(length) < chain.length)
+      throw new FleetError(
+        'refused',
+        `peer ${peer} rejected some of the records of which node is the initial voter for new groups`,
+      )
+  }
+
+  async #ask(
+    peer: NodeId,
+    service: string,
+    request: unknown,
+    timeoutMs: number = REQUEST_TIMEOUT_MS,
+  ): Promise<unknown> {
+    const options = { signal: timeLimit(timeoutMs), addresses: this.#init.members.addresses(peer) }
+    return decode(await this.#node.network.request(peer, service, encode(request), options), LIMITS.name)
+  }
+}

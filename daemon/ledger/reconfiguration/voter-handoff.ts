@@ -1,0 +1,87 @@
+import type { Logger } from 'pino'
+import { FleetError, type Millis, type NodeId } from '../../../protocol/index.ts'
+import { type Electorate, type LedgerValue, nextLeaveStep, votersAfterLeave, withGone } from '../../../rollout/index.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
+import type { Registers } from '../client/registers.ts'
+import type { GroupLedgers } from '../group-ledgers.ts'
+import { hasOfferExpired } from '../legacy/offer-expiry.ts'
+import type { AcceptedOffer } from './accepted-offers.ts'
+import { CHANGE_TIMEOUT_MS, type Declined, type VoterOffers } from './voter-offers.ts'
+import type { VoterWithdrawals } from './voter-withdrawals.ts'
+
+const READ_TIMEOUT_MS = 3_000
+const RETRY_MS = 200
+/** How many times unresponsive but live members are invited to vote, before a smaller voter set is tried. */
+const MAX_OFFERS = 3
+
+export interface HandOffInit {
+  readonly self: NodeId
+  readonly groups: Pick<GroupLedgers, 'read' | 'propose'>
+  readonly registers: Pick<Registers, 'install' | 'isMajorityAlive'>
+  readonly offers: VoterOffers
+  readonly withdrawals: VoterWithdrawals
+  readonly now: () => Millis
+  readonly electorate: (value: LedgerValue) => Electorate
+  readonly nameOf: (node: NodeId) => string
+  readonly log: Logger
+}
+
+/**
+ * Hands this node's role as a voter to another member. Resolves once this node is not a voter and cannot become one,
+ * and the remaining voters have the ledger. Throws `no-quorum`, or `refused` if no other member can vote.
+ */
+export async function handOffVote(
+  init: HandOffInit,
+  group: string,
+  offer: AcceptedOffer | undefined,
+  signal: AbortSignal,
+): Promise<void> {
+  const { self, groups, registers, withdrawals } = init
+  let offeredIn = offer?.epoch ?? 0
+  let attempts = 0
+  for (; !signal.aborted; await pause(RETRY_MS, signal)) {
+    const value = await groups.read(group, timeLimit(READ_TIMEOUT_MS, signal))
+    if (value === null && !registers.isMajorityAlive(group)) break
+    if (value === null) continue
+    // `offeredIn` is the epoch in which this node agreed to become a voter. Cap it at the ledger's epoch, so that a
+    // bogus future epoch cannot keep this node from leaving.
+    offeredIn = Math.min(offeredIn, value.epoch)
+    if (!withdrawals.isSupported(value) && hasOfferExpired(offer, init.now())) offeredIn = 0
+    const isVoter = nextLeaveStep(value, self, offeredIn) === 'hand-off'
+    const newest = isVoter ? await proposeWithoutSelf(init, value, signal) : value
+    const step = nextLeaveStep(newest, self, offeredIn)
+    // Before leaving, send the ledger to all new voters. So far only a majority is sure to have it, and one more
+    // failure could break that majority.
+    if (step === 'leave') return registers.install(newest, signal)
+    if (step === 'withdraw') await withdrawals.request(newest, attempts++, signal)
+  }
+  const risk = attempts === 0 ? '' : ', and this host may still become a voter through a pending voter change'
+  throw new FleetError('no-quorum', `too few voters of group ${group} responded to reach a quorum${risk}`)
+}
+
+/** Proposes a voter set without this node. Returns the newest known value, which on failure still lists this node. */
+async function proposeWithoutSelf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<LedgerValue> {
+  const { group, epoch } = value
+  const voters = await heirsOf(init, value, signal)
+  init.log.info({ group, voters }, `changing the voters of group ${group}, because this host is leaving`)
+  const change = { type: 'reconfigure', voters, of: epoch } as const
+  const outcome = await init.groups.propose(group, change, timeLimit(CHANGE_TIMEOUT_MS, signal))
+  return outcome.type === 'no-quorum' ? value : outcome.value
+}
+
+async function heirsOf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<readonly NodeId[]> {
+  for (let attempt = 1; ; attempt++) {
+    const declined = new Map<NodeId, Declined>()
+    // On the last attempt, exclude unresponsive members. Shrinking the voter set is better than keeping this node in it
+    // after the node has left.
+    const choose = (electorate: Electorate) =>
+      votersAfterLeave(attempt === MAX_OFFERS ? withGone(electorate, [...declined.keys()]) : electorate, init.self)
+    const voters = await init.offers.agree({ ...init.electorate(value), epoch: value.epoch }, choose, declined, signal)
+    if (voters !== undefined) return voters
+    if (attempt === MAX_OFFERS || [...declined.values()].every(({ answered }) => answered)) {
+      const why = [...declined].slice(0, 3).map(([node, { reason }]) => ` (${init.nameOf(node)}: ${reason})`)
+      throw new FleetError('refused', `no other member can become a voter of group ${value.group}${why.join('')}`)
+    }
+    await pause(RETRY_MS, signal)
+  }
+}

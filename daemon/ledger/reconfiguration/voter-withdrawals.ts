@@ -1,0 +1,99 @@
+import { encode, type NodeId } from '../../../protocol/index.ts'
+import { type LedgerValue, mayCloseEpoch, type SeenEpoch, seeEpoch } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Registers } from '../client/registers.ts'
+import type { GroupLedgers } from '../group-ledgers.ts'
+import type { LedgerMembers } from '../members.ts'
+import { CHANGE_TIMEOUT_MS, decodeOffer, REQUEST_TIMEOUT_MS } from './voter-offers.ts'
+
+/**
+ * The RPC that withdraws a node's consent to become a voter. The response is empty, so the caller must confirm the
+ * result with a quorum read.
+ */
+const SERVICE = 'voter-withdraw'
+
+/**
+ * Lets a leaving member withdraw its consent to become a voter. On request, a current voter starts a new epoch with the
+ * same voters, which invalidates any pending voter change.
+ */
+export interface VoterWithdrawals {
+  /**
+   * Whether any voter might accept a member's request to withdraw as a voter candidate. False only if every voter is
+   * known to run an older fleetd.
+   */
+  isSupported(value: LedgerValue): boolean
+  /**
+   * Tells one live voter that this node no longer agrees to become a voter. Each attempt picks a different voter. Never
+   * throws.
+   */
+  request(value: LedgerValue, attempt: number, signal: AbortSignal): Promise<void>
+  /**
+   * Records when this voter first sees the group's current epoch. A leaving member can have an epoch closed only once
+   * the epoch has reached a minimum age.
+   */
+  observe(group: string): void
+}
+
+export interface VoterWithdrawalsInit {
+  readonly registers: Pick<Registers, 'lastVoters' | 'install'>
+  readonly groups: Pick<GroupLedgers, 'propose'>
+  readonly members: Pick<LedgerMembers, 'addresses' | 'isAlive' | 'isGroup'>
+}
+
+export function createVoterWithdrawals(
+  { network, directory, now, log }: Pick<NodeContext, 'network' | 'directory' | 'now' | 'log'>,
+  { registers, groups, members }: VoterWithdrawalsInit,
+): VoterWithdrawals {
+  const epochs = new Map<string, SeenEpoch>()
+  const closing = new Set<string>()
+  const closesEpochs = (voter: NodeId): boolean => directory.find(voter)?.features.includes('close-epoch') !== false
+
+  function observe(group: string): SeenEpoch {
+    const seen = seeEpoch(epochs.get(group), registers.lastVoters(group).epoch, now())
+    epochs.set(group, seen)
+    return seen
+  }
+
+  async function close(group: string, epoch: number): Promise<void> {
+    const signal = timeLimit(CHANGE_TIMEOUT_MS)
+    const outcome = await groups.propose(group, { type: 'close-epoch', of: epoch }, signal)
+    // Send the resulting value to the voters even after a refusal. The first attempt may have closed the epoch, in
+    // which case only its retry was refused, by the new epoch.
+    if (outcome.type !== 'no-quorum') await registers.install(outcome.value, signal)
+  }
+
+  network.serve(SERVICE, async (from, body) => {
+    const [group, epoch] = decodeOffer(body, members)
+    const isVoter = registers.lastVoters(group).voters.includes(network.self)
+    if (isVoter && !closing.has(group) && mayCloseEpoch(observe(group), epoch, now())) {
+      const name = directory.find(from)?.name ?? from
+      log.info(
+        { group, epoch },
+        `cancelling any pending change of voters in group ${group}, because ${name} is leaving`,
+      )
+      closing.add(group)
+      await close(group, epoch).finally(() => closing.delete(group))
+    }
+    return encode(null)
+  })
+
+  return {
+    observe,
+    isSupported: ({ voters }) => voters.some(closesEpochs),
+    async request({ group, epoch, voters }, attempt, signal) {
+      const able = voters.filter(voter => closesEpochs(voter) && members.isAlive(voter))
+      if (able.length === 0) return
+      const voter = able[attempt % able.length]!
+      const options = { signal: timeLimit(REQUEST_TIMEOUT_MS, signal), addresses: members.addresses(voter) }
+      await network
+        .request(voter, SERVICE, encode([group, epoch]), options)
+        .catch(error =>
+          log.debug(
+            { group, voter, err: error },
+            "failed to withdraw this node's agreement to become a voter; will retry",
+          ),
+        )
+    },
+  }
+}

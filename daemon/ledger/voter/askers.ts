@@ -1,0 +1,63 @@
+import { assertMayOrder, type NodeId, openOrder, type Plan, toFleetError } from '../../../protocol/index.ts'
+import {
+  type Asker,
+  forbidden,
+  type LedgerAction,
+  type LedgerValue,
+  layerOf,
+  rostersOf,
+} from '../../../rollout/index.ts'
+import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import { mayOmitSignature } from '../legacy/unsigned-orders.ts'
+import type { Plans } from '../plans/plans.ts'
+
+/**
+ * Returns this voter's reason for refusing to propose a member's action, or undefined if the action is allowed. `read`
+ * fetches the ledger value, which is needed only to check an operator's order.
+ */
+export type CheckAsker = (
+  from: NodeId,
+  group: string,
+  action: LedgerAction,
+  read: () => Promise<LedgerValue | null>,
+) => Promise<string | undefined>
+
+export function createAskerCheck(
+  { trust, directory, log }: Pick<NodeContext, 'trust' | 'directory' | 'log'>,
+  plans: Pick<Plans, 'get'>,
+): CheckAsker {
+  function askerOf(node: NodeId, group: string, value: LedgerValue | null): Asker {
+    const roster = (): Plan['roster'] => (value === null ? [] : rostersOf(value, plans.get))
+    return {
+      node,
+      isInGroup: directory.find(node)?.group === group,
+      get mayOmitSignature() {
+        return mayOmitSignature({ trust, directory }, node)
+      },
+      openOrder(bytes) {
+        try {
+          const order = openOrder(trust.demand(), bytes)
+          const layer = value === null ? undefined : layerOf(value, order.body.generation)
+          assertMayOrder(trust.demand(), order, layer)
+          return order
+        } catch (error) {
+          return toFleetError(error).message
+        }
+      },
+      isAbsent: other => !['alive', 'suspect'].includes(directory.find(other)?.status ?? ''),
+      vacatedBy: successor => positionVacatedBy(successor, roster(), directory),
+    }
+  }
+
+  return async (from, group, action, read) => {
+    const value = 'order' in action && action.order !== undefined ? await read() : null
+    const reason = forbidden(group, action, askerOf(from, group, value))
+    if (reason !== undefined)
+      log.debug(
+        { from, group, action: action.type, reason },
+        'refused a ledger change that the requesting member is not allowed to make',
+      )
+    return reason
+  }
+}

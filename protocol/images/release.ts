@@ -1,0 +1,76 @@
+import * as z from 'zod'
+import { check, issueText } from '../codec/schema.ts'
+import { FleetError } from '../errors.ts'
+import { LIMITS } from '../limits.ts'
+import { type RunSettings, runSchema } from '../settings/index.ts'
+import { digest, label, recordOf } from '../statements/fields.ts'
+import { secretName } from '../statements/secret.ts'
+
+/** The part of a manifest that makes an image a release: where it runs, and how. */
+export const releaseSchema = z.strictObject({
+  layer: label,
+  /**
+   * The raw `run` section. Only hosts that run the release parse it (with `runSettingsOf`), so other hosts can store
+   * and forward a release even if they do not recognize its settings.
+   */
+  run: recordOf(z.string().max(64), z.unknown(), 64),
+  /** The version of each secret that the program gets as an environment variable. */
+  secrets: recordOf(secretName, digest, LIMITS.releaseSecrets),
+  /** Tags that a host must have to run the release, as regular expressions. Also applies to hosts that join later. */
+  select: recordOf(z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern), LIMITS.tagPatterns),
+  /** Set only on the empty release that `undeploy` rolls out. It says whether FLEET_DATA is kept or deleted. */
+  undeploy: z.enum(['keep-data', 'purge']).optional(),
+})
+export type Release = z.infer<typeof releaseSchema>
+
+/** The version names reserved for the empty releases that `undeploy` rolls out. */
+export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } as const
+
+/** Whether a `name:version` label identifies one of the empty releases that `undeploy` rolls out. */
+export const isUndeployment = (version: string | null): boolean =>
+  Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
+
+/**
+ * Returns an image's version label for a plan. The ledger recognizes an undeploy by this label, so a suffix is added if
+ * an ordinary image happens to have one of the UNDEPLOY_VERSIONS.
+ */
+export function planVersionOf(image: {
+  readonly name: string
+  readonly version: string
+  readonly release?: Release | undefined
+}): string {
+  const label = `${image.name}:${image.version}`
+  return isUndeployment(label) && image.release?.undeploy === undefined ? `${label} (image)` : label
+}
+
+/** Parses a release's run settings. Throws `refused` if this version of fleetd does not support all of them. */
+export function runSettingsOf({ run }: Release): RunSettings {
+  const parsed = check(runSchema, run)
+  if (parsed.success) return parsed.data
+  throw new FleetError(
+    'refused',
+    `this version of fleetd cannot apply the release's run settings (${issueText(parsed.issue)}); upgrade fleetd on this host`,
+  )
+}
+
+/** The features that a daemon announces to its peers. A daemon that announces none predates app releases. */
+export const FEATURES = [
+  'releases',
+  'converge',
+  'signed-orders',
+  'critical-fields',
+  'invites',
+  'close-epoch',
+  'app-ledger',
+  'jobs',
+  'deltas',
+  'app-data',
+  'milestones',
+  'retains-targets',
+] as const
+export type Feature = (typeof FEATURES)[number]
+
+/**
+ * An extra feature flag, announced by a host whose settings allow releases. It makes the host eligible for replicas.
+ */
+export const RUNS_RELEASES = 'runs-releases'

@@ -1,0 +1,130 @@
+import { type Digest, ERA, FEATURES, type Plan } from '../../../protocol/index.ts'
+import { applyToApps, plansForApps } from '../apps/apply.ts'
+import { applyLegacy } from '../legacy/apply.ts'
+import { convert, summariesOf } from '../legacy/convert.ts'
+import { isPerApp, type LedgerAction, type LedgerValue, type PlanLookup, type Refusal } from '../state/value.ts'
+import { isFenced } from './exclusions.ts'
+import { readmit, refuseIfSuperseded } from './readmit.ts'
+import { refuse } from './refusal.ts'
+
+export { genesis } from '../legacy/apply.ts'
+
+/**
+ * The ledger's reducer, a pure and total function. A proposer runs it to compute the next value, and every voter runs
+ * it again before accepting, so no voter stores an illegal transition. `plans` must contain every plan that
+ * `plansNeeded` lists.
+ */
+export function apply(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerValue | Refusal {
+  if (value.successors !== null)
+    return refuse('closed', `the ledger is moving to a new epoch, and epoch ${value.epoch} accepts no more writes`)
+  const refusal = refuseIfNewer(value) ?? (action.type === 'write-off' ? refuseIfSuperseded(value, action) : undefined)
+  if (refusal !== undefined) return refusal
+  if (action.type === 'reconfigure') return reconfigure(value, action)
+  if (action.type === 'close-epoch') return closeEpoch(value, action.of)
+  if (action.type === 'readmit') return readmit(value, action)
+  if (isPerApp(value)) return applyToApps(value, action, plans)
+  if (action.type !== 'start')
+    return applyLegacy(value, action, value.plan === null ? undefined : plans(value.plan)?.body)
+  return action.convert === undefined
+    ? applyLegacy(value, action, action.plan.body)
+    : applyToApps(convert(value, action.convert), action, plans)
+}
+
+/** Returns the ids of the plans needed to apply an action, excluding a plan embedded in the action. */
+export function plansNeeded(value: LedgerValue, action: LedgerAction): Digest[] {
+  if (action.type === 'start') return []
+  return (isPerApp(value) ? plansForApps(value, action) : [value.plan]).filter(id => id !== null)
+}
+
+/** Rules that depend on the policy and the member list, which the pure reducer cannot read. */
+export interface GroupRules {
+  /** The policy's limit on how many hosts of the group may hold permits, if it sets one. */
+  cap(group: string): number | undefined
+  /** Whether a plan for this layer may convert a ledger of fleetd 0.1 or 0.2 to the per-app format. */
+  mayConvert(value: LedgerValue, layer: Plan['layer']): boolean
+}
+
+/**
+ * Sets the fields that the proposing voter decides, overriding the requester's values: `cap`, the limit on hosts with
+ * permits, and `convert`, which upgrades the ledger to the per-app format.
+ */
+export function withRules(
+  value: LedgerValue,
+  action: LedgerAction,
+  rules: GroupRules | undefined,
+  plans: PlanLookup,
+): LedgerAction {
+  if (action.type === 'grant') {
+    const { cap: asked, ...rest } = action
+    const cap = isPerApp(value) ? rules?.cap(value.group) : undefined
+    return cap === asked ? action : cap === undefined ? rest : { ...rest, cap }
+  }
+  if (action.type !== 'start') return action
+  const { convert: _, ...rest } = action
+  if (isPerApp(value) || rules?.mayConvert(value, action.plan.body.layer) !== true) return rest
+  const { summaries, isComplete } = summariesOf(value, plans)
+  return isComplete ? { ...rest, convert: summaries } : rest
+}
+
+/**
+ * Refuses to change a value whose `requires` lists a feature that this fleetd lacks. Unknown fields alone cause no
+ * refusal, and are preserved.
+ */
+function refuseIfNewer({ requires = [] }: LedgerValue): Refusal | undefined {
+  const unknown = requires.filter(name => !(FEATURES as readonly string[]).includes(name))
+  if (unknown.length === 0) return undefined
+  return refuse('phase', `the ledger uses features of a newer fleetd (${unknown.join(', ')}); upgrade this daemon`)
+}
+
+function reconfigure(
+  value: LedgerValue,
+  { voters, of }: Extract<LedgerAction, { type: 'reconfigure' }>,
+): LedgerValue | Refusal {
+  // Refuse a list of voters that was chosen in an earlier epoch: one of them may have left the fleet since.
+  if (of !== undefined && of !== value.epoch)
+    return refuse(
+      'stale',
+      `the voter change is out of date: it was requested in epoch ${of}, but the ledger is in epoch ${value.epoch}`,
+    )
+  if (voters.length % 2 === 0 || voters.length > 7)
+    return refuse('phase', `a ledger must have 1, 3, 5 or 7 voters, not ${voters.length}`)
+  if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice in the list of new voters')
+  // Refuse a new voter that was declared permanently lost after this change was requested. With too many dead voters,
+  // the next epoch could never reach a quorum.
+  if (voters.some(voter => isFenced(value, voter)))
+    return refuse('fenced', 'one of the proposed voters was written off as permanently lost')
+  if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
+    return refuse('unchanged', 'the ledger already has these voters')
+  return { ...value, successors: voters, version: value.version + 1 }
+}
+
+function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
+  if (epoch !== value.epoch)
+    return refuse(
+      'stale',
+      `cannot start a new ledger epoch: the request is out of date (the ledger is in epoch ${value.epoch}, not ${epoch})`,
+    )
+  // Any member can ask to close an epoch, which uses up an epoch number. Reserve the upper half of the epoch numbers
+  // (see `ERA`) for changes of voters, so that such requests cannot use them all up.
+  if (epoch % ERA >= ERA / 2)
+    return refuse(
+      'phase',
+      'cannot start a new ledger epoch: the remaining epoch numbers are reserved for voter changes',
+    )
+  return { ...value, successors: value.voters, version: value.version + 1 }
+}
+
+/** Returns the initial value of the epoch that follows `closed`. */
+export function successor(closed: LedgerValue): LedgerValue {
+  if (closed.successors === null)
+    throw new RangeError(
+      `internal error: cannot change the voters after epoch ${closed.epoch}: the ledger of group ${closed.group} names no new voters`,
+    )
+  return {
+    ...closed,
+    version: closed.version + 1,
+    epoch: closed.epoch + 1,
+    voters: closed.successors,
+    successors: null,
+  }
+}

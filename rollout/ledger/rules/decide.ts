@@ -1,0 +1,61 @@
+import { actionsOf, type Change } from '../paxos/batch.ts'
+import type { ProposerOutcome } from '../paxos/messages.ts'
+import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
+import { apply, type GroupRules, plansNeeded, withRules } from './apply.ts'
+import { isRefusal } from './refusal.ts'
+
+/** The result of applying a change to a ledger value. */
+export interface Decision {
+  readonly value: LedgerValue
+  /** The change for the voters to apply: the actions that were not refused. Null if the ledger value is unchanged. */
+  readonly applied: Change | null
+  /** One entry per action, in order: its refusal, or undefined if it was not refused. */
+  readonly refusals: readonly (Refusal | undefined)[]
+}
+
+export const unchanged = (value: LedgerValue): Decision => ({ value, applied: null, refusals: [] })
+
+export interface DecisionContext {
+  readonly plan: PlanLookup
+  readonly rules?: GroupRules | undefined
+  /** Whether an action's caller has given up. Such an action is skipped, as the caller may have asked another voter. */
+  readonly isWithdrawn?: ((action: LedgerAction) => boolean) | undefined
+}
+
+/** Runs the reducer on each action. Returns undefined if this node lacks a plan that an action needs. */
+export function decide(
+  from: LedgerValue,
+  change: Change,
+  { plan, rules, isWithdrawn }: DecisionContext,
+): Decision | undefined {
+  let value = from
+  const actions: LedgerAction[] = []
+  const refusals: (Refusal | undefined)[] = []
+  for (const asked of actionsOf(change)) {
+    if (isWithdrawn?.(asked) === true) {
+      refusals.push(undefined)
+      continue
+    }
+    if (plansNeeded(value, asked).some(id => plan(id) === undefined)) return undefined
+    const action = withRules(value, asked, rules, plan)
+    const result = apply(value, action, plan)
+    refusals.push(isRefusal(result) ? result : undefined)
+    if (isRefusal(result)) continue
+    actions.push(action)
+    value = result
+  }
+  return { value, refusals, applied: actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null) }
+}
+
+/**
+ * Returns one outcome per action, or a single outcome for a read. If `decision` is undefined, every outcome is a
+ * `no-quorum` failure with the given `reason`.
+ */
+export function outcomesOf(change: Change | null, decision: Decision | undefined, reason: string): ProposerOutcome[] {
+  return (change === null ? [null] : actionsOf(change)).map((_, at) => {
+    if (decision === undefined) return { type: 'no-quorum', reason }
+    const { value, refusals } = decision
+    const refusal = refusals[at]
+    return refusal === undefined ? { type: 'committed', value } : { type: 'refused', refusal, value }
+  })
+}

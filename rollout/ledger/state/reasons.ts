@@ -1,0 +1,38 @@
+import { describeResult, type NodeId, type Plan } from '../../../protocol/index.ts'
+import { withFailedHost } from '../legacy/convert.ts'
+import { cannotRollBack, isLastStage, rollbackImage, soakOf } from '../rules/stages.ts'
+import type { AppState, Reason } from './value.ts'
+
+// Formats the ledger's reason codes as text for operators.
+
+type NameOf = (node: NodeId) => string
+const UNNAMED: NameOf = () => 'a host'
+
+/** Why a rollout is in its phase. */
+export const causeOf = (app: AppState, plan: Plan | undefined): Reason =>
+  plan === undefined ? app.reason : withFailedHost(app, plan)
+
+export function describeReason({ code, node, detail, result }: Reason, nameOf: NameOf = UNNAMED): string {
+  if (result !== undefined && node !== undefined) return `preDeploy on ${nameOf(node)} ${describeResult(result)}`
+  if (code === 'soaking') return 'the hosts that were updated must stay healthy'
+  if (code === 'hosts-lost')
+    return 'too many hosts were lost during or after their update; the image may be deployed again, since the cause is unknown'
+  if (code === 'no-host') return "none of the rollout's hosts became healthy with the new image"
+  return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
+}
+
+/** Like `describeReason` for a current rollout, but adds details from its plan, such as the wave and the soak time. */
+export function describePhase(app: AppState, plan: Plan | undefined, nameOf: NameOf = UNNAMED): string {
+  const cause = causeOf(app, plan)
+  const text = describeReason(cause, nameOf)
+  if (plan === undefined) return text
+  if (cause.code === 'soaking') {
+    const wave = plan.canary > 0 ? 'the canaries' : `wave ${app.wave + 1} of ${plan.waves.length}`
+    return `${isLastStage(app, plan) ? 'all nodes' : wave} must stay healthy for ${soakOf(app, plan) / 1000} s`
+  }
+  if (cause.code !== 'host-failed' || cause.node === undefined) return text
+  const isCanary = nameOf !== UNNAMED && plan.roster.slice(0, plan.canary).includes(cause.node)
+  const outcome =
+    rollbackImage(plan) === null ? `; ${cannotRollBack(plan)}${app.stopped ? ', so the app is stopped' : ''}` : ''
+  return `${isCanary ? 'the canary ' : ''}${text}${outcome}`
+}

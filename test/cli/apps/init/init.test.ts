@@ -1,0 +1,74 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { readDeployFile } from '../../../../cli/apps/file/file.ts'
+import { writeFiles } from '../../../support/containers.ts'
+import { fleetctl } from '../../../support/daemons.ts'
+import { workspace } from '../../images/build/support.ts'
+
+/** Runs `deploy --init` on a machine without a container engine. */
+async function init(files: Record<string, string>, path = '.', ...flags: string[]) {
+  const directory = workspace()
+  await writeFiles(directory, files)
+  return { directory, ...(await fleetctl(['deploy', '--init', join(directory, path), ...flags], { PATH: directory })) }
+}
+
+const COMPOSE = `services:
+  web: { build: ., depends_on: [db], privileged: true, environment: { VERSION: 1.10 } }
+  db: { image: postgres, environment: { POSTGRES_PASSWORD: hunter2 } }
+`
+
+test.each(['Dockerfile', 'Containerfile'])(
+  'generates build settings, ports, volumes and a check from a %s',
+  async name => {
+    const dockerfile = 'FROM a\nEXPOSE 9229 8080/tcp 53/udp $OTHER\nVOLUME /var/lib/shop'
+    const { directory, stderr } = await init({ [name]: dockerfile, '.env': 'A=1' })
+    expect(await readDeployFile(directory)).toMatchObject({
+      build: { context: '.', dockerfile: name },
+      run: {
+        ports: ['9229:9229', '8080:8080', '53:53/udp'],
+        volumes: ['var-lib-shop:/var/lib/shop'],
+        checks: [{ http: 'http://127.0.0.1:8080/' }],
+      },
+    })
+    expect(stderr).toMatch(/EXPOSE \$OTHER.*\.dockerignore/s)
+  },
+)
+
+test('writes a deploy file per Compose service, and prints dropped keys and next steps', async () => {
+  const { directory, stdout } = await init({ 'compose.yaml': COMPOSE, Dockerfile: 'FROM a' }, '.', '--group', 'prod')
+  const printed = stdout.replaceAll(`${directory}/`, '')
+  expect(printed).toContain('Not carried over:\n  compose.yaml:2: web.privileged: ')
+  expect(printed.split('Then run:\n')[1]).toBe(
+    '  fleetctl secret set POSTGRES_PASSWORD --group prod   # the value of POSTGRES_PASSWORD in compose.yaml:3\n' +
+      '  fleetctl deploy deploy.db.yaml\n  fleetctl deploy deploy.web.yaml\n',
+  )
+  const file = join(directory, 'deploy.web.yaml')
+  expect(await readDeployFile(file)).toMatchObject({ group: 'prod', run: { env: { VERSION: '1.10' } }, warnings: [] })
+  expect(readFileSync(file, 'utf8')).toContain('# * web.privileged: ')
+})
+
+test('writes nothing if any of the deploy files already exists', async () => {
+  const { directory, code, stderr } = await init({ 'stack.yml': COMPOSE, 'deploy.web.yaml': 'mine' }, 'stack.yml')
+  expect([code, stderr]).toEqual([6, expect.stringContaining('deploy.web.yaml exists already')])
+  expect(readdirSync(directory)).toEqual(['deploy.web.yaml', 'stack.yml'])
+  expect(readFileSync(join(directory, 'deploy.web.yaml'), 'utf8')).toBe('mine')
+})
+
+test.each([
+  ['build: { context: app }', { context: 'app', args: {}, platform: [] }],
+  ['build: { args: [A=1], platform: linux/arm64 }', { context: '.', args: { A: '1' }, platform: ['linux/arm64'] }],
+])('accepts a deploy file with %s', async (line, build) => {
+  const directory = workspace(`echo 'name: shop\n${line}' > deploy.yaml`)
+  expect((await readDeployFile(directory)).build).toEqual(build)
+})
+
+test.each([
+  ['build: {}\nsource: .', 'deploy.yaml:3: source: this setting cannot be used with build'],
+  ['build: app', 'deploy.yaml:2: build: expected a mapping of build settings, as in "build: { context: . }"'],
+  ['build: {}\nexclude: [a]', 'deploy.yaml:3: exclude: this setting cannot be used with build'],
+  ['build:\n  contxt: .', 'deploy.yaml:3: unknown key build.contxt; did you mean context?'],
+  ['build:\n  platform: windows/amd64', 'deploy.yaml:3: build.platform.0: expected a Linux platform'],
+])('rejects the build settings %j with a specific error', async (lines, message) => {
+  await expect(readDeployFile(workspace(`echo 'name: shop\n${lines}' > deploy.yaml`))).rejects.toThrow(message)
+})

@@ -1,0 +1,18 @@
+import { generateKeyPair, publicKeyFromProtobuf, publicKeyToProtobuf } from '@libp2p/crypto/keys'
+import { peerIdFromPrivateKey, peerIdFromString } from '@libp2p/peer-id'
+import { expect, test } from 'vitest'
+import '../../../../daemon/network/libp2p/ed25519-only.ts'
+
+test.each(['RSA', 'ECDSA', 'secp256k1'] as const)('a well-formed %s key is refused', async type => {
+  const { publicKey } = await generateKeyPair(type as 'RSA', (type === 'RSA' ? 1024 : undefined) as number)
+  expect(() => publicKeyFromProtobuf(publicKeyToProtobuf(publicKey))).toThrow(
+    `only Ed25519 keys are accepted, not ${type}`,
+  )
+})
+
+test('a peer id is decoded only when it holds an Ed25519 key', async () => {
+  const ours = peerIdFromPrivateKey(await generateKeyPair('Ed25519')).toString()
+  const other = peerIdFromPrivateKey(await generateKeyPair('secp256k1')).toString()
+  expect(peerIdFromString(ours).type).toBe('Ed25519')
+  expect(() => peerIdFromString(other)).toThrow()
+})
