@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Fault, type Options, runEvents } from './events-world.ts'
+import { SWEEP, seedCount } from './seeds.ts'
 
 const ROUGH: Options = {
   seed: 1,
@@ -25,7 +26,7 @@ test('delivers every event exactly once and in order despite network faults and 
     }),
     // Regression seed: the founding node forgets that it is the founder, so every node considers itself new and waits
     // 30 s for an established peer.
-    { numRuns: 25, examples: [[173102728]] },
+    { numRuns: 1 + seedCount(25), examples: [[173102728]] },
   )
 }, 120_000)
 
@@ -39,12 +40,12 @@ test('reports events evicted during a long partition as lost, and delivers the r
       // they are missing.
       expect(run.broken.filter(sentence => !sentence.endsWith('never came'))).toEqual([])
     }),
-    { numRuns: 25 },
+    { numRuns: seedCount(25) },
   )
   expect(gone).toBeGreaterThan(0)
 }, 120_000)
 
-describe('injected bugs', () => {
+describe.runIf(SWEEP)('injected bugs', () => {
   const sentences: Record<Fault, RegExp> = {
     forgets: /delivered (twice|late)/,
     disorder: /which it comes before/,
@@ -53,9 +54,8 @@ describe('injected bugs', () => {
   }
   for (const [fault, sentence] of Object.entries(sentences) as [Fault, RegExp][])
     test(`the checker detects the injected bug "${fault}"`, () => {
-      const found = [1, 2, 3, 4, 5].flatMap(
-        seed => runEvents({ ...ROUGH, events: 400, crashes: 30, seed, fault }).broken,
-      )
-      expect(found.filter(each => sentence.test(each)).length).toBeGreaterThan(0)
+      const isDetected = (seed: number): boolean =>
+        runEvents({ ...ROUGH, events: 400, crashes: 30, seed, fault }).broken.some(each => sentence.test(each))
+      expect([1, 2, 3, 4, 5].some(isDetected)).toBe(true)
     })
 })

@@ -1,11 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { addTally, type Broken, newTally, type Options, PLANTED, runSchedule } from './ledger/index.ts'
+import { SWEEP, seedCount } from './seeds.ts'
 
 // Runs a subset of the random fault scenarios that `npm run sim:ledger -- --schedules 100000` simulates.
 
 const sum = newTally()
 const violations = (seeds: number, options: Options = {}, first = 1): string[] =>
-  Array.from({ length: seeds }, (_, index) => {
+  Array.from({ length: seedCount(seeds) }, (_, index) => {
     const seed = first + index
     const { violations, tally } = runSchedule(seed, options)
     addTally(sum, tally)
@@ -18,7 +19,7 @@ test('all ledger invariants hold under random faults, churn, operator commands a
   expect(violations(60, { data: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
-  expect(never, 'the events that never happened').toEqual([])
+  if (SWEEP) expect(never, 'the events that never happened').toEqual([])
 }, 300_000)
 
 test.each([3, 5, 7])(
@@ -29,7 +30,7 @@ test.each([3, 5, 7])(
   60_000,
 )
 
-test('every simulated run finishes, and most grant at least three permits', () => {
+test.runIf(SWEEP)('every simulated run finishes, and most grant at least three permits', () => {
   const outcomes = Array.from({ length: 50 }, (_, index) => runSchedule(1 + index, { churn: false }))
   expect(outcomes.every(outcome => outcome.finished)).toBe(true)
   expect(outcomes.filter(outcome => outcome.grants >= 3).length).toBeGreaterThan(30)
@@ -118,7 +119,7 @@ const NEEDS_PAUSE: Partial<Record<Broken, Options['always']>> = {
   'earlier-answers-count': 'pause-in-reread',
   'offers-expire': 'pause-after-offers',
 }
-describe.each([
+describe.runIf(SWEEP).each([
   { churn: false, rogue: false, jobs: false, caught: CAUGHT },
   { churn: true, rogue: false, jobs: false, caught: CAUGHT_WITH_CHURN },
   { churn: false, rogue: true, jobs: false, caught: CAUGHT_WITH_ROGUE },

@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { seededRandom } from '../../protocol/index.ts'
 import { BEHAVIOURS, PLANTED, type Schedule, simulate } from './machine/index.ts'
+import { SWEEP, seedCount } from './seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
@@ -52,7 +53,7 @@ test.each([
   })
 })
 
-test('fleetd can still manage a machine after a reset or daemon crash at any step of an OS update', () => {
+test.runIf(SWEEP)('fleetd can still manage a machine after a reset or daemon crash at any step of an OS update', () => {
   const schedules = [...atEveryStep()]
   expect(schedules.length).toBeGreaterThan(400)
   for (const schedule of schedules) {
@@ -64,7 +65,7 @@ test('fleetd can still manage a machine after a reset or daemon crash at any ste
 })
 
 test('all machines boot a system that fleetd can manage, despite many random resets', () => {
-  for (let seed = 1; seed <= Number(process.env.MACHINE_SCHEDULES ?? 100); seed++) {
+  for (let seed = 1; seed <= Number(process.env.MACHINE_SCHEDULES ?? seedCount(100)); seed++) {
     const random = seededRandom(seed)
     const faults = Array.from(
       { length: 1 + random.int(12) },
@@ -76,7 +77,7 @@ test('all machines boot a system that fleetd can manage, despite many random res
   }
 })
 
-test.each([
+test.runIf(SWEEP).each([
   ['blessed-at-boot', /boot loop|cannot be managed/],
   ['no-timer', /cannot be managed/],
   ['endless-tries', /boot loop/],

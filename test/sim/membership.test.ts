@@ -3,11 +3,12 @@ import { lan, wan } from '../../membership/index.ts'
 import { millis } from '../../protocol/index.ts'
 import { assemble, createWorld, type Fault, type Host, type World, type WorldOptions } from './membership/index.ts'
 import { runSchedule } from './membership/schedule.ts'
+import { SWEEP, seedCount } from './seeds.ts'
 
 // A subset of `npm run sim:membership -- --schedules 1000`, plus common operational scenarios.
 
 test('membership invariants hold under random crashes, pauses, partitions and address changes', () => {
-  for (let seed = 1; seed <= 50; seed++) expect(runSchedule({ seed })).toEqual([])
+  for (let seed = 1; seed <= seedCount(50); seed++) expect(runSchedule({ seed })).toEqual([])
 }, 120_000)
 
 test.each([
@@ -16,7 +17,7 @@ test.each([
 ])(
   'membership invariants hold with the longer timeouts of the %s profile',
   (_, profile) => {
-    for (let seed = 1; seed <= 10; seed++) expect(runSchedule({ seed, profile })).toEqual([])
+    for (let seed = 1; seed <= seedCount(10); seed++) expect(runSchedule({ seed, profile })).toEqual([])
   },
   120_000,
 )
@@ -43,7 +44,7 @@ test('a restarted node eventually forgets a member that was pruned while the nod
 })
 
 // Each invariant check must detect an injected bug.
-test.each<[Fault, RegExp]>([
+test.runIf(SWEEP).each<[Fault, RegExp]>([
   ['epoch-not-persisted', /^M2: /],
   ['forgets-the-dead', /^M2: /],
   ['never-refutes', /^M2: /],
@@ -53,16 +54,19 @@ test.each<[Fault, RegExp]>([
   expect(runSchedule({ seed: 1, fault }).some(sentence => expected.test(sentence))).toBe(true)
 })
 
-test.each([10, 60])('the checker detects diverging views among %i members if some ignore force-leave', nodes => {
-  const world = fleet(nodes, { fault: 'ignores-dismissals', vitals: 'never' })
-  const [victim] = world.hosts.slice(5) as [Host]
-  world.crash(victim)
-  world.until('failed', everywhere(world, victim, 'failed'), 60_000)
-  world.dismiss(world.hosts[2]!, victim, false)
-  expect(() => agree(world)).toThrow(/seed 1: not of one view after/)
-})
+test.each(SWEEP ? [10, 60] : [10])(
+  'the checker detects diverging views among %i members if some ignore force-leave',
+  nodes => {
+    const world = fleet(nodes, { fault: 'ignores-dismissals', vitals: 'never' })
+    const [victim] = world.hosts.slice(5) as [Host]
+    world.crash(victim)
+    world.until('failed', everywhere(world, victim, 'failed'), 60_000)
+    world.dismiss(world.hosts[2]!, victim, false)
+    expect(() => agree(world)).toThrow(/seed 1: not of one view after/)
+  },
+)
 
-test.each([10, 60])('the checker detects a pruned member that reappears (%i nodes)', nodes => {
+test.each(SWEEP ? [10, 60] : [10])('the checker detects a pruned member that reappears (%i nodes)', nodes => {
   const world = fleet(nodes, { fault: 'believes-forgeries', vitals: 'never' })
   const [victim] = world.hosts.slice(5) as [Host]
   world.crash(victim)
@@ -105,27 +109,30 @@ const split = (world: World): void => {
   world.until('split', () => gone(sides[0], sides[1]) && gone(sides[1], sides[0]), 300_000)
 }
 
-test('after a partition heals, stale gossip does not make nodes on the same side mark each other as failed', () => {
-  for (let seed = 1; seed <= 3; seed++) {
-    const wronged: string[] = []
-    let healed = false
-    const world = createWorld({
-      ...{ seed, nodes: 60, profile: lan(), vitals: 'synced' },
-      onEvent(host, of, event) {
-        if (healed && event === 'failed' && host.index < 30 === of.index < 30)
-          wronged.push(`${of.index} at ${host.index}`)
-      },
-    })
-    world.startTogether()
-    world.run(5_000)
-    world.partition([world.hosts.slice(0, 30), world.hosts.slice(30)])
-    world.run(seed % 2 === 0 ? 120_000 : 25_000)
-    world.heal()
-    healed = true
-    agree(world)
-    expect(wronged, `seed ${seed}`).toEqual([])
-  }
-})
+test.runIf(SWEEP)(
+  'after a partition heals, stale gossip does not make nodes on the same side mark each other as failed',
+  () => {
+    for (let seed = 1; seed <= 3; seed++) {
+      const wronged: string[] = []
+      let healed = false
+      const world = createWorld({
+        ...{ seed, nodes: 60, profile: lan(), vitals: 'synced' },
+        onEvent(host, of, event) {
+          if (healed && event === 'failed' && host.index < 30 === of.index < 30)
+            wronged.push(`${of.index} at ${host.index}`)
+        },
+      })
+      world.startTogether()
+      world.run(5_000)
+      world.partition([world.hosts.slice(0, 30), world.hosts.slice(30)])
+      world.run(seed % 2 === 0 ? 120_000 : 25_000)
+      world.heal()
+      healed = true
+      agree(world)
+      expect(wronged, `seed ${seed}`).toEqual([])
+    }
+  },
+)
 
 test('all members mark a killed node as failed, and as alive after it restarts', () => {
   const world = fleet(20)
@@ -138,7 +145,7 @@ test('all members mark a killed node as failed, and as alive after it restarts',
 })
 
 test.each([3, 5, 20])('all members detect a powered-off host within three seconds in a fleet of %i', nodes => {
-  for (let seed = 1; seed <= 5; seed++) {
+  for (let seed = 1; seed <= seedCount(5); seed++) {
     const world = fleet(nodes, { seed })
     // Run for a while first, so that the nodes that probe the victim have seen it respond.
     world.run(5_000)
@@ -149,7 +156,7 @@ test.each([3, 5, 20])('all members detect a powered-off host within three second
   }
 })
 
-test('detects every failure within six seconds when a quarter of the fleet loses power', () => {
+test.runIf(SWEEP)('detects every failure within six seconds when a quarter of the fleet loses power', () => {
   const world = createWorld({ seed: 1, nodes: 200, profile: lan(), vitals: 'never' })
   world.startTogether()
   world.run(8_000)
@@ -171,27 +178,35 @@ test('does not mark a member as failed if its daemon freezes for ten seconds but
   agree(world)
 })
 
-test('does not mark any member as failed during ten minutes of 20% packet loss', () => {
-  const world = fleet(20, { loss: 0.2 })
-  for (let seconds = 0; seconds < 600; seconds++) {
-    world.run(1_000)
-    for (const host of world.hosts) expect(statuses(world, host)).not.toContain('failed')
-  }
-}, 60_000)
+test.runIf(SWEEP)(
+  'does not mark any member as failed during ten minutes of 20% packet loss',
+  () => {
+    const world = fleet(20, { loss: 0.2 })
+    for (let seconds = 0; seconds < 600; seconds++) {
+      world.run(1_000)
+      for (const host of world.hosts) expect(statuses(world, host)).not.toContain('failed')
+    }
+  },
+  60_000,
+)
 
-test('at 30% packet loss, members rarely suspect a live host and still detect a dead one', () => {
-  const world = createWorld({ seed: 1, nodes: 150, profile: lan(), vitals: 'never', loss: 0.3 })
-  world.startTogether()
-  world.run(15_000)
-  const before = world.sent.statements
-  world.run(20_000)
-  // The target rate is one false suspicion and one refutation per second.
-  expect((world.sent.statements - before) / 20).toBeLessThan(4)
-  const victim = world.hosts[7]!
-  world.powerOff(victim)
-  world.until('failed', everywhere(world, victim, 'failed'), 30_000)
-  expect(world.violations).toEqual([])
-}, 60_000)
+test.runIf(SWEEP)(
+  'at 30% packet loss, members rarely suspect a live host and still detect a dead one',
+  () => {
+    const world = createWorld({ seed: 1, nodes: 150, profile: lan(), vitals: 'never', loss: 0.3 })
+    world.startTogether()
+    world.run(15_000)
+    const before = world.sent.statements
+    world.run(20_000)
+    // The target rate is one false suspicion and one refutation per second.
+    expect((world.sent.statements - before) / 20).toBeLessThan(4)
+    const victim = world.hosts[7]!
+    world.powerOff(victim)
+    world.until('failed', everywhere(world, victim, 'failed'), 30_000)
+    expect(world.violations).toEqual([])
+  },
+  60_000,
+)
 
 test('all members see each other as alive again after one daemon freezes for four seconds', () => {
   const world = fleet(20)
@@ -203,14 +218,18 @@ test('all members see each other as alive again after one daemon freezes for fou
   expect(world.violations).toEqual([])
 })
 
-test('a partition that has lasted for hours heals by itself', () => {
-  const world = fleet(10)
-  split(world)
-  world.run(3 * 3_600_000)
-  world.heal()
-  agree(world)
-  expect(world.violations).toEqual([])
-}, 60_000)
+test.runIf(SWEEP)(
+  'a partition that has lasted for hours heals by itself',
+  () => {
+    const world = fleet(10)
+    split(world)
+    world.run(3 * 3_600_000)
+    world.heal()
+    agree(world)
+    expect(world.violations).toEqual([])
+  },
+  60_000,
+)
 
 test('views converge after all nodes restart at once', () => {
   const world = fleet(20)
@@ -312,20 +331,24 @@ test('force-leave of a live member has no effect, even if that member fails late
   expect(world.violations).toEqual([])
 })
 
-test("a partition heals even after each side has run force-leave on the other side's members", () => {
-  const world = fleet(10)
-  split(world)
-  for (const [by, others] of [
-    [world.hosts[0]!, world.hosts.slice(5)],
-    [world.hosts[7]!, world.hosts.slice(0, 5)],
-  ] as const)
-    for (const other of others) world.dismiss(by, other, false)
-  world.run(3_600_000)
-  expect(world.view(world.hosts[1]!, world.hosts[6]!)?.status).toBe('left')
-  world.heal()
-  agree(world)
-  expect(world.violations).toEqual([])
-}, 60_000)
+test.runIf(SWEEP)(
+  "a partition heals even after each side has run force-leave on the other side's members",
+  () => {
+    const world = fleet(10)
+    split(world)
+    for (const [by, others] of [
+      [world.hosts[0]!, world.hosts.slice(5)],
+      [world.hosts[7]!, world.hosts.slice(0, 5)],
+    ] as const)
+      for (const other of others) world.dismiss(by, other, false)
+    world.run(3_600_000)
+    expect(world.view(world.hosts[1]!, world.hosts[6]!)?.status).toBe('left')
+    world.heal()
+    agree(world)
+    expect(world.violations).toEqual([])
+  },
+  60_000,
+)
 
 test('an offline intermittent member is marked away, never failed, and alive on its return', () => {
   const world = fleet(10, { intermittent: 2 })

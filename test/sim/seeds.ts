@@ -1,0 +1,5 @@
+/** True in `npm run test:sim`, which runs every seed, the long scenarios and the planted faults. */
+export const SWEEP = process.env.FLEETD_TEST_SWEEP === '1'
+
+/** Returns how many of a sweep's seeds to run: all of them in `npm run test:sim`, and otherwise the first few. */
+export const seedCount = (all: number): number => (SWEEP ? all : Math.ceil(all / 50))
