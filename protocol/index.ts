@@ -4,6 +4,7 @@
 export * from './api/index.ts'
 export * from './audit/index.ts'
 export * from './authority/index.ts'
+export * from './capabilities.ts'
 export * from './codec/byte-delta.ts'
 export * from './codec/codec.ts'
 export * from './codec/document.ts'

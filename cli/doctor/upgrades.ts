@@ -1,4 +1,5 @@
 import { isReachable } from '../../protocol/identity/member-status.ts'
+import { capabilitiesOf } from '../../protocol/index.ts'
 import { AGENT_LAYER } from '../../protocol/rollouts/agent.ts'
 import { isOlder } from '../version.ts'
 import { type Facts, type Finding, names } from './types.ts'
@@ -22,7 +23,7 @@ export function upgradesNeeded({ members }: Facts): Finding[] {
 export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
   return ledgers.flatMap(({ group, ledger }): Finding[] => {
     const hosts = members
-      .filter(member => member.group === group && isReachable(member) && !member.features?.includes('app-ledger'))
+      .filter(member => member.group === group && isReachable(member) && !capabilitiesOf(member).readsPerAppLedger)
       .map(({ name }) => name)
     if (ledger?.perApp !== true || hosts.length === 0) return []
     return [

@@ -1,4 +1,4 @@
-import { type Digest, encode, fields, isReachable, type NodeId } from '../../protocol/index.ts'
+import { capabilitiesOf, type Digest, encode, fields, isReachable, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { messageParser } from '../cluster/incoming.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
@@ -56,7 +56,8 @@ export function createImageHints(node: Pick<NodeContext, 'network' | 'directory'
       remember(told, image, true, MAX_IMAGES)
       for (const peer of network.links()) {
         const member = directory.find(peer)
-        if (member?.group !== labels().group || !isReachable(member) || !member.features.includes('deltas')) continue
+        if (member?.group !== labels().group || !isReachable(member) || !capabilitiesOf(member).takesImageHints)
+          continue
         if (member.whole.includes(image) || hasHinted(peer, image)) continue
         // Ignore failures. A neighbour that does not learn that this node has the image will dial a member whose health
         // report lists it.

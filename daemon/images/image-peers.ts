@@ -1,4 +1,4 @@
-import { type Digest, isReachable, type NodeId } from '../../protocol/index.ts'
+import { capabilitiesOf, type Digest, isReachable, type NodeId } from '../../protocol/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { needsRelay } from '../network/index.ts'
 import { type Distance, distanceBetween } from './distance.ts'
@@ -34,7 +34,7 @@ export const imagePeersOf = (
   isSeed: (peer, image) => directory.find(peer)?.whole.includes(image) === true || hints.holders(image).includes(peer),
   isNear: peer => distanceTo({ network, directory, labels }, peer) === 'near',
   isRemote: peer => distanceTo({ network, directory, labels }, peer) === 'remote',
-  knowsPatches: peer => directory.find(peer)?.features.includes('releases') === true,
+  knowsPatches: peer => capabilitiesOf(directory.find(peer)).servesPatches,
   groupSize: () => directory.all().filter(({ group }) => group === labels().group).length,
 })
 

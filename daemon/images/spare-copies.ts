@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import type { MemberSnapshot } from '../../membership/index.ts'
 import {
+  capabilitiesOf,
   check,
   type Digest,
   decode,
@@ -133,7 +134,7 @@ function candidates(init: SpareCopiesInit, holder: NodeId, prefer: readonly Node
   }
   return members
     .filter(member => member.id !== holder && isReachable(member) && member.class !== 'intermittent' && !member.full)
-    .filter(({ features }) => features.includes('releases'))
+    .filter(member => capabilitiesOf(member).keepsSpareCopies)
     .map(member => ({ member, rank: rank(member) }))
     .sort((a, b) => a.rank - b.rank)
     .slice(0, MAX_CANDIDATES)

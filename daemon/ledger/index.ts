@@ -5,7 +5,7 @@
 export { refusalError } from './client/refusal-error.ts'
 export type { GroupLedgers } from './group-ledgers.ts'
 export { createLedger, type Ledger } from './ledger.ts'
-export { assertPerApp, mayConvert, readsAppLedger } from './legacy/format.ts'
+export { assertPerApp, mayConvert } from './legacy/format.ts'
 export type { EffectiveLedger, FollowedLedger } from './local/local.ts'
 export { ledgersAhead } from './local/local.ts'
 export { planRefused } from './plans/audit-entries.ts'

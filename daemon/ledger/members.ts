@@ -1,5 +1,4 @@
-import type { Address, NodeId } from '../../protocol/index.ts'
-import { budgetOf } from '../../protocol/index.ts'
+import { type Address, budgetOf, isKnownToLack, type NodeId } from '../../protocol/index.ts'
 import type { GroupRules } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { mayConvert } from './legacy/format.ts'
@@ -31,7 +30,7 @@ export const ledgerMembersOf = (
 ): LedgerMembers => ({
   addresses: node => directory.find(node)?.addresses ?? [],
   isAlive: node => directory.find(node)?.status === 'alive',
-  isOldRelease: node => directory.find(node)?.features.includes('signed-orders') === false,
+  isOldRelease: node => isKnownToLack(directory.find(node), 'proposesForMembers'),
   isDown: node => ['failed', 'left'].includes(directory.find(node)?.status ?? ''),
   isMember: node => node === network.self || directory.knows(node),
   isGroup: group =>

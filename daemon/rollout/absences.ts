@@ -1,4 +1,4 @@
-import { isReachable, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
+import { capabilitiesOf, isReachable, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
 import type { Presence } from '../../rollout/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import { predecessors } from '../cluster/members/predecessors.ts'
@@ -25,7 +25,7 @@ export function createPresence(
     if (member.status === 'left' || member.group !== group) return true
     if (isReachable(member)) return false
     // A rollout may skip an unreachable host only if the host will update itself when it returns.
-    const catchesUp = select !== undefined && member.features.includes('converge')
+    const catchesUp = select !== undefined && capabilitiesOf(member).catchesUp
     return catchesUp && (member.status !== 'failed' || now() - member.since > Math.min(deadline, MAX_FAILED_MS))
   }
 
@@ -43,7 +43,7 @@ export function createPresence(
       },
       canStandIn(node) {
         const member = members.find(node)
-        return isReachable(member) && member?.drained === null && member.features.includes('converge')
+        return isReachable(member) && member?.drained === null && capabilitiesOf(member).catchesUp
       },
     }
   }

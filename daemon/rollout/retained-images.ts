@@ -5,13 +5,13 @@ import type { MemberSnapshot } from '../../membership/index.ts'
 import {
   barriersAhead,
   barriersOf,
+  capabilitiesOf,
   type Digest,
   INSTALLED_SYSTEM,
   isReachable,
   isUndeployment,
   type NodeId,
   type Plan,
-  RUNS_RELEASES,
 } from '../../protocol/index.ts'
 import {
   appState,
@@ -78,7 +78,7 @@ function barriersNeeded(plan: Plan, members: readonly MemberSnapshot[]): Digest[
 /** The members of a group that are online, stay so, and follow the rules in this file. */
 const reliableIn = (members: readonly MemberSnapshot[]): MemberSnapshot[] =>
   members.filter(
-    member => isReachable(member) && member.class !== 'intermittent' && member.features.includes('retains-targets'),
+    member => isReachable(member) && member.class !== 'intermittent' && capabilitiesOf(member).retainsTargets,
   )
 
 const membersOf = ({ members }: RetentionView, group: string): MemberSnapshot[] =>
@@ -135,7 +135,7 @@ export function imagesForFailover(
     const plan = last && view.plans(last.plan)?.body
     if (target === null) return []
     const canRun = (member: MemberSnapshot): boolean =>
-      member.features.includes(RUNS_RELEASES) && matchesPlacement(placement!, labelsOf(member))
+      capabilitiesOf(member).acceptsReleases && matchesPlacement(placement!, labelsOf(member))
     const isChosen = (image: Digest): boolean => {
       const keepers = keepersOf(view, reliable, layer, image)
       if (keepers.length === 0 || keepers[0]!.zone !== (keepers[1] ?? keepers[0]!).zone) return false

@@ -1,5 +1,4 @@
-import type { NodeId, Plan } from '../../protocol/index.ts'
-import { budgetOf } from '../../protocol/index.ts'
+import { budgetOf, capabilitiesOfVoters, type Plan } from '../../protocol/index.ts'
 import {
   type AppState,
   isOver,
@@ -57,8 +56,8 @@ export function createVoterDuties(
    * only for the group that it belongs to, so if any voter has that version, the group's members run the timers too.
    */
   function runsTimers({ group, voters }: LedgerValue): boolean {
-    const isOld = (voter: NodeId): boolean => members.find(voter)?.features.includes('signed-orders') === false
-    return voters.includes(network.self) || (group === node.labels().group && voters.some(isOld))
+    if (voters.includes(network.self)) return true
+    return group === node.labels().group && !capabilitiesOfVoters(voters, members).allHave('runsTimersOfOtherGroups')
   }
 
   /**

@@ -1,3 +1,4 @@
+import { capabilitiesOfMembers } from '../capabilities.ts'
 import { FleetError } from '../errors.ts'
 import type { PublicKey } from '../identity/ids.ts'
 import type { Manifest } from '../images/manifest.ts'
@@ -61,7 +62,7 @@ export function assertDeployersUnderstood(current: Policy, next: Policy, members
     grantsOf(current, [key]).some(
       grant => within(apps, grant.apps) && within(groups, grant.groups) && within(secrets, grant.secrets),
     )
-  const old = members.filter(({ status, features }) => status !== 'left' && features?.includes('releases') !== true)
+  const old = capabilitiesOfMembers(members).lacking('understandsDeployers')
   if (old.length === 0 || (next.deployers ?? []).every(isGranted)) return
   const names = old.slice(0, 10).map(({ name }) => name)
   throw new FleetError(

@@ -1,5 +1,5 @@
+import { type Capability, capabilitiesOfMembers } from '../capabilities.ts'
 import { FleetError } from '../errors.ts'
-import type { Feature } from '../images/release.ts'
 import type { Policy } from '../statements/policy.ts'
 import { assertDeployersUnderstood } from './grants.ts'
 import { mayHaveDroppedDeployers } from './legacy/dropped-deployers.ts'
@@ -22,14 +22,14 @@ export function assertPolicyUnderstood(current: Policy, next: Policy, members: M
       `policy ${next.version} leaves out all deployers, possibly because fleetctl 0.1 wrote it; upgrade fleetctl and make the change again, or remove the deployers first with "fleetctl policy edit --remove-deployer"`,
     )
   if (current.signedOrders !== true && next.signedOrders === true)
-    assertAllHave(members, 'signed-orders', 'signedOrders', 'forward signed orders')
-  if (!reclaims(current) && reclaims(next)) assertAllHave(members, 'app-ledger', 'reclaimAfter', 'reclaim permits')
+    assertAllHave(members, 'forwardsSignedOrders', 'signedOrders', 'forward signed orders')
+  if (!reclaims(current) && reclaims(next)) assertAllHave(members, 'reclaimsPermits', 'reclaimAfter', 'reclaim permits')
 }
 
 const reclaims = ({ groups }: Policy): boolean => Object.values(groups).some(group => group.reclaimAfter !== undefined)
 
-function assertAllHave(members: Members, feature: Feature, setting: string, ability: string): void {
-  const old = members.filter(({ status, features }) => status !== 'left' && !features?.includes(feature))
+function assertAllHave(members: Members, capability: Capability, setting: string, ability: string): void {
+  const old = capabilitiesOfMembers(members).lacking(capability)
   if (old.length === 0) return
   const names = old.slice(0, MAX_NAMED).map(({ name }) => name)
   const more = old.length > MAX_NAMED ? ` and ${old.length - MAX_NAMED} more` : ''

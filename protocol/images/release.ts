@@ -52,25 +52,3 @@ export function runSettingsOf({ run }: Release): RunSettings {
     `this version of fleetd cannot apply the release's run settings (${issueText(parsed.issue)}); upgrade fleetd on this host`,
   )
 }
-
-/** The features that a daemon announces to its peers. A daemon that announces none predates app releases. */
-export const FEATURES = [
-  'releases',
-  'converge',
-  'signed-orders',
-  'critical-fields',
-  'invites',
-  'close-epoch',
-  'app-ledger',
-  'jobs',
-  'deltas',
-  'app-data',
-  'milestones',
-  'retains-targets',
-] as const
-export type Feature = (typeof FEATURES)[number]
-
-/**
- * An extra feature flag, announced by a host whose settings allow releases. It makes the host eligible for replicas.
- */
-export const RUNS_RELEASES = 'runs-releases'

@@ -9,18 +9,6 @@ export const AGENT_LAYER = 'agent'
 /** The label that gives the CPU architecture of a fleetd image, as a value of Node's `process.arch`. */
 export const ARCHITECTURE_LABEL = 'architecture'
 
-const FEATURE_PREFIX = 'agent:'
-
-/**
- * The feature flag by which a member advertises its agent layer, the layer that upgrades fleetd itself. The flag is
- * needed because health reports omit that layer until it is in use.
- */
-export const agentFeature = (architecture: string): string => `${FEATURE_PREFIX}${architecture}`
-
-/** Reads a member's architecture from its agent layer feature flag. Undefined if the member has no such flag. */
-export const agentArchitectureOf = (features: readonly string[] = []): string | undefined =>
-  features.find(feature => feature.startsWith(FEATURE_PREFIX))?.slice(FEATURE_PREFIX.length)
-
 /** Explains why an image cannot run as fleetd on a host of this architecture. Undefined if it can. */
 export function agentImageProblem(
   { release, labels }: Pick<Manifest, 'release' | 'labels'>,

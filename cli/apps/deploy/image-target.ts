@@ -1,5 +1,5 @@
 // Collects the facts about the fleet that determine which platforms of a container image to deploy.
-import { agentArchitectureOf, hostPlatform, type MemberView } from '../../../protocol/index.ts'
+import { capabilitiesOf, hostPlatform, type MemberView } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import type { ImageTarget } from '../../images/build/container/platforms.ts'
 import type { DeployFile } from '../file/file.ts'
@@ -9,9 +9,9 @@ import { manifestOf } from './release.ts'
 export async function imageTargetOf(context: Context, file: DeployFile, group: string): Promise<ImageTarget> {
   return {
     // Only hosts with the agent layer (fleetd's self-upgrade) advertise their CPU architecture. Skip the others.
-    hosts: (await hostsFor(context, file, group)).flatMap(({ name, features }) => {
-      const architecture = agentArchitectureOf(features)
-      return architecture === undefined ? [] : [{ name, platform: hostPlatform(architecture) }]
+    hosts: (await hostsFor(context, file, group)).flatMap(host => {
+      const architecture = capabilitiesOf(host).agentArchitecture
+      return architecture === undefined ? [] : [{ name: host.name, platform: hostPlatform(architecture) }]
     }),
     async currentBlobs() {
       const target = (await findApp(context, file.layer, group))?.target

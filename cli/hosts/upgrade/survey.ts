@@ -1,5 +1,5 @@
 import { isReachable } from '../../../protocol/identity/member-status.ts'
-import { AGENT_LAYER, agentArchitectureOf, type Digest, type MemberView } from '../../../protocol/index.ts'
+import { AGENT_LAYER, capabilitiesOf, type Digest, type MemberView } from '../../../protocol/index.ts'
 import { listed } from '../../apps/deploy/preflight.ts'
 import { isOlder } from '../../version.ts'
 
@@ -19,8 +19,8 @@ export type Verdict = 'current' | 'outdated' | 'newer' | 'unreachable' | 'no-lay
 export const agentLayerOf = ({ layers }: Pick<Host, 'layers'>): Host['layers'][number] | undefined =>
   layers.find(({ layer }) => layer === AGENT_LAYER)
 
-export function hasOtherArchitecture({ features }: Host, { architecture }: Target): boolean {
-  const own = agentArchitectureOf(features)
+export function hasOtherArchitecture(host: Host, { architecture }: Target): boolean {
+  const own = capabilitiesOf(host).agentArchitecture
   return own !== undefined && architecture !== undefined && own !== architecture
 }
 
@@ -29,8 +29,8 @@ export function hasOtherArchitecture({ features }: Host, { architecture }: Targe
  * host, check whether the layer named AGENT_LAYER runs a fleetd image.
  */
 const hasAgentLayer = (host: Host): boolean =>
-  host.features?.includes('releases') === true
-    ? agentArchitectureOf(host.features) !== undefined
+  capabilitiesOf(host).announcesAgentLayer
+    ? capabilitiesOf(host).agentArchitecture !== undefined
     : agentLayerOf(host)?.version?.startsWith('fleetd:') === true
 
 export function verdictOf(host: Host, target: Target, force: boolean): Verdict {
@@ -53,7 +53,7 @@ function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Tar
     case 'no-layer':
       return 'the host has no agent layer, so it cannot self-upgrade; install the package there, or enable self-upgrade: start fleetd with fleetd-launcher and remove any "agentLayer: false" setting'
     case 'other-architecture':
-      return `the host is ${agentArchitectureOf(host.features)} but the package is for ${architecture}; upgrade group ${host.group} separately with --group and a matching package, or install that package on the host`
+      return `the host is ${capabilitiesOf(host).agentArchitecture} but the package is for ${architecture}; upgrade group ${host.group} separately with --group and a matching package, or install that package on the host`
     case 'newer':
       return `fleetd ${host.version} is newer than ${version}; give a newer package, or --force to downgrade`
     default:

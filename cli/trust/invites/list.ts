@@ -1,5 +1,6 @@
 import type { InvitedHost, InviteView, MemberView } from '../../../protocol/api/index.ts'
 import { FleetError, toFleetError } from '../../../protocol/errors.ts'
+import { capabilitiesOfMembers } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { names } from '../../doctor/types.ts'
 import { type TableColumn, tableFor } from '../../output/table.ts'
@@ -7,7 +8,7 @@ import { short, stamp } from '../../output/text.ts'
 
 /** Names the members that enforce neither one-use limits nor revocations of invites. Undefined if there are none. */
 export function ignoringInviteLimits(members: readonly MemberView[]): string | undefined {
-  const old = members.filter(({ status, features }) => status !== 'left' && features?.includes('invites') !== true)
+  const old = capabilitiesOfMembers(members).lacking('tracksInvites')
   return old.length === 0 ? undefined : names(old.map(({ name }) => name))
 }
 

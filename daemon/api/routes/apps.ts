@@ -4,6 +4,7 @@ import {
   type APP_ROUTES,
   type AppView,
   type CheckedHost,
+  capabilitiesOf,
   FleetError,
   grantsOf,
   type HostSharedUser,
@@ -11,7 +12,6 @@ import {
   isReachable,
   LIMITS,
   type Preflight,
-  RUNS_RELEASES,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
@@ -19,7 +19,7 @@ import { type AppState, appState, isFenced, isPerApp, newestRollout } from '../.
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { OWN_USER } from '../../host/drivers/index.ts'
-import { assertPerApp, ledgersAhead, readsAppLedger } from '../../ledger/index.ts'
+import { assertPerApp, ledgersAhead } from '../../ledger/index.ts'
 import {
   AS_ASKED,
   appStatuses,
@@ -85,7 +85,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     // Whether the host can be skipped now and update itself later. That is not possible for a restart, which applies
     // only to the plan's roster. Nor is it possible for an app with replicas, because a new replica must be healthy
     // before the old one stops.
-    const catchesUp = member.features.includes('converge') && !question.restart && !hasReplicas
+    const catchesUp = capabilitiesOf(member).catchesUp && !question.restart && !hasReplicas
     if (!isReachable(member))
       return {
         problem: null,
@@ -93,7 +93,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
         leftOut: 'down',
         notes: [`the host is ${member.status}, so it was not checked${catchesUp ? CATCHES_UP : ''}`],
       }
-    if (perApp && !readsAppLedger(member))
+    if (perApp && !capabilitiesOf(member).readsPerAppLedger)
       return {
         problem: null,
         hasLayer,
@@ -247,7 +247,7 @@ const withOwnUser = ({ release, ...question }: Preflight): Preflight => ({
 
 /** Whether a member may accept releases. fleetd 0.2 does not announce that feature, so it is assumed to have it. */
 const mayRunReleases = (member: MemberSnapshot): boolean =>
-  canBeAsked(member) && (member.features.includes(RUNS_RELEASES) || !readsAppLedger(member))
+  canBeAsked(member) && (capabilitiesOf(member).acceptsReleases || !capabilitiesOf(member).announcesReleaseSetting)
 
 /**
  * Samples up to `MAX_ALIKE` members for each combination of group and images. A sample is enough, because hosts with

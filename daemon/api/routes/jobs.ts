@@ -1,4 +1,11 @@
-import { FleetError, grantsOf, isReachable, type JOB_ROUTES, runSettingsOf } from '../../../protocol/index.ts'
+import {
+  capabilitiesOf,
+  FleetError,
+  grantsOf,
+  isReachable,
+  type JOB_ROUTES,
+  runSettingsOf,
+} from '../../../protocol/index.ts'
 import { appState } from '../../../rollout/index.ts'
 import { readOrThrow } from '../../rollout/index.ts'
 import { jobViews } from '../../rollout/jobs/index.ts'
@@ -39,7 +46,7 @@ export function runTunnel({ cluster, host }: Deps): OpenTunnel {
     if (grants?.some(({ groups }) => groups.includes(member.group)) === false)
       throw new FleetError('unauthorized', `this deployer key may not run commands in group ${member.group}`)
     if (!isReachable(member)) throw new FleetError('unavailable', `${member.name} is ${member.status}`)
-    if (!member.features.includes('jobs'))
+    if (!capabilitiesOf(member).runsJobs)
       throw new FleetError(
         'refused',
         `fleetd ${member.version} on ${member.name} is too old to run one-off commands; upgrade it`,

@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, type LogLine, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { capabilitiesOf, FleetError, type LogLine, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import type { LogPage, PageRequest } from './page.ts'
 
 const RETRY_MS = 2_000
@@ -109,9 +109,10 @@ export class HostReader {
   }
 }
 
-function obstacleOf({ status, features, version }: LogHost): string | undefined {
+function obstacleOf(host: LogHost): string | undefined {
+  const { status, version } = host
   if (status !== 'alive' && status !== 'suspect') return `is ${status}, so its output is missing`
-  if (features.includes('releases')) return undefined
+  if (capabilitiesOf(host).sendsLogs) return undefined
   return `runs fleetd ${version}, which is too old to send logs; upgrade it, or read app.log on that host`
 }
 

@@ -1,5 +1,6 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
+  capabilitiesOf,
   FleetError,
   isReachable,
   LIMITS,
@@ -11,7 +12,7 @@ import {
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isAuthorized } from './entry.ts'
-import { knowsSecrets, type PeersInit, type SecretPeers } from './peers.ts'
+import type { PeersInit, SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { isNewer, newestOf } from './versions.ts'
 import { PAGE_ITEMS, pageOf, type RequestOf, type ResponseOf } from './wire.ts'
@@ -49,7 +50,7 @@ export class CatalogReader {
     const { peers } = this.init
     const signal = timeLimit(TIMEOUT_MS, outer)
     const newest = new Map(this.own(group, name).map(statement => [statement.body.name, statement]))
-    const silent = peers.members(group).filter(member => knowsSecrets(member) && !isReachable(member))
+    const silent = peers.members(group).filter(member => capabilitiesOf(member).holdsSecrets && !isReachable(member))
     const waiting = peers.askable(group)
     let hasAnswer = this.init.group() === group
     let holders = 0

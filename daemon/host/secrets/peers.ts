@@ -1,7 +1,15 @@
 import { randomInt } from 'node:crypto'
 import type * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { encode, FleetError, isReachable, type Millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
+import {
+  capabilitiesOf,
+  encode,
+  FleetError,
+  isReachable,
+  type Millis,
+  type NodeId,
+  seededRandom,
+} from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import type { Network } from '../../network/index.ts'
@@ -18,8 +26,6 @@ export interface PeersInit {
   readonly group: () => string
   readonly now: () => Millis
 }
-
-export const knowsSecrets = ({ features }: MemberSnapshot): boolean => features.includes('releases')
 
 /** Finds the peers to ask about secrets, sends them requests, and checks which secrets each may hold. */
 export class SecretPeers {
@@ -38,7 +44,9 @@ export class SecretPeers {
 
   /** The other members of a group that can be asked now, in random order. */
   askable(group: string): MemberSnapshot[] {
-    const others = this.members(group).filter(each => each.id !== this.self && isReachable(each) && knowsSecrets(each))
+    const others = this.members(group).filter(
+      each => each.id !== this.self && isReachable(each) && capabilitiesOf(each).holdsSecrets,
+    )
     return this.random.shuffle(others)
   }
 

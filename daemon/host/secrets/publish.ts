@@ -1,10 +1,17 @@
 import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, isReachable, LIMITS, type SecretDelivery, toFleetError } from '../../../protocol/index.ts'
+import {
+  capabilitiesOf,
+  FleetError,
+  isReachable,
+  LIMITS,
+  type SecretDelivery,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { SecretEntry } from './entry.ts'
 import { type Holder, pack } from './holder.ts'
-import { knowsSecrets, type SecretPeers } from './peers.ts'
+import type { SecretPeers } from './peers.ts'
 
 const CONCURRENCY = 32
 /** The time limit for delivering a secret. Hosts that are not reached in time get it later from their peers. */
@@ -21,7 +28,7 @@ export async function publish(
   const signal = timeLimit(TIMEOUT_MS, outer)
 
   async function deliver(member: MemberSnapshot): Promise<SecretDelivery['outcome']> {
-    if (!knowsSecrets(member)) return 'too-old'
+    if (!capabilitiesOf(member).holdsSecrets) return 'too-old'
     if (!isReachable(member)) return 'unreachable'
     const isSelf = member.id === peers.self
     const certificate = isSelf ? peers.certificate() : await peers.ask(member.id, 'secret-certificate', null, signal)

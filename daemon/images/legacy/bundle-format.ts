@@ -1,3 +1,4 @@
+import { capabilitiesOfMembers } from '../../../protocol/index.ts'
 import type { BundleFormat, StoredImage } from '../../../rollout/index.ts'
 
 /**
@@ -10,6 +11,6 @@ export function formatFor(
   members: readonly { readonly status: string; readonly features: readonly string[] }[],
   wasUpgraded: boolean,
 ): BundleFormat {
-  const hasOldMember = members.some(({ status, features }) => status !== 'left' && !features.includes('releases'))
+  const hasOldMember = !capabilitiesOfMembers(members).allHave('readsBundleFormat2')
   return (hasOldMember || wasUpgraded) && manifest.release === undefined ? 1 : 2
 }

@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { AGENT_LAYER, FleetError, isReachable } from '../../../protocol/index.ts'
+import { AGENT_LAYER, capabilitiesOf, FleetError, isReachable } from '../../../protocol/index.ts'
 import { isFenced, isPerApp, type LedgerValue } from '../../../rollout/index.ts'
 
 // Decides when a group's ledger can be converted from the format of fleetd 0.1 and 0.2 to the per-app format.
@@ -7,8 +7,6 @@ import { isFenced, isPerApp, type LedgerValue } from '../../../rollout/index.ts'
 const MAX_NAMED = 10
 
 type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features' | 'layers'> & { readonly status: string }
-
-export const readsAppLedger = ({ features }: Pick<Member, 'features'>): boolean => features.includes('app-ledger')
 
 /**
  * Names the hosts that use this ledger but cannot read the per-app format. Checks the group's members and voters, and
@@ -20,7 +18,9 @@ export function hostsTooOld(value: LedgerValue, members: readonly Member[]): str
     (!isFenced(value, id) && (isReachable({ status }) || (group === value.group && status !== 'left')))
   const unlisted = value.voters.filter(voter => !members.some(({ id }) => id === voter))
   return [
-    ...members.filter(member => !readsAppLedger(member) && needsLedger(member)).map(({ name }) => name),
+    ...members
+      .filter(member => !capabilitiesOf(member).readsPerAppLedger && needsLedger(member))
+      .map(({ name }) => name),
     ...unlisted,
   ]
 }

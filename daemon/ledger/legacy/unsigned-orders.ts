@@ -1,4 +1,4 @@
-import { CERTIFICATE, type NodeId, open } from '../../../protocol/index.ts'
+import { CERTIFICATE, capabilitiesOf, type NodeId, open } from '../../../protocol/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 
 /**
@@ -11,6 +11,6 @@ export function mayOmitSignature(
 ): boolean {
   const { fleet, policy } = trust.demand()
   const member = directory.find(node)
-  if (policy.signedOrders === true || member === undefined || member.features.includes('signed-orders')) return false
+  if (policy.signedOrders === true || member === undefined || capabilitiesOf(member).forwardsSignedOrders) return false
   return open(CERTIFICATE, fleet, member.certificate).body.signsOrders !== true
 }

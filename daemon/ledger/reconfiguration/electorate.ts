@@ -1,8 +1,7 @@
-import type { Millis, NodeId } from '../../../protocol/index.ts'
+import { capabilitiesOf, type Millis, type NodeId } from '../../../protocol/index.ts'
 import type { Electorate, LedgerValue, VoterCandidate } from '../../../rollout/index.ts'
 import { isFenced } from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
-import { readsAppLedger } from '../legacy/format.ts'
 
 /** How long a member must have been alive before it may become a voter. */
 const MIN_ALIVE_MS = 2_000
@@ -29,7 +28,7 @@ export function electorateOf(
   }: Pick<LedgerValue, 'group' | 'voters' | 'fenced' | 'overflow'> & { readonly format?: number },
   successor?: NodeId,
 ): Electorate {
-  const all = directory.all().filter(member => value.format === undefined || readsAppLedger(member))
+  const all = directory.all().filter(member => value.format === undefined || capabilitiesOf(member).readsPerAppLedger)
   const replaced = new Set(all.filter(directory.isSpare).map(member => member.replaces!.node))
   const steadySince = now() - MIN_ALIVE_MS
   const candidates = all.map(

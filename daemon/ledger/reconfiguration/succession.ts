@@ -1,5 +1,6 @@
 import * as z from 'zod'
 import {
+  capabilitiesOf,
   check,
   type Digest,
   decode,
@@ -13,7 +14,6 @@ import {
 } from '../../../protocol/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
-import { readsAppLedger } from '../legacy/format.ts'
 import type { LedgerMembers } from '../members.ts'
 import { type HandoverStore, handoversSchema } from './handover-store.ts'
 
@@ -110,7 +110,7 @@ export class Succession {
     const peers = members
       .neighbours()
       .flatMap(peer => directory.find(peer) ?? [])
-      .filter(readsAppLedger)
+      .filter(each => capabilitiesOf(each).readsPerAppLedger)
     this.#linkedSince = peers.length === 0 ? undefined : (this.#linkedSince ?? now())
     const { length } = await handovers.read().catch(() => [])
     if (length === 0) return
@@ -177,7 +177,12 @@ export class Succession {
     const { network, directory, random } = this.#node
     const live = directory
       .all()
-      .filter(each => !['failed', 'left'].includes(each.status) && each.id !== network.self && readsAppLedger(each))
+      .filter(
+        each =>
+          !['failed', 'left'].includes(each.status) &&
+          each.id !== network.self &&
+          capabilitiesOf(each).readsPerAppLedger,
+      )
       .map(({ id }) => id)
     const nearestFirst = new Set([sender, ...this.#init.members.neighbours(), ...random.shuffle(live)])
     const asked = [...nearestFirst].filter(id => live.includes(id)).slice(0, MAX_WITNESSES)
@@ -216,7 +221,7 @@ export class Succession {
     const { network, directory, random } = this.#node
     const able = directory
       .all()
-      .filter(each => each.status === 'alive' && each.id !== network.self && readsAppLedger(each))
+      .filter(each => each.status === 'alive' && each.id !== network.self && capabilitiesOf(each).readsPerAppLedger)
     const isUnsteady = (member: (typeof able)[number]): boolean =>
       member.class === 'intermittent' || (directory.isSpare(member) && member.id !== successor)
     return random

@@ -1,4 +1,4 @@
-import { type KeptVote, type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { capabilitiesOf, type KeptVote, type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters, withGone } from '../../../rollout/index.ts'
 import { everySeconds } from '../../base/every.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
@@ -64,7 +64,7 @@ interface Upkeep extends HandOffInit {
 export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): VoterUpkeep {
   const { network, trust, directory, now, log } = node
   const { registers, groups, members, succession, replaceAfterMs } = init
-  const takesOffers = (id: NodeId): boolean => directory.find(id)?.features.includes('releases') === true
+  const takesOffers = (id: NodeId): boolean => capabilitiesOf(directory.find(id)).takesVoterOffers
   const accepted = createAcceptedOffers(node.dataDir)
   const offers = createVoterOffers({ network, registers, members, accepted, takesOffers, now })
   const isRevoked = (id: NodeId): boolean => trust.authority()?.revoked.has(id) === true

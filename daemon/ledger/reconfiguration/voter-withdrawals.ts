@@ -1,4 +1,4 @@
-import { encode, type NodeId } from '../../../protocol/index.ts'
+import { encode, isKnownToLack, type NodeId } from '../../../protocol/index.ts'
 import { type LedgerValue, mayCloseEpoch, type SeenEpoch, seeEpoch } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
@@ -47,7 +47,7 @@ export function createVoterWithdrawals(
 ): VoterWithdrawals {
   const epochs = new Map<string, SeenEpoch>()
   const closing = new Set<string>()
-  const closesEpochs = (voter: NodeId): boolean => directory.find(voter)?.features.includes('close-epoch') !== false
+  const closesEpochs = (voter: NodeId): boolean => !isKnownToLack(directory.find(voter), 'closesEpochs')
 
   function observe(group: string): SeenEpoch {
     const seen = seeEpoch(epochs.get(group), registers.lastVoters(group).epoch, now())

@@ -1,4 +1,5 @@
 import {
+  capabilitiesOf,
   type Digest,
   encode,
   FleetError,
@@ -23,7 +24,6 @@ import {
   withExclusionsOf,
 } from '../../../rollout/index.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
-import { readsAppLedger } from '../legacy/format.ts'
 import type { Plans } from '../plans/plans.ts'
 import { isLost, lostVoters, type VoterSurvey } from '../reconfiguration/survey.ts'
 
@@ -110,7 +110,7 @@ const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValu
 
 function newVoters(base: LedgerValue, all: DraftInput['all'], isOut: (node: NodeId) => boolean): readonly NodeId[] {
   const candidates = all
-    .filter(member => !isPerApp(base) || readsAppLedger(member))
+    .filter(member => !isPerApp(base) || capabilitiesOf(member).readsPerAppLedger)
     .map(({ id, zone, group, status, class: of }) => ({
       ...{ node: id, zone, group },
       here: status === 'alive',

@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
+  capabilitiesOf,
   check,
   type Digest,
   decode,
@@ -69,7 +70,7 @@ export type Inquiry = z.infer<typeof inquirySchema>
 export interface AppPeers {
   /** Fetches a host's report on a layer. Null if the host has no such layer. */
   report(node: NodeId, layer: string, signal: AbortSignal): Promise<LayerReport | null>
-  /** The rollout progress that hosts push to this node. Only hosts with the `deltas` feature can push progress. */
+  /** The rollout progress that hosts push to this node. Only hosts with `pushesProgress` do so. */
   readonly progress: ProgressFeed
   preflight(node: NodeId, question: Preflight, signal: AbortSignal): Promise<HostVerdict>
   /** Asks which user and volumes a host would allow a release. Rejects if the host runs fleetd 0.3 or older. */
@@ -79,7 +80,7 @@ export interface AppPeers {
    * host runs fleetd 0.2.
    */
   programUsers(node: NodeId, candidate: Preflight | null, signal: AbortSignal): Promise<ProgramUsers>
-  /** Asks a host whether an operator has put data of an app on its disk. Needs the feature `app-data`. */
+  /** Asks a host whether an operator has put data of an app on its disk. Needs `tracksAppData`. */
   hasRestoredData(node: NodeId, app: string, signal: AbortSignal): Promise<boolean>
   /**
    * Looks up an image's manifest. Returns undefined if no responding member has the image. Unlike an image fetch, this
@@ -182,7 +183,7 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
 
 /** Whether a member is reachable and new enough to serve the `AppPeers` RPCs. */
 export const canBeAsked = (member: Pick<MemberSnapshot, 'status' | 'features'>): boolean =>
-  isReachable(member) && member.features.includes('releases')
+  isReachable(member) && capabilitiesOf(member).answersAboutApps
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, 2 * LIMITS.manifest))

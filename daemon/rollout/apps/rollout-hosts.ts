@@ -1,5 +1,6 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
+  capabilitiesOf,
   type HostProgress,
   isReachable,
   type Millis,
@@ -54,7 +55,7 @@ export async function rolloutHosts(
     // Yield to the event loop between hosts, because each may need a new connection.
     await nextTurn()
     // Use pushed progress where supported, but poll intermittent devices: only a request shows whether they are online.
-    const pushes = member.features.includes('deltas') && member.class !== 'intermittent'
+    const pushes = capabilitiesOf(member).pushesProgress && member.class !== 'intermittent'
     const report = await (pushes
       ? peers.progress.read(member, plan.body.layer, last => occasionToAsk(value, plan, host, last))
       : peers.report(host.node, plan.body.layer, signal)

@@ -2,6 +2,7 @@ import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type AppHost,
   type AppView,
+  capabilitiesOf,
   type Digest,
   diagnoseHost,
   type Health,
@@ -20,7 +21,6 @@ import type { HistoryEntry } from '../../../rollout/index.ts'
 import { type AppState, appState, appsOf, isDenied, isFenced, isOver, settled } from '../../../rollout/index.ts'
 import { leadMs } from '../../base/clock.ts'
 import { mapInTurns } from '../../base/turns.ts'
-import { readsAppLedger } from '../../ledger/index.ts'
 import { labelsOf } from '../host-labels.ts'
 import { dataOf, dataProblemOf } from '../placement/data.ts'
 import { hostsAtLayerLimit } from '../placement/hosts.ts'
@@ -234,11 +234,11 @@ function problemOf(
     return `the host ${problem} (${remedy})`
   }
   if (member.drained !== null) return `the host is drained${member.drained && `: ${member.drained}`}`
-  if (value.hasOwnBudget && !readsAppLedger(member))
+  if (value.hasOwnBudget && !capabilitiesOf(member).readsPerAppLedger)
     return `its fleetd ${member.version} is too old for the group's ledger; upgrade it`
   if (layer === undefined && standing?.state === 'unselected') return null
   if (layer === undefined && value.stopped) return 'it is stopped'
-  if (layer === undefined && !member.features.includes('releases'))
+  if (layer === undefined && !capabilitiesOf(member).understandsReleases)
     return `its fleetd ${member.version} is too old to run releases; upgrade it`
   if (layer === undefined && member.layers.length >= LIMITS.layers)
     return `the host already has the maximum of ${LIMITS.layers} layers; undeploy or move another app`

@@ -1,4 +1,5 @@
 import {
+  type Capabilities,
   check,
   decode,
   encode,
@@ -74,7 +75,7 @@ export interface ConfirmationOptions {
   readonly isDevice?: (peer: NodeId) => boolean
   readonly hasQuorum: () => Promise<boolean>
   /** The layer that was updated. Peers that can confirm a single layer's health ignore this node's other layers. */
-  readonly layer?: { readonly status: ReportedHealth; featuresOf(peer: NodeId): readonly string[] } | undefined
+  readonly layer?: { readonly status: ReportedHealth; capabilitiesOf(peer: NodeId): Capabilities } | undefined
 }
 
 /**
@@ -82,8 +83,8 @@ export interface ConfirmationOptions {
  * peer supports, or undefined if it supports none.
  */
 function questionFor(peer: NodeId, layer: ConfirmationOptions['layer']): [string, Uint8Array] | undefined {
-  if (layer?.featuresOf(peer).includes('deltas') === true) return [REPORT_SERVICE, encode(layer.status)]
-  return layer?.featuresOf(peer).includes('releases') === true ? [LAYER_SERVICE, encode(layer.status.layer)] : undefined
+  if (layer?.capabilitiesOf(peer).confirmsHealthReports) return [REPORT_SERVICE, encode(layer.status)]
+  return layer?.capabilitiesOf(peer).confirmsLayers ? [LAYER_SERVICE, encode(layer.status.layer)] : undefined
 }
 
 /**

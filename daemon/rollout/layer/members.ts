@@ -1,4 +1,11 @@
-import type { Health, NodeId, Plan, Statement } from '../../../protocol/index.ts'
+import {
+  type Capabilities,
+  capabilitiesOf,
+  type Health,
+  type NodeId,
+  type Plan,
+  type Statement,
+} from '../../../protocol/index.ts'
 import { majorityOf, type UnavailableMember } from '../../../rollout/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
@@ -47,7 +54,7 @@ export function createLayerMembers(
   position: RosterPosition,
   layer: string,
 ): LayerMembers {
-  const featuresOf = (peer: NodeId): readonly string[] => directory.find(peer)?.features ?? []
+  const capabilitiesOfPeer = (peer: NodeId): Capabilities => capabilitiesOf(directory.find(peer))
   const isDevice = (peer: NodeId): boolean => directory.find(peer)?.class === 'intermittent'
   // Only the first few neighbours are asked, so devices come last: they may be offline although listed as alive.
   const peersToAsk = (): NodeId[] => directory.alivePeers().sort((a, b) => Number(isDevice(a)) - Number(isDevice(b)))
@@ -76,7 +83,7 @@ export function createLayerMembers(
         needsPeer,
         isDevice,
         alone: host.localKeyOf(layer) !== undefined,
-        layer: node === network.self ? { status: { layer, health }, featuresOf } : undefined,
+        layer: node === network.self ? { status: { layer, health }, capabilitiesOf: capabilitiesOfPeer } : undefined,
         hasQuorum: async () =>
           (await host
             .of(layer)

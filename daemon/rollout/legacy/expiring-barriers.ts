@@ -1,6 +1,13 @@
 // fleetd 0.1 to 0.3 ignore a plan's `milestones`, and so skip a barrier once it has left the ledger's history.
 
-import { type Digest, INSTALLED_SYSTEM, isReachable, type NodeId, type RolloutDraft } from '../../../protocol/index.ts'
+import {
+  capabilitiesOfMembers,
+  type Digest,
+  INSTALLED_SYSTEM,
+  isReachable,
+  type NodeId,
+  type RolloutDraft,
+} from '../../../protocol/index.ts'
 import type { AppState, PlanLookup } from '../../../rollout/index.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 
@@ -28,8 +35,9 @@ const oldHostsOf = (
   members: ReturnType<MemberLookup['all']>,
   updated: ReadonlySet<NodeId>,
 ): Host[] =>
-  members
-    .filter(member => member.group === group && member.status !== 'left' && !member.features.includes('milestones'))
+  capabilitiesOfMembers(members)
+    .lacking('followsMilestones')
+    .filter(member => member.group === group)
     .map(member => ({
       name: member.name,
       digest: member.layers.find(each => each.layer === layer)?.digest ?? null,

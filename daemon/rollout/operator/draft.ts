@@ -1,7 +1,7 @@
 import {
   AGENT_LAYER,
-  agentArchitectureOf,
   type Coordination,
+  capabilitiesOf,
   type Digest,
   diagnoseHost,
   INSTALLED_SYSTEM,
@@ -24,7 +24,7 @@ import {
 import { mapInTurns } from '../../base/turns.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { failingLayers } from '../../cluster/members/member-index.ts'
-import { type EffectiveLedger, mayConvert, readsAppLedger } from '../../ledger/index.ts'
+import { type EffectiveLedger, mayConvert } from '../../ledger/index.ts'
 import { expiringBarriersOf } from '../legacy/expiring-barriers.ts'
 import type { PlacementDraft, ReleaseNeeds } from '../placement/draft.ts'
 import { type Constraints, constraintsOf, type PastImages } from './constraints.ts'
@@ -119,8 +119,8 @@ export async function draftOf(
   let isRestorable = perApp
   await mapInTurns(members, member => {
     if (member.group !== group || member.status === 'left' || !placed.hosts.has(member.id)) return
-    const hasAgent = layer === AGENT_LAYER && agentArchitectureOf(member.features) !== undefined
-    const canCreate = release === undefined ? hasAgent : member.features.includes('releases')
+    const hasAgent = layer === AGENT_LAYER && capabilitiesOf(member).agentArchitecture !== undefined
+    const canCreate = release === undefined ? hasAgent : capabilitiesOf(member).understandsReleases
     const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
     if (!selected.has(member.id)) {
       if (running !== undefined && !isFenced(value, member.id)) unselected += 1
@@ -131,7 +131,7 @@ export async function draftOf(
     const reason =
       running === undefined
         ? `the host has no layer ${layer}`
-        : perApp && !readsAppLedger(member)
+        : perApp && !capabilitiesOf(member).readsPerAppLedger
           ? "the host's fleetd is too old for the group's ledger; upgrade fleetd"
           : isFenced(value, member.id)
             ? `it was written off${isReachable(member) ? `; ${diagnoseHost({ ...member, isWrittenOff: true }, members).remedy}` : ''}`

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { capabilitiesOfVoters } from '../../../protocol/index.ts'
 import {
   type ActionOf,
   type App,
@@ -48,7 +49,7 @@ export function createDataRecorder(
 
   async function updatesFor(value: LedgerValue): Promise<ActionOf<'record-data'>[]> {
     // An older voter would refuse the action.
-    if (value.voters.some(voter => directory.find(voter)?.features.includes('app-data') === false)) return []
+    if (!capabilitiesOfVoters(value.voters, directory).allHave('tracksAppData')) return []
     const members = directory.all().filter(({ group }) => group === value.group)
     const reported = new Set(members.flatMap(({ layers }) => layers.flatMap(({ layer, data }) => (data ? layer : []))))
     const apps = appsOf(value).filter(app => app.data !== undefined || reported.has(app.layer))

@@ -1,6 +1,13 @@
 // Applies the rules of rollout/placement/data.ts to a member list.
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, isReachable, isUndeployment, type NodeId, type Plan } from '../../../protocol/index.ts'
+import {
+  capabilitiesOf,
+  FleetError,
+  isReachable,
+  isUndeployment,
+  type NodeId,
+  type Plan,
+} from '../../../protocol/index.ts'
 import {
   type App,
   type AppState,
@@ -57,12 +64,12 @@ export function placedHosts(view: MembersView, placed: Pick<App, 'placement' | '
 }
 
 function reportOf(member: MemberSnapshot, app: string): DataReport[] {
-  const { id: node, name, layers, features } = member
+  const { id: node, name, layers } = member
   const layer = layers.find(each => each.layer === app)
   if (layer?.data !== undefined) return [{ node, name, data: layer.data }]
   // A host looks at its disk when it starts the program, so only a running one can tell that there is no data.
   const isRunning = isReachable(member) && layer?.state === 'running' && layer.health === 'passing'
-  return isRunning && features.includes('app-data') && !isUndeployment(layer.version)
+  return isRunning && capabilitiesOf(member).tracksAppData && !isUndeployment(layer.version)
     ? [{ node, name, data: null }]
     : []
 }

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { LIMITS, type Millis, type NodeId, type Placement, RUNS_RELEASES } from '../../../protocol/index.ts'
+import { capabilitiesOf, LIMITS, type Millis, type NodeId, type Placement } from '../../../protocol/index.ts'
 import {
   type App,
   appsOf,
@@ -51,7 +51,7 @@ export function replicaHosts(
   const listed = members
     .filter(({ id, group }) => group === value.group || assigned.has(id))
     .map((member): ReplicaHost => {
-      const { id: node, zone, group, features, layers } = member
+      const { id: node, zone, group, layers } = member
       const own = layers.find(status => status.layer === layer && status.digest !== null)
       const apps = [...layers.map(each => each.layer), ...(otherApps.get(node) ?? [])]
       const load = new Set(apps.filter(name => name !== layer)).size
@@ -63,7 +63,7 @@ export function replicaHosts(
       const isServing = isUp && !replacing.has(node)
       // Keep a stateful replica assigned to a host whose fleetd was downgraded. The replica still runs there and must
       // not also start elsewhere.
-      const mayRun = features.includes(RUNS_RELEASES) || (placement.failover === null && assigned.has(node))
+      const mayRun = capabilitiesOf(member).acceptsReleases || (placement.failover === null && assigned.has(node))
       return {
         ...{ node, zone, state: stateOf(view, member, placement, hostPermits.get(node)) },
         matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),

@@ -1,6 +1,6 @@
 import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { isReachable, type NodeId } from '../../../protocol/index.ts'
+import { capabilitiesOf, isReachable, type NodeId } from '../../../protocol/index.ts'
 import type { AppPeers } from '../apps/peers.ts'
 
 const MAX_ASKED = 256
@@ -13,7 +13,7 @@ export async function hostsWithRestoredData(
   peers: Pick<AppPeers, 'hasRestoredData'>,
   signal: AbortSignal,
 ): Promise<NodeId[]> {
-  const asked = members.filter(member => isReachable(member) && member.features.includes('app-data'))
+  const asked = members.filter(member => isReachable(member) && capabilitiesOf(member).tracksAppData)
   const limit = pLimit(CONCURRENCY)
   const ask = async ({ id }: MemberSnapshot): Promise<NodeId[]> =>
     (await peers.hasRestoredData(id, app, signal).catch(() => false)) ? [id] : []

@@ -1,5 +1,6 @@
 import {
   type Blocked,
+  capabilitiesOf,
   type Digest,
   diagnoseHost,
   type HostProgress,
@@ -143,7 +144,7 @@ function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined 
     return held(
       `the host's update failed in generation ${value.generation}; repair the host and roll out the target image again`,
     )
-  return member.features.includes('converge')
+  return capabilitiesOf(member).catchesUp
     ? undefined
     : held(
         "the host's fleetd is too old to catch up automatically; upgrade fleetd, or start a rollout to update the host",

@@ -1,4 +1,4 @@
-import { type Digest, ERA, FEATURES, type Plan } from '../../../protocol/index.ts'
+import { type Digest, ERA, type Plan, unknownFeatures } from '../../../protocol/index.ts'
 import { applyToApps, plansForApps } from '../apps/apply.ts'
 import { applyLegacy } from '../legacy/apply.ts'
 import { convert, summariesOf } from '../legacy/convert.ts'
@@ -71,7 +71,7 @@ export function withRules(
  * refusal, and are preserved.
  */
 function refuseIfNewer({ requires = [] }: LedgerValue): Refusal | undefined {
-  const unknown = requires.filter(name => !(FEATURES as readonly string[]).includes(name))
+  const unknown = unknownFeatures(requires)
   if (unknown.length === 0) return undefined
   return refuse('phase', `the ledger uses features of a newer fleetd (${unknown.join(', ')}); upgrade this daemon`)
 }

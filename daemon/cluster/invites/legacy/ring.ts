@@ -1,9 +1,9 @@
 import type { MemberSnapshot } from '../../../../membership/index.ts'
-import type { NodeId } from '../../../../protocol/index.ts'
+import { capabilitiesOf, type NodeId } from '../../../../protocol/index.ts'
 
 type Member = Pick<MemberSnapshot, 'id' | 'status' | 'features'>
 
-const keepsInvites = ({ features }: Member): boolean => features.includes('invites')
+const keepsInvites = (member: Member): boolean => capabilitiesOf(member).tracksInvites
 
 /**
  * Chooses the members to sync invite statements with, normally the neighbours. fleetd 0.1 does not forward these

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { layerSchema } from '../../../../daemon/host/drivers/index.ts'
 import { agentFeatures, builtInAgent } from '../../../../daemon/rollout/layer/agent-layer.ts'
 import { createReleaseLayers } from '../../../../daemon/rollout/layer/release-layers.ts'
-import { agentArchitectureOf, type Manifest } from '../../../../protocol/index.ts'
+import { capabilitiesOf, type Manifest } from '../../../../protocol/index.ts'
 import { image, knownPlans, NODES } from '../../../rollout/ledger/fixtures.ts'
 import { ledgerWith } from '../../../rollout/ledger/formats.ts'
 import { manifestOf } from '../../../support/manifest.ts'
@@ -22,7 +22,7 @@ test('a daemon started by the launcher advertises that it can upgrade itself', (
   const find = () => builtInAgent({ ...HOST, dataDir }, `${dataDir}/layers/agent/`, [])
   mkdirSync(join(dataDir, 'layers/agent/launch'), { recursive: true })
   expect(find()).toMatchObject({ config: { driver: 'agent' }, isInUse: false })
-  expect(agentArchitectureOf(agentFeatures(HOST, find()))).toBe(process.arch)
+  expect(capabilitiesOf({ features: agentFeatures(HOST, find()) }).agentArchitecture).toBe(process.arch)
   mkdirSync(join(dataDir, 'layers/agent/slots'))
   expect(find()).toMatchObject({ isInUse: true })
 })
