@@ -1,13 +1,12 @@
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import type { MemberSnapshot } from '../../membership/index.ts'
-import type { Address, Millis, NodeId, Random } from '../../protocol/index.ts'
+import { type Address, backoffMs, type Millis, type NodeId, type Random } from '../../protocol/index.ts'
 import { pause } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
 
 /** The bounds of the exponential backoff between DNS lookups of a `--join` name. New DNS records reset the backoff. */
-const FIRST_WAIT_MS = 1_000
-const LAST_WAIT_MS = 30_000
+const WAIT_MS = { first: 1_000, last: 30_000 }
 const MAX_NAMES = 64
 /** The maximum number of addresses dialled per DNS lookup. If there are more, each round dials a random sample. */
 const MAX_DIALS_PER_ROUND = 16
@@ -62,18 +61,18 @@ type Answers = Map<Address, { readonly peer: NodeId; readonly at: Millis }>
 async function followName(init: JoinNamesInit, name: Address, signal: AbortSignal): Promise<void> {
   const answers: Answers = new Map()
   const dialling = new Set<Address>()
-  let waitMs = FIRST_WAIT_MS
+  let lookups = 0
   let seen: readonly Address[] = []
   let lastFailure: string | undefined
   for (;;) {
+    const waitMs = backoffMs(WAIT_MS, lookups++)
     await pause(waitMs / 2 + init.random.int(waitMs / 2), signal)
     if (signal.aborted) return
-    waitMs = Math.min(LAST_WAIT_MS, 2 * waitMs)
     try {
       const records = await init.network.resolve(name)
       if (signal.aborted) return
       const unknown = unknownRecords(init, records, answers)
-      if (unknown.some(record => !seen.includes(record))) waitMs = FIRST_WAIT_MS
+      if (unknown.some(record => !seen.includes(record))) lookups = 0
       seen = records
       lastFailure = undefined
       const due = init.random.shuffle(unknown.filter(record => !dialling.has(record)))

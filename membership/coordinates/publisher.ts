@@ -1,11 +1,11 @@
-import type { Coordinate, Millis } from '../../protocol/index.ts'
+import { backoffMs, type Coordinate, type Millis } from '../../protocol/index.ts'
 import { isPlaced } from './vivaldi.ts'
 
-/** Delay before the first coordinate is published, so that it reflects a few measurements. */
-const FIRST_DELAY_MS = 10_000
-/** The minimum interval grows by this factor after each publication, up to an hour, so that a stable fleet is quiet. */
-const BACKOFF_FACTOR = 6
-const MAX_DELAY_MS = 3_600_000
+/**
+ * The first publication waits for a few measurements. The minimum interval then grows with each publication, so that a
+ * stable fleet is quiet.
+ */
+const INTERVAL_MS = { first: 10_000, last: 3_600_000, factor: 6 }
 /** The minimum interval between publications when the coordinate changes sharply, as after a move to a new network. */
 const JUMP_DELAY_MS = 60_000
 /**
@@ -37,11 +37,12 @@ export function createCoordinatePublisher(members: () => number = () => 1): Coor
   let current: Coordinate | undefined
   let published: Coordinate | undefined
   let since = 0
-  let wait = FIRST_DELAY_MS
+  let publications = 0
   const due = (now: Millis): boolean => {
     if (current === undefined) return false
+    const wait = backoffMs(INTERVAL_MS, publications)
     if (published === undefined) return now - since >= wait
-    if (now - since < Math.min(MAX_DELAY_MS, members() * DELAY_PER_MEMBER_MS)) return false
+    if (now - since < Math.min(INTERVAL_MS.last, members() * DELAY_PER_MEMBER_MS)) return false
     const moved = change(published, current)
     return (
       (moved >= DRIFT_SECONDS && now - since >= wait) ||
@@ -59,7 +60,7 @@ export function createCoordinatePublisher(members: () => number = () => 1): Coor
       if (current === undefined) return undefined
       // Publishing the coordinate always restarts the wait for the next publication. The wait does not grow if the
       // coordinate went out early, in a health report that was being sent anyway.
-      if (published === undefined || due(now)) wait = Math.min(MAX_DELAY_MS, BACKOFF_FACTOR * wait)
+      if (published === undefined || due(now)) publications += 1
       published = current
       since = now
       return current

@@ -1,4 +1,4 @@
-import type { Millis, NodeId } from '../../protocol/index.ts'
+import { backoffMs, type Millis, type NodeId } from '../../protocol/index.ts'
 import type { SuspicionCause, TcpProbeResult } from '../state/suspicion-cause.ts'
 import { createAccrual } from './accrual.ts'
 import type { DetectorInit } from './types.ts'
@@ -10,11 +10,11 @@ import type { DetectorInit } from './types.ts'
 export const FRESH_INTERVALS = 1.25
 /**
  * After this many suspicions in a row, the wait before probing a subject again doubles each time, up to
- * 2^MAX_BACKOFF_EXPONENT intervals. Backing off is safe: if a subject keeps refuting but never answers directly, only
+ * MAX_BACKOFF_INTERVALS. Backing off is safe: if a subject keeps refuting but never answers directly, only
  * this node cannot reach it, and its other observers still monitor it.
  */
 const BACKOFF_AFTER_SUSPICIONS = 3
-const MAX_BACKOFF_EXPONENT = 6
+const MAX_BACKOFF_INTERVALS = 64
 
 interface FailedProbe {
   readonly subject: NodeId
@@ -70,10 +70,8 @@ export function createSilences({ profile, topology, traffic }: DetectorInit): Si
       // A refused connection raises a suspicion immediately, because packet loss cannot cause it.
       if (cause !== 'refused' && !isSignificant(now, probe)) return false
       const times = (backoffs.get(subject)?.times ?? 0) + 1
-      const wait =
-        times < BACKOFF_AFTER_SUSPICIONS
-          ? 0
-          : profile.probeInterval * 2 ** Math.min(times - BACKOFF_AFTER_SUSPICIONS, MAX_BACKOFF_EXPONENT)
+      const backoff = { first: profile.probeInterval, last: MAX_BACKOFF_INTERVALS * profile.probeInterval }
+      const wait = times < BACKOFF_AFTER_SUSPICIONS ? 0 : backoffMs(backoff, times - BACKOFF_AFTER_SUSPICIONS)
       backoffs.set(subject, { times, until: now + wait })
       return true
     },

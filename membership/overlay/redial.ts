@@ -1,4 +1,12 @@
-import { type Address, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
+import {
+  type Address,
+  backoffMs,
+  type Millis,
+  millis,
+  type NodeId,
+  type Random,
+  withJitter,
+} from '../../protocol/index.ts'
 import type { Profile } from '../profiles.ts'
 
 /** The peer with the greater id waits at least this long before dialling, to avoid a simultaneous open. */
@@ -106,10 +114,8 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
   let chosenFor = RESAMPLE_MS
   let nextAt: number = start
 
-  const backoff = (failures: number): number => {
-    const full = Math.min(profile.redialLast, profile.redialFirst * 2 ** Math.min(failures, 16))
-    return full / 2 + random.int(Math.ceil(full / 2) + 1)
-  }
+  const backoff = (failures: number): number =>
+    withJitter(backoffMs({ first: profile.redialFirst, last: profile.redialLast }, failures), random)
   const soon = (at: number): void => {
     nextAt = Math.min(nextAt, at)
   }

@@ -1,4 +1,5 @@
 import {
+  backoffMs,
   type Digest,
   type Health,
   type LayerState,
@@ -8,6 +9,7 @@ import {
   type Plan,
   type Random,
   type Statement,
+  withJitter,
 } from '../../protocol/index.ts'
 import { isLocalLedger } from '../ledger/local/ledger.ts'
 import { isNewer } from '../ledger/paxos/position.ts'
@@ -245,15 +247,15 @@ export function becomeIdle(m: ReplacementState): void {
 }
 
 export function backoff(m: ReplacementState, now: Millis): Millis {
-  const wait = Math.min(RETRY_MS.last, RETRY_MS.first * 2 ** Math.min(m.failures, 10))
+  const wait = backoffMs(RETRY_MS, m.failures)
   m.failures += 1
-  return millis(now + wait / 2 + m.random.int(Math.ceil(wait / 2) + 1))
+  return millis(now + withJitter(wait, m.random))
 }
 
 /** Records a failed attempt and sets the backoff. */
 export function noteSetback(m: ReplacementState, now: Millis, failure: Omit<Setback, 'times' | 'until'>): void {
   const times = m.setback?.plan === failure.plan && m.setback.step === failure.step ? m.setback.times + 1 : 1
-  const wait = Math.min(SETBACK_MS.last, SETBACK_MS[failure.step] * SETBACK_MS.factor ** (times - 1))
+  const wait = backoffMs({ ...SETBACK_MS, first: SETBACK_MS[failure.step] }, times - 1)
   m.setback = { ...failure, times, until: millis(now + wait) }
 }
 

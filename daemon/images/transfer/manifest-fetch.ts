@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import {
   applyIndexDelta,
   assertIndex,
+  backoffMs,
   type ChunkRef,
   chunksNamed,
   type Digest,
@@ -37,12 +38,10 @@ import {
 } from './wire.ts'
 
 /**
- * The initial timeout of a manifest request. The timeout must grow on slow links: the largest response,
- * INDEX_PART_BYTES, takes 92 s at LIMITS.lowestRate.
+ * The timeout of a manifest request, which doubles after each timeout. It must grow on slow links: the largest
+ * response, INDEX_PART_BYTES, takes 92 s at LIMITS.lowestRate.
  */
-const INITIAL_TIMEOUT_MS = 5_000
-/** The timeout doubles, up to this limit, each time that a provider does not answer in time. */
-const MAX_TIMEOUT_MS = 120_000
+const TIMEOUT_MS = { first: 5_000, last: 120_000 }
 /** Delay between two rounds over the providers. */
 const RETRY_MS = 500
 
@@ -81,7 +80,7 @@ export type FetchManifest = (image: Digest, signal: AbortSignal, onPart?: () => 
 
 export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest {
   const { store, network, log, assertTrusted, admit } = init
-  /** The current request timeout for each image, so that a new fetch does not start again from the initial timeout. */
+  /** How often each image's request timeout has doubled, so that a new fetch does not start again from the first. */
   const timeouts = new Map<Digest, number>()
 
   /** Fetches the metadata from one provider and verifies all of it. */
@@ -170,14 +169,15 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
       providers.sort((a, b) => (lastTimeouts.get(a) ?? 0) - (lastTimeouts.get(b) ?? 0))
       if (timedOut > 0) providers.sort((a, b) => Number(responsive.has(b)) - Number(responsive.has(a)))
       for (const peer of providers) {
-        const timeoutMs = timeouts.get(digest) ?? INITIAL_TIMEOUT_MS
+        const doublings = timeouts.get(digest) ?? 0
+        const timeoutMs = backoffMs(TIMEOUT_MS, doublings)
         const startedAt = performance.now()
         let parts: ImageMetadata | undefined
         // Do not wait out a long timeout for a silent provider if another one is responsive.
         const abandoned = new AbortController()
         const watch = setInterval(() => {
           if (network.silentFor(peer) > performance.now() - startedAt && anyResponsive()) abandoned.abort()
-        }, INITIAL_TIMEOUT_MS)
+        }, TIMEOUT_MS.first)
         try {
           const either = AbortSignal.any([signal, abandoned.signal])
           parts = await describe(peer, digest, timeoutMs, either, onPart).finally(() => clearInterval(watch))
@@ -191,7 +191,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
             )
           lastError = message
           if (code === 'timeout' || isSlowFailure(performance.now() - startedAt)) {
-            timeouts.set(digest, Math.min(MAX_TIMEOUT_MS, timeoutMs * 2))
+            timeouts.set(digest, doublings + 1)
             lastTimeouts.set(peer, ++timedOut)
             for (let left = overloadPauseMs(timedOut); left > 0 && !anyResponsive(); left -= RETRY_MS)
               await pause(RETRY_MS, signal)

@@ -1,4 +1,4 @@
-import type { Digest, Plan, Selector, Statement } from '../../../protocol/index.ts'
+import { backoffMs, type Digest, type Plan, type Selector, type Statement } from '../../../protocol/index.ts'
 import {
   type HostLabels,
   isPostponed,
@@ -174,7 +174,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
   }
 
   const retryLater = (): void => {
-    const wait = Math.min(RETRY_MS.last, RETRY_MS.first * 2 ** Math.min(attempts, 10))
+    const wait = backoffMs(RETRY_MS, attempts)
     attempts += 1
     clearTimeout(timer)
     if (!stopping.signal.aborted) timer = setTimeout(() => void run(), wait / 2 + random.int(wait)).unref()

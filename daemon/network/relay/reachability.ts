@@ -1,5 +1,5 @@
 import { randomInt } from 'node:crypto'
-import { type Address, decode, encode, FleetError, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import { type Address, backoffMs, decode, encode, FleetError, LIMITS, type NodeId } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { RequestHandler } from '../network.ts'
 
@@ -11,7 +11,7 @@ const FIRST_CHECK_MS = 2_000
 const CONFIRM_MS = 3_000
 const RECHECK_MS = 5 * 60_000
 /** The delay before retrying an unanswered check. It doubles each time, but routine checks still run on schedule. */
-const RETRY_MS = 3_000
+const RETRY_MS = { first: 3_000, last: Number.POSITIVE_INFINITY }
 /** The number of peers asked to dial back in each round. */
 const PEERS_PER_ROUND = 3
 const REQUEST_TIMEOUT_MS = 8_000
@@ -78,7 +78,7 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   const record = (peer: NodeId, answer: boolean | undefined): void => {
     const unanswered = pending.get(peer)?.unanswered ?? 0
     pending.delete(peer)
-    if (answer === undefined) askIn(RETRY_MS * 2 ** unanswered, peer, unanswered + 1)
+    if (answer === undefined) askIn(backoffMs(RETRY_MS, unanswered), peer, unanswered + 1)
     else if (answer) failed.delete(peer)
     else if (failed.has(peer)) dialled = false
     else {

@@ -1,15 +1,14 @@
 import { createHash } from 'node:crypto'
 import type { Logger } from 'pino'
-import type { Address, NodeId } from '../../../protocol/index.ts'
+import { type Address, backoffMs, type NodeId } from '../../../protocol/index.ts'
 import type { Session } from '../admission/sessions.ts'
 import type { Circuits } from './circuits.ts'
 import { RESERVATION_TTL_MS } from './slots.ts'
 
 /** The number of relays at which to hold a reservation. With three, the node stays reachable if two fail. */
 const RELAYS = 3
-/** The delay before asking again after a failure or a refusal. It doubles up to the maximum. */
-const RETRY_MS = 2_000
-const MAX_RETRY_MS = 10 * 60_000
+/** The delay before asking again after a failure or a refusal. */
+const RETRY_MS = { first: 2_000, last: 10 * 60_000 }
 /**
  * The interval between renewals. Relays on fleetd 0.1 and 0.2 drop a reservation one TTL after its first renewal,
  * regardless of later renewals. With the extra second, a renewal arrives just after the drop and restores the
@@ -60,7 +59,7 @@ export function createReservations({ self, circuits, candidates, changed, log }:
     } catch (error) {
       held.delete(session)
       const failures = next.get(session)?.failures ?? 0
-      const at = performance.now() + Math.min(MAX_RETRY_MS, RETRY_MS * 2 ** failures)
+      const at = performance.now() + backoffMs(RETRY_MS, failures)
       next.set(session, { at, failures: failures + 1 })
       log.debug({ relay, reason: String(error) }, 'failed to get a relay reservation from a peer')
     }

@@ -1,11 +1,9 @@
-import type { Address, NodeId } from '../../../protocol/index.ts'
+import { type Address, backoffMs, type NodeId } from '../../../protocol/index.ts'
 import { parseRelayed, type RelayedAddress } from './address.ts'
 
-/**
- * The retry delay after a failed dial, or while this node has no relay but needs one. Doubles up to ROUTINE_RETRY_MS.
- */
-const RETRY_MS = 5_000
 const ROUTINE_RETRY_MS = 10 * 60_000
+/** The retry delay after a failed dial, or while this node has no relay but needs one. */
+const RETRY_MS = { first: 5_000, last: ROUTINE_RETRY_MS }
 const MAX_REMEMBERED = 256
 
 export interface RelaySearchState {
@@ -22,18 +20,18 @@ export interface RelaySearchState {
  * its relay.
  */
 export function createRelaySearch(self: NodeId): (now: number, state: RelaySearchState) => RelayedAddress | undefined {
-  const tried = new Map<NodeId, { readonly at: number; readonly waitMs: number; wasLinked: boolean }>()
+  const tried = new Map<NodeId, { readonly at: number; readonly retries: number; wasLinked: boolean }>()
 
   return (now, { advertised, linked, isUrgent }) => {
     for (const [relay, last] of tried) last.wasLinked ||= linked.includes(relay)
     for (const via of advertised.flatMap(address => parseRelayed(address) ?? [])) {
       if (via.relay === self || linked.includes(via.relay)) continue
       const last = tried.get(via.relay)
-      if (last !== undefined && now - last.at < (last.wasLinked && !isUrgent ? ROUTINE_RETRY_MS : last.waitMs)) continue
+      const waitMs = last?.wasLinked && !isUrgent ? ROUTINE_RETRY_MS : backoffMs(RETRY_MS, last?.retries ?? 0)
+      if (last !== undefined && now - last.at < waitMs) continue
       const isRetry = last !== undefined && now - last.at < ROUTINE_RETRY_MS
       if (tried.size >= MAX_REMEMBERED) tried.clear()
-      const waitMs = isRetry ? Math.min(ROUTINE_RETRY_MS, 2 * last.waitMs) : RETRY_MS
-      tried.set(via.relay, { at: now, waitMs, wasLinked: false })
+      tried.set(via.relay, { at: now, retries: isRetry ? last.retries + 1 : 0, wasLinked: false })
       return via
     }
     return undefined

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { encode, fields, hostProgressSchema, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import { backoffMs, encode, fields, hostProgressSchema, LIMITS, type NodeId } from '../../../protocol/index.ts'
 import { untilNextSecondMs } from '../../base/every.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import { messageParser } from '../../cluster/incoming.ts'
@@ -17,7 +17,7 @@ const parse = messageParser('progress message', 2 * LIMITS.manifest)
 const REQUEST_TIMEOUT_MS = 20_000
 /** The maximum time that `read` waits for a subscription request, counted from when the request was sent. */
 const READ_WAIT_MS = 2_000
-const BACKOFF_MS = { first: 500, most: 16_000 }
+const BACKOFF_MS = { first: 500, last: 16_000 }
 /** How long a subscription lasts on the pushing host. The subscriber expires it slightly earlier, after `TRUST_MS`. */
 const LEASE_MS = 65_000
 const TRUST_MS = 60_000
@@ -68,7 +68,7 @@ interface Subscription {
   /** Resolves when the subscription request ends, or after `READ_WAIT_MS`. */
   ready?: Promise<void>
   /** When to retry the subscription request. Set only after a failure. */
-  retry?: { readonly at: number; readonly backoffMs: number }
+  retry?: { readonly at: number; readonly failures: number }
   readonly epoch: number
   readonly expiry: NodeJS.Timeout
 }
@@ -100,7 +100,7 @@ export function createProgressFeed(network: Network, layers: readonly LayerView[
     const last = subscriptions.get(key)
     clearTimeout(last?.expiry)
     const expiry = setTimeout(() => subscriptions.delete(key), TRUST_MS).unref()
-    const backoffMs = last?.epoch === epoch && last.retry ? 2 * last.retry.backoffMs : BACKOFF_MS.first
+    const failures = last?.epoch === epoch && last.retry ? last.retry.failures : 0
     // Register the subscription before sending the request, because a push may arrive before the response.
     const mine: Subscription = { snapshot: { ...NOTHING, seq: 0 }, occasion: occasionOf(NOTHING), epoch, expiry }
     subscriptions.set(key, mine)
@@ -110,7 +110,7 @@ export function createProgressFeed(network: Network, layers: readonly LayerView[
         mine.occasion = occasionOf(mine.snapshot)
       },
       () => {
-        mine.retry = { at: performance.now() + Math.min(BACKOFF_MS.most, backoffMs), backoffMs }
+        mine.retry = { at: performance.now() + backoffMs(BACKOFF_MS, failures), failures: failures + 1 }
       },
     )
     mine.ready = unlessAborted(ended, timeLimit(READ_WAIT_MS))

@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { AGENT_LAYER, agentImageProblem, type Digest, type NodeId } from '../../../protocol/index.ts'
+import { AGENT_LAYER, agentImageProblem, backoffMs, type Digest, type NodeId } from '../../../protocol/index.ts'
 import { appsOf, isOver, isPlaced } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
@@ -65,13 +65,13 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   }
 
   async function retryUntilCreated(layer: string, image: Digest, signal: AbortSignal): Promise<void> {
-    for (let delay = RETRY_MS.first; !signal.aborted; delay = Math.min(RETRY_MS.last, delay * 2)) {
+    for (let retries = 0; !signal.aborted; retries++) {
       try {
         if (await attempt(layer, image, signal)) return
       } catch (error) {
         log.error({ err: error, layer }, `failed to create layer ${layer} for a deployed release; retrying`)
       }
-      await pause(delay, signal)
+      await pause(backoffMs(RETRY_MS, retries), signal)
     }
   }
 

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type LayerStatus, toFleetError } from '../../../protocol/index.ts'
+import { backoffMs, type LayerStatus, toFleetError } from '../../../protocol/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Driver, HookAnswer } from '../../host/drivers/index.ts'
 import { type BootingDriver, withBootHealth } from './boot-health.ts'
@@ -193,7 +193,7 @@ class HostDowntime implements Downtime {
   private async undrain(name: string, driver: BootingDriver, signal: AbortSignal): Promise<void> {
     this.waits.set(name, 'the layer is returning to service')
     if (this.isRestarted) await untilStarted(driver, signal)
-    for (let wait = UNDRAIN_RETRY_MS.first; !signal.aborted; wait = Math.min(UNDRAIN_RETRY_MS.last, 2 * wait)) {
+    for (let attempt = 0; !signal.aborted; attempt++) {
       try {
         if (!this.isDrainedOtherwise(name)) await driver.undrainHost({ isRestarted: this.isRestarted }, signal)
         return driver.setUndrainFailure(undefined)
@@ -202,7 +202,7 @@ class HostDowntime implements Downtime {
         const reason = `cannot return to service after the shutdown: ${toFleetError(error).message}`
         this.waits.set(name, reason)
         driver.setUndrainFailure(reason)
-        await pause(wait, signal)
+        await pause(backoffMs(UNDRAIN_RETRY_MS, attempt), signal)
       }
     }
   }

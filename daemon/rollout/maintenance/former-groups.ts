@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { decode, encode, fields, LIMITS } from '../../../protocol/index.ts'
+import { backoffMs, decode, encode, fields, LIMITS } from '../../../protocol/index.ts'
 import { leftoversOf } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { pause, withDeadline } from '../../base/time-limit.ts'
@@ -42,12 +42,12 @@ export async function openFormerGroups(
   }
 
   async function settleAll(): Promise<void> {
-    for (let wait = RETRY_MS.first; groups.size > 0 && !signal.aborted; wait = Math.min(RETRY_MS.last, 2 * wait)) {
+    for (let attempt = 0; groups.size > 0 && !signal.aborted; attempt++) {
       for (const group of [...groups])
         await settle(group).catch(error =>
           log.debug({ group, err: error }, "failed to release this host's permits in its former group; will retry"),
         )
-      await pause(wait, signal)
+      await pause(backoffMs(RETRY_MS, attempt), signal)
     }
   }
 

@@ -1,4 +1,4 @@
-import { type Millis, millis, type NodeId, type Random } from '../../../protocol/index.ts'
+import { backoffMs, type Millis, millis, type NodeId, type Random, withJitter } from '../../../protocol/index.ts'
 import type { LedgerValue, Permit } from '../../ledger/state/value.ts'
 
 /** Poll intervals for a busy drain hook and for the host's health. */
@@ -121,10 +121,10 @@ export function createDrain(init: {
     intent = next
     save()
   }
-  const retry = (now: Millis, reason: string, wait = Math.min(RETRY_MS.last, RETRY_MS.first * 2 ** failures)): void => {
-    failures = Math.min(failures + 1, 10)
+  const retry = (now: Millis, reason: string, wait = backoffMs(RETRY_MS, failures)): void => {
+    failures += 1
     waitingFor = reason
-    retryAt = millis(now + wait / 2 + random.int(Math.ceil(wait / 2) + 1))
+    retryAt = millis(now + withJitter(wait, random))
   }
 
   /** Starts the next step, unless a step, a write or a backoff is pending. */

@@ -1,5 +1,6 @@
 import * as z from 'zod'
 import {
+  backoffMs,
   fields,
   type Health,
   type Millis,
@@ -285,7 +286,7 @@ const reported = (problem: string | null): Seen =>
 function waitAfter({ repair }: PromiseRules, attempts: number): number {
   if (repair === undefined || attempts === 0) return 0
   const longest = Math.max(PROMISE_TIMES_MS.longestWait, repair.backoff)
-  return Math.min(longest, repair.backoff * 2 ** Math.min(attempts - 1, 20))
+  return backoffMs({ first: repair.backoff, last: longest }, Math.min(attempts - 1, 20))
 }
 
 const timeOf = (at: Millis): string => `${new Date(at).toISOString().slice(0, 19)}Z`

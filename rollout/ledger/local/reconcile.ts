@@ -1,4 +1,11 @@
-import type { Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
+import {
+  backoffMs,
+  type Millis,
+  type NodeId,
+  type Plan,
+  type RolloutPhase,
+  type Statement,
+} from '../../../protocol/index.ts'
 import { isDenied, isFenced } from '../rules/exclusions.ts'
 import { WRITTEN_OFF } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
@@ -98,15 +105,15 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
  * The backoff for retrying an update that could not be verified because the host went offline. Without it, a host that
  * never stays online until the health deadline would go out of service for another attempt every time it connects.
  */
-const RETRIES = { atOnce: 2, firstDelayMs: 10 * 60_000, maxDelayMs: 24 * 3_600_000 }
+const RETRY_MS = { first: 10 * 60_000, last: 24 * 3_600_000, factor: 4 }
+const IMMEDIATE_RETRIES = 2
 
 /**
  * Whether it is time to retry a plan that this host rolled back because it could not verify the update while offline.
  */
 function mayRetry({ plan, retries }: LocalLedger, input: ReconcileInput): boolean {
   const { count = 0, at = 0 } = retries ?? {}
-  const delayMs = Math.min(RETRIES.maxDelayMs, RETRIES.firstDelayMs * 4 ** (count - RETRIES.atOnce))
-  if (count >= RETRIES.atOnce && input.now - at < delayMs) return false
+  if (count >= IMMEDIATE_RETRIES && input.now - at < backoffMs(RETRY_MS, count - IMMEDIATE_RETRIES)) return false
   return refusalOf(plan!, { ...input, state: { ...input.state, ledgers: [] } }) === undefined
 }
 

@@ -1,4 +1,4 @@
-import { type Millis, millis, type Random } from '../../../protocol/index.ts'
+import { backoffMs, type Millis, millis, type Random } from '../../../protocol/index.ts'
 
 /** How long a phase waits for a majority: several slow round trips, each with a slow disk write. */
 const PHASE_TIMEOUT_MS = 2_000
@@ -40,7 +40,7 @@ export class ProposerTimer {
   }
 
   backOff(now: Millis, random: Random): void {
-    const jitterMs = Math.min(BACKOFF_MS.last, this.#backoffBaseMs * 2 ** Math.min(this.#rounds, 8))
+    const jitterMs = backoffMs({ first: this.#backoffBaseMs, last: BACKOFF_MS.last }, this.#rounds)
     this.#deadline = millis(now + (this.#backoffBaseMs + random.int(jitterMs)))
   }
 

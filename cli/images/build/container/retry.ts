@@ -1,11 +1,11 @@
 // The retry policy for registry requests. undici's own retries cannot be aborted while they wait, cannot renew a token
 // or signed URL, and cannot resume from a server that ignores Range.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { FleetError } from '../../../../protocol/index.ts'
+import { backoffMs, FleetError } from '../../../../protocol/index.ts'
 import { span } from '../../../output/text.ts'
 
 const MAX_RETRIES = 5
-const FIRST_DELAY_MS = 500
+const RETRY_MS = { first: 500, last: Number.POSITIVE_INFINITY }
 const MAX_RETRY_AFTER_MS = 60_000
 
 interface Advice {
@@ -47,7 +47,7 @@ export function nextDelayMs(error: TransientError, failures: number, random: num
   if (retryAfterMs > MAX_RETRY_AFTER_MS)
     return giveUp(`and the server asks for a wait of ${span(retryAfterMs)} before a retry`)
   if (failures > maxRetries) return giveUp(`giving up after ${failures} attempts`)
-  return Math.max(retryAfterMs, FIRST_DELAY_MS * 2 ** (failures - 1) * (1 + random / 4))
+  return Math.max(retryAfterMs, backoffMs(RETRY_MS, failures - 1) * (1 + random / 4))
 }
 
 export interface RetryOptions {

@@ -1,4 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { backoffMs } from '../../../../protocol/index.ts'
 import type { ProcessIdentity } from '../../../base/state/index.ts'
 import { pause, timeLimit } from '../../../base/time-limit.ts'
 import { listProcesses, type ProcessInfo, processInfo, procFile, sendSignal } from './process-table.ts'
@@ -90,10 +91,10 @@ export class RunProcesses {
       if (!isKilling() && mode === 'all') this.signalAll(stopSignal, signalledGroups)
       else if (!isKilling()) awaited = await this.signalRound(stopSignal)
       delayMs ??= performance.now() - beganAt
-      for (let wait = GONE_POLL_MS.first; !signal.aborted; wait = Math.min(GONE_POLL_MS.last, wait * 2)) {
+      for (let polls = 0; !signal.aborted; polls++) {
         if (!awaited.some(isRunning)) break
         if (isKilling()) for (const { pid } of await this.scan()) sendSignal(pid, 'SIGKILL')
-        await pause(wait, signal)
+        await pause(backoffMs(GONE_POLL_MS, polls), signal)
       }
     }
   }

@@ -1,5 +1,4 @@
-import type { Random } from '../../../../protocol/index.ts'
-import { type Millis, millis } from '../../../../protocol/index.ts'
+import { backoffMs, type Millis, millis, type Random, withJitter } from '../../../../protocol/index.ts'
 import type { ProgramExit } from '../program-state.ts'
 
 const FOREGROUND =
@@ -239,14 +238,9 @@ function reasonOf(state: State): string {
 /** Restart delays in milliseconds. They double from `first` to `last`, and reset once a run lasts `settledAfter`. */
 export const RESTART_MS = { first: 200, last: 30_000, settledAfter: 10_000 } as const
 
-/**
- * The restart delay after `failures` consecutive failures (`failures` >= 1). It is a random 50 to 100% of the
- * exponential backoff, so that hosts that fail together do not restart together ("equal jitter", M. Brooker,
- * Exponential Backoff And Jitter, 2015).
- */
+/** The restart delay after `failures` consecutive failures (`failures` >= 1). */
 export function restartDelay(failures: number, random: Random): number {
-  const full = Math.min(RESTART_MS.last, RESTART_MS.first * 2 ** Math.min(failures - 1, 16))
-  return full / 2 + random.int(full / 2 + 1)
+  return withJitter(backoffMs(RESTART_MS, failures - 1), random)
 }
 
 /** The count of consecutive failures after a run that lasted `ranFor` milliseconds. */
