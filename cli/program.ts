@@ -128,6 +128,12 @@ export function recordFlags(command: Command, uses: FlagUse[] = []): readonly Fl
   return uses
 }
 
+/** Makes commander print help and the version to `stdout`, instead of the process's own stream. */
+export function printTo(command: Command, stdout: NodeJS.WriteStream): void {
+  command.configureOutput({ writeOut: text => void stdout.write(text) })
+  for (const each of command.commands) printTo(each, stdout)
+}
+
 function add(parent: Command, spec: Spec, perform: Perform): void {
   const command = quiet(parent.command(spec.usage)).description(spec.summary)
   if (spec.choices !== undefined) command.registeredArguments[0]!.choices(spec.choices)

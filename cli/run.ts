@@ -6,7 +6,7 @@ import { type Context, createContext, type Terminal } from './context.ts'
 import { combinationWarnings, flagWarnings } from './input/flag-warnings.ts'
 import { plain } from './output/text.ts'
 import { printWarnings } from './output/warnings.ts'
-import { createProgram, pathOf, recordFlags } from './program.ts'
+import { createProgram, pathOf, printTo, recordFlags } from './program.ts'
 import { withoutKeys } from './trust/keys/source.ts'
 import { VERSION } from './version.ts'
 
@@ -52,6 +52,7 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
       await context.close()
     }
   })
+  printTo(program, terminal.stdout)
   const uses = recordFlags(program)
   try {
     await program.parseAsync(argv as string[], { from: 'user' })

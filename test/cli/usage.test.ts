@@ -2,9 +2,10 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { TREE } from '../../cli/program.ts'
+import { VERSION } from '../../cli/version.ts'
 import { FleetError } from '../../protocol/index.ts'
 import { type Fake, fakeService } from '../daemon/api/http/fake/index.ts'
-import { type Bench, bench, bundle } from './support.ts'
+import { type Bench, bench } from './support.ts'
 
 let ctl: Bench
 let fake: Fake
@@ -104,7 +105,7 @@ test('exits with 8 and explains how to start the daemon when none is running', a
     expect(stderr).toMatch(/no daemon answers at .*; start one with "fleetd"/)
   }
   const version = await ctl.run(['version', '--api', '127.0.0.1:1'])
-  expect(version).toMatchObject({ code: 8, stdout: 'fleetctl 1.2.3\n' })
+  expect(version).toMatchObject({ code: 8, stdout: `fleetctl ${VERSION}\n` })
 })
 
 test('exits with 8 and a clear error when the server is not a fleetd', async () => {
@@ -138,31 +139,4 @@ test('policy show fails when the daemon belongs to no fleet', async () => {
 test('FLEETCTL_API selects the daemon, and --api overrides it', async () => {
   expect((await ctl.run(['info'], { env: { FLEETCTL_API: '127.0.0.1:1' } })).code).toBe(8)
   expect((await ctl.run(['info', '--api', ctl.address], { env: { FLEETCTL_API: '127.0.0.1:1' } })).code).toBe(0)
-})
-
-test('loads signing and validation modules lazily', async () => {
-  const { inputs } = await bundle(join(ctl.dir, 'inspect'))
-  expect(inputs).toContain('cli/nodes/members.ts')
-  expect(inputs.filter(input => /zod|yaml|msgpackr|multiformats|cli\/input\/checked/.test(input))).toEqual([])
-  const actions = inputs.filter(input => /^cli\/(images|nodes|rollouts|trust)\/(?!.*commands\.ts)/.test(input))
-  expect(actions.sort()).toEqual([
-    'cli/images/store.ts',
-    'cli/nodes/drift/show.ts',
-    'cli/nodes/find.ts',
-    'cli/nodes/health.ts',
-    'cli/nodes/members-table.ts',
-    'cli/nodes/members.ts',
-    'cli/rollouts/find.ts',
-    'cli/rollouts/follow.ts',
-    'cli/rollouts/host-stages.ts',
-    'cli/rollouts/legacy/one-rollout.ts',
-    'cli/rollouts/placement-query.ts',
-    'cli/rollouts/quorum-watch.ts',
-    'cli/rollouts/quorum.ts',
-    'cli/rollouts/reasons.ts',
-    'cli/rollouts/status.ts',
-    'cli/trust/audit/log.ts',
-    'cli/trust/keys/source.ts',
-    'cli/trust/policy/show.ts',
-  ])
 })

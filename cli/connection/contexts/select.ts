@@ -67,7 +67,7 @@ function contextOf(named: string | undefined, usesCurrent: boolean, env: NodeJS.
 const SYSTEM_DATA_DIR = '/var/lib/fleetd'
 
 export function localAddress(env: NodeJS.ProcessEnv): string {
-  const own = join(homedir(), '.local/share/fleetd')
+  const own = join(env.HOME || homedir(), '.local/share/fleetd')
   const isSystem = process.getuid?.() === 0 || (!existsSync(join(own, 'fleetd.sock')) && existsSync(SYSTEM_DATA_DIR))
   return `unix:${env.FLEETD_DATA_DIR ?? (isSystem ? SYSTEM_DATA_DIR : own)}/fleetd.sock`
 }

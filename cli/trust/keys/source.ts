@@ -11,13 +11,14 @@ export const KEY_IN_VARIABLE = '$FLEETCTL_KEY'
  * Returns the key's location in a form that is safe to print. Throws `bad-input` if --key was given the key itself
  * instead of a path.
  */
-export function keyFileOf(flag: string | undefined, { FLEETCTL_KEY: variable = '' }: NodeJS.ProcessEnv): string {
+export function keyFileOf(flag: string | undefined, env: NodeJS.ProcessEnv): string {
+  const variable = env.FLEETCTL_KEY ?? ''
   if (flag !== undefined) {
     if (!isUnprintable(flag)) return flag
     throw new FleetError('bad-input', `${notAFile('--key', 'key')}, or put the key in FLEETCTL_KEY`)
   }
   // Treat an empty variable as unset, because CI systems substitute an empty string for a missing secret.
-  if (variable === '') return join(homedir(), '.config/fleetctl/operator.key')
+  if (variable === '') return join(env.HOME || homedir(), '.config/fleetctl/operator.key')
   return isUnprintable(variable) ? KEY_IN_VARIABLE : variable
 }
 

@@ -46,7 +46,7 @@ async function edit(file: string, { terminal: { env, stdin, stdout } }: Context)
   // Load child_process only here, so that other commands start faster.
   const { spawn } = process.getBuiltinModule('node:child_process')
   // Run through a shell, since $EDITOR may include flags.
-  const child = spawn('sh', ['-c', `${editor} "$1"`, 'sh', file], { stdio: 'inherit' })
+  const child = spawn('sh', ['-c', `${editor} "$1"`, 'sh', file], { env, stdio: 'inherit' })
   const [code] = await once(child, 'exit')
   if (code !== 0)
     throw new FleetError(

@@ -6,7 +6,7 @@ import { createProgram } from '../../../cli/program.ts'
 import { member } from '../../daemon/api/http/fake/index.ts'
 import { lacks } from '../../support/needs.ts'
 import { openPty } from '../../support/pty.ts'
-import { type Bench, bench } from '../support.ts'
+import { type Bench, bench, FLEETCTL } from '../support.ts'
 
 describe('completion candidates', () => {
   const wanted = (...line: string[]) => {
@@ -71,8 +71,9 @@ describe('completion in real shells', () => {
     )
     const bin = join(ctl.dir, 'path')
     await mkdir(bin)
-    const program = join(ctl.dir, 'bin', 'fleetctl.mjs')
-    await writeFile(join(bin, 'fleetctl'), `#!/bin/sh\nexec "${process.execPath}" "${program}" "$@"\n`, { mode: 0o755 })
+    await writeFile(join(bin, 'fleetctl'), `#!/bin/sh\nexec "${process.execPath}" "${FLEETCTL}" "$@"\n`, {
+      mode: 0o755,
+    })
     env = { PATH: [bin, process.env.PATH].join(delimiter), HOME: ctl.dir, FLEETCTL_API: ctl.address }
   })
   afterAll(() => ctl.close())

@@ -1,4 +1,4 @@
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import pino from 'pino'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
@@ -75,9 +75,11 @@ test('build does not store an image if the key is not a publisher key or the inp
 })
 
 test('build does not sign the image if an old daemon and fleetctl see different source files', async () => {
+  const other = await mkdtemp(join(ctl.dir, 'other-'))
+  await writeFile(join(other, 'index.html'), 'other')
   const buildThere = fake.handlers['POST /v1/images/build']
   fake.handlers['POST /v1/images/build'] = ({ body }, ...rest) =>
-    buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
+    buildThere({ body: { ...body, path: other } }, ...rest)
   const { code, stderr } = await ctl.run(build())
   expect(code).toBe(5)
   expect(stderr).toContain('the daemon and fleetctl saw different content')
@@ -216,8 +218,7 @@ generation 3 of group web was started
 generation 1 of group db was not started: it is for another group
 `,
   )
-  const env = { NODE_OPTIONS: '--import=data:text/javascript,process.stderr.isTTY=true' }
-  expect((await ctl.run(['image', 'import', file], { env })).stderr).toContain(
+  expect((await ctl.run(['image', 'import', file], { isStderrTty: true })).stderr).toContain(
     'fleetctl rollout status --group web --watch',
   )
   fake.failNext = new FleetError('corrupt', 'the bundle is cut short')

@@ -1,5 +1,6 @@
 import { readFile, rm, stat } from 'node:fs/promises'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
+import { VERSION } from '../../../cli/version.ts'
 import { CERTIFICATE, certify, FleetError, type Millis, open, parseToken } from '../../../protocol/index.ts'
 import { type Fake, keptPromise, member, nodeId } from '../../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from '../support.ts'
@@ -249,8 +250,8 @@ test('"promises" exits with 1 if a promise check is failing, and "report" submit
 test("info prints the node's identity, and version prints the CLI and daemon versions", async () => {
   expect(await ctl.json('info')).toMatchObject({ id: fake.id, fleet: fake.authority!.fleet, group: 'web' })
   expect((await ctl.run(['info'])).stdout).toContain(fake.id)
-  expect(await ctl.json('version')).toMatchObject({ fleetctl: '1.2.3', fleetd: '0.1.0' })
-  expect((await ctl.run(['--version'])).stdout).toBe('1.2.3\n')
+  expect(await ctl.json('version')).toMatchObject({ fleetctl: VERSION, fleetd: '0.1.0' })
+  expect((await ctl.run(['--version'])).stdout).toBe(`${VERSION}\n`)
 })
 
 test('join accepts a token or addresses and fails when no peer responds', async () => {

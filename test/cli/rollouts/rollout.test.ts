@@ -4,7 +4,8 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { FleetError, generateKeyPair, type Millis, nodeIdOf } from '../../../protocol/index.ts'
 import { type Fake, member, RECOVERED } from '../../daemon/api/http/fake/index.ts'
-import { type Bench, bench, type Run } from '../support.ts'
+import type { Run } from '../../support/fleetctl.ts'
+import { type Bench, bench } from '../support.ts'
 
 let ctl: Bench
 let fake: Fake

@@ -1,11 +1,8 @@
-import { PassThrough } from 'node:stream'
-import { text } from 'node:stream/consumers'
 import pLimit from 'p-limit'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Terminal } from '../../../cli/context.ts'
-import { run } from '../../../cli/run.ts'
 import type { LedgerView } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { runFleetctl } from '../../support/fleetctl.ts'
 import { getJson } from '../../support/http.ts'
 import { deployOf, running, startsOf } from './support.ts'
 
@@ -19,11 +16,9 @@ afterAll(() => box?.close())
 
 /** Runs fleetctl in-process, to avoid starting Node hundreds of times, and expects success. */
 async function ctl(...args: string[]): Promise<void> {
-  const output = new PassThrough()
-  const terminal = { stdout: output, stderr: output, stdin: process.stdin, env: { HOME: box.dir } }
   const line = ['--api', `unix:${host.socket}`, '--key', box.operatorKey, ...args]
-  const code = await run(line, terminal as unknown as Terminal, new AbortController().signal)
-  expect(code, `${args.join(' ')}: ${await text(output.end())}`).toBe(0)
+  const { code, stdout, stderr } = await runFleetctl(line, { env: { HOME: box.dir } })
+  expect(code, `${args.join(' ')}: ${stdout}${stderr}`).toBe(0)
 }
 
 const deploy = (app: string, version: string): Promise<void> =>

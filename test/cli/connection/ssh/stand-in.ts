@@ -11,11 +11,10 @@ import {
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import pino from 'pino'
-import type { Terminal } from '../../../../cli/context.ts'
-import { run } from '../../../../cli/run.ts'
 import { type ApiHandlers, createApi } from '../../../../daemon/api/http/index.ts'
 import { FleetError, type InviteToken, type Millis, parseToken } from '../../../../protocol/index.ts'
 import { type Fake, fakeService, member } from '../../../daemon/api/http/fake/index.ts'
+import { type Run, runFleetctl } from '../../../support/fleetctl.ts'
 
 /** A fake `ssh` script. It runs the remote command locally, with system paths redirected to the host's directory. */
 const SSH = `
@@ -127,18 +126,11 @@ export function standInWorld() {
       writeFileSync(join(dir, name), `!<arch>\ndebian-binary\nPackage: fleetd\nVersion: ${version}\n`)
       return join(dir, name)
     },
-    async ctl(args: readonly string[], env: NodeJS.ProcessEnv = {}, signal = new AbortController().signal) {
-      const out = { stdout: '', stderr: '' }
-      const stream = (name: keyof typeof out) => ({ write: (text: string) => (out[name] += text) })
-      const terminal = {
-        stdout: stream('stdout'),
-        stderr: stream('stderr'),
-        stdin: {},
+    ctl: (args: readonly string[], env: NodeJS.ProcessEnv = {}, signal?: AbortSignal): Promise<Run> =>
+      runFleetctl(args, {
         env: { PATH: `${join(dir, 'bin')}:/usr/bin:/bin`, HOME: dir, WORLD: dir, ...ownDaemon(), ...env },
-      }
-      const code = await run(args, terminal as unknown as Terminal, signal)
-      return { code, ...out }
-    },
+        signal,
+      }),
     async close(): Promise<void> {
       await Promise.all(apis.map(api => api.close()))
       rmSync(dir, { recursive: true, force: true })
