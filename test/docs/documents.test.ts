@@ -20,6 +20,7 @@ const documents = [
   'CONTRIBUTING.md',
   'SECURITY.md',
   'CHANGELOG.md',
+  'bench/README.md',
   ...within('docs'),
   ...within('examples'),
 ]
