@@ -1,9 +1,11 @@
 // Builds dist/fleetd.js and dist/fleetctl.js as bundles, so that they start fast.
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
 // `--self-contained DIR [--version V]` builds into DIR, for a package that has a `node` beside the programs.
+// `--list-inputs` keeps no build, and prints the files that have code in the bundles.
 import { spawnSync } from 'node:child_process'
-import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, copyFileSync, cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire, isBuiltin } from 'node:module'
+import { tmpdir } from 'node:os'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { replaceDist } from './packaging/dist.mjs'
@@ -48,13 +50,25 @@ const NATIVE_MODULES = [
   'build/Release/classic_level.node',
 ]
 
+/**
+ * The files that have code in the bundles built so far. Only `--list-inputs` collects them, since that takes time.
+ * @type {Set<string> | undefined}
+ */
+let inputs
+
 if (import.meta.filename === process.argv[1]) {
   const { values } = parseArgs({
-    options: { install: { type: 'boolean' }, 'self-contained': { type: 'string' }, version: { type: 'string' } },
+    options: {
+      install: { type: 'boolean' },
+      'list-inputs': { type: 'boolean' },
+      'self-contained': { type: 'string' },
+      version: { type: 'string' },
+    },
   })
   if (values.install && !isInstalled('.')) installDependencies()
   const selfContained = values['self-contained']
-  if (selfContained !== undefined) await bundlePrograms(selfContained, shellHeader(), values.version)
+  if (values['list-inputs']) await listInputs()
+  else if (selfContained !== undefined) await bundlePrograms(selfContained, shellHeader(), values.version)
   else
     await replaceDist(async outdir => {
       // Use a plain shebang, because scripts call fleetctl in loops and a shell wrapper slows each start. Only the
@@ -75,6 +89,27 @@ async function bundlePrograms(outdir, controlHeader, version) {
   cpSync('protocol/schemas', join(outdir, 'schemas'), { recursive: true })
   await bundleControl(outdir, controlHeader, version)
   await bundlePage(join(outdir, 'page'))
+}
+
+async function listInputs() {
+  inputs = new Set()
+  const outdir = mkdtempSync(join(tmpdir(), 'fleetd-inputs-'))
+  try {
+    await bundlePrograms(outdir, shellHeader())
+    await bundleNative(outdir)
+  } finally {
+    rmSync(outdir, { recursive: true })
+  }
+  console.log([...inputs].join('\n'))
+}
+
+/** @param {import('esbuild').BuildOptions} options */
+async function build(options) {
+  // esbuild is absent until `--install` has run.
+  const esbuild = await import('esbuild')
+  const { metafile } = await esbuild.build({ ...options, metafile: inputs !== undefined })
+  for (const output of Object.values(metafile?.outputs ?? {}))
+    for (const [file, { bytesInOutput }] of Object.entries(output.inputs)) if (bytesInOutput > 0) inputs?.add(file)
 }
 
 function installDependencies() {
@@ -126,7 +161,6 @@ export function isInstalled(checkout) {
  * @param {string} [version] instead of package.json's
  */
 export async function bundleDaemon(outfile, instead = {}, version = undefined) {
-  const { build } = await import('esbuild')
   const jobs = jobsInThreads()
   await build({
     ...common(version),
@@ -299,7 +333,6 @@ function jobsInThreads() {
  * @param {string} [version] overrides the version in package.json
  */
 export async function bundleJob(source, outfile, version = undefined) {
-  const { build } = await import('esbuild')
   const contents = `import { serve } from './daemon/base/jobs/serve.ts'
     import { run } from ${JSON.stringify(resolve(source))}
     await serve(run)`
@@ -331,7 +364,6 @@ export async function bundleAgent(directory, { version, instead } = {}) {
  * @param {readonly string[]} [modules] paths in that package; by default all NATIVE_MODULES that it has
  */
 export async function bundleNative(directory, modules = undefined) {
-  const { build } = await import('esbuild')
   const name = 'classic-level'
   const from = join(import.meta.dirname, 'node_modules', name)
   const into = join(directory, 'node_modules', name)
@@ -355,7 +387,6 @@ function copyLauncher(outdir) {
  * @param {string} [version] instead of package.json's
  */
 async function bundleControl(outdir, header, version) {
-  const { build } = await import('esbuild')
   await build({
     ...common(version),
     entryPoints: { fleetctl: 'cli/main.ts' },
@@ -394,7 +425,6 @@ function commanderWithoutProcesses() {
  * @param {string} outdir
  */
 export async function bundlePage(outdir) {
-  const { build } = await import('esbuild')
   const from = 'daemon/api/web/page'
   await build({
     bundle: true,

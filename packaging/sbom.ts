@@ -1,5 +1,6 @@
-import { parts } from './licences.ts'
-import { MANIFEST, run, sourceDate } from './project.ts'
+import { readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { MANIFEST, ROOT, run, sourceDate } from './project.ts'
 
 interface Document {
   serialNumber?: string
@@ -8,13 +9,18 @@ interface Document {
   dependencies: { ref: string; dependsOn: string[] }[]
 }
 
+interface Library {
+  readonly name: string
+  readonly version: string
+}
+
 /**
  * Generates a CycloneDX bill of materials with npm. The serial number is removed and the time and name are replaced, so
  * that the output is reproducible. `nodeVersion` is the version of the bundled Node, if any.
  */
 export function sbom(nodeVersion?: string): string {
   const flags = ['--sbom-format', 'cyclonedx', '--sbom-type', 'application', '--package-lock-only', '--include', 'dev']
-  const document = onlyShipped(JSON.parse(run('npm', ['sbom', ...flags])) as Document)
+  const document = onlyBundled(JSON.parse(run('npm', ['sbom', ...flags])) as Document)
   delete document.serialNumber
   document.metadata.timestamp = new Date(Number(sourceDate()) * 1000).toISOString()
   document.metadata.component.name = MANIFEST.name
@@ -30,12 +36,24 @@ export function sbom(nodeVersion?: string): string {
   return `${JSON.stringify(document, null, 2)}\n`
 }
 
-/** Removes build and test tools from the SBOM, and marks the bundled libraries as required instead of dev-only. */
-function onlyShipped(document: Document): Document {
-  const shipped = parts()
-    .filter(({ dev }) => !dev)
-    .map(({ path, version }) => `${path.replace(/^.*node_modules\//, '')}@${version}`)
-  const kept = new Set([document.metadata.component['bom-ref'], ...shipped])
+/** Returns the NAME@VERSION of each library that has code in the bundles. */
+function bundledLibraries(): string[] {
+  const files = run(process.execPath, ['build.mjs', '--list-inputs']).split('\n')
+  const folders = new Set(files.flatMap(file => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []))
+  return [...folders].map(folder => {
+    const { name, version } = JSON.parse(readFileSync(resolve(ROOT, folder, 'package.json'), 'utf8')) as Library
+    return `${name}@${version}`
+  })
+}
+
+/** Keeps only the bundled libraries, and marks them as required instead of dev-only. */
+function onlyBundled(document: Document): Document {
+  const bundled = bundledLibraries()
+  const locked = new Set(document.components.map(component => component['bom-ref']))
+  const unlocked = bundled.filter(library => !locked.has(library))
+  if (unlocked.length > 0)
+    throw new Error(`cannot write the SBOM: package-lock.json lacks the bundled ${unlocked.join(', ')}; run "npm ci"`)
+  const kept = new Set([document.metadata.component['bom-ref'], ...bundled])
   return {
     ...document,
     components: document.components
