@@ -1,7 +1,6 @@
 import { capabilitiesOf, isReachable, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
-import type { Presence } from '../../rollout/index.ts'
+import { type Presence, predecessors } from '../../rollout/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
-import { predecessors } from '../cluster/members/predecessors.ts'
 
 /** For this long after startup, a host missing from the still incomplete member list is not presumed gone. */
 const SYNC_MS = 10_000

@@ -10,6 +10,7 @@ import {
 } from '../../protocol/index.ts'
 import {
   type AppState,
+  failingLayers,
   hasBit,
   isOver,
   isSoaking,
@@ -20,7 +21,6 @@ import {
   stalled,
 } from '../../rollout/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
-import { failingLayers } from '../cluster/members/member-index.ts'
 import type { GroupLedgers } from '../ledger/index.ts'
 
 /** The maximum delay of a single timer. Delays are capped because setTimeout overflows above 24 days. */

@@ -6,8 +6,6 @@ export { placementAfter } from './apps/progress.ts'
 export { awaitsPreDeploy, jobOf, preDeployOf } from './apps/runs.ts'
 export { settled } from './apps/target.ts'
 export { type Absences, dueForReclaim, trackAbsences } from './duties/reclaim.ts'
-export { isSoaking, soakBlockers, soakStallsAt } from './duties/soak.ts'
-export { awaited, stalled } from './duties/stall.ts'
 export { isForwardableToAll } from './legacy/actions.ts'
 export { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
 export { agreesWith, installedIn, type VoterContext, type VoterState, vote } from './paxos/acceptor.ts'
@@ -60,6 +58,7 @@ export { countOverflow, isDenied, isFenced, withExclusionsOf } from './rules/exc
 export { leftoversOf } from './rules/leftovers.ts'
 export { WRITTEN_OFF } from './rules/readmit.ts'
 export { isRefusal, refuse } from './rules/refusal.ts'
+export { isSoaking, soakBlockers, soakStallsAt } from './rules/soak.ts'
 export {
   activePhase,
   countSettled,
@@ -71,6 +70,7 @@ export {
   stageStart,
   stagesOf,
 } from './rules/stages.ts'
+export { awaited, stalled } from './rules/stall.ts'
 export { countBits, hasBit } from './state/bits.ts'
 export * from './state/read.ts'
 export { causeOf, describePhase, describeReason } from './state/reasons.ts'

@@ -8,8 +8,8 @@ import {
   type NodeId,
   type Random,
 } from '../../../protocol/index.ts'
-import type { UnavailableMember } from '../../../rollout/index.ts'
-import { failingLayers, MemberIndex } from './member-index.ts'
+import { failingLayers, type UnavailableMember } from '../../../rollout/index.ts'
+import { MemberIndex } from './member-index.ts'
 import type { Members } from './members.ts'
 
 /** The fleet's members as this node knows them. Empty until the daemon has joined a fleet. */

@@ -1,11 +1,8 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { NodeId } from '../../../protocol/index.ts'
+import { failingLayers } from '../../../rollout/index.ts'
 
 const NONE: readonly never[] = []
-
-/** Lists a member's failing layers. fleetd 0.1 reports no health per layer, so the host's health is used instead. */
-export const failingLayers = ({ layers, health }: Pick<MemberSnapshot, 'layers' | 'health'>): string[] =>
-  layers.filter(layer => (layer.health ?? health) === 'failing').map(({ layer }) => layer)
 
 const isImpaired = (member: MemberSnapshot): boolean =>
   member.status === 'failed' || member.drained !== null || failingLayers(member).length > 0

@@ -1,15 +1,6 @@
 import type { NodeId } from '../../../protocol/index.ts'
+import { predecessors } from '../../../rollout/index.ts'
 import type { MemberLookup } from './lookup.ts'
-
-/** Yields the chain of hosts that `node` replaced, newest first, as far back as the member list records it. */
-export function* predecessors(node: NodeId, members: Pick<MemberLookup, 'find'>): Iterable<NodeId> {
-  const line = [node]
-  for (let at = members.find(node)?.replaces?.node; at !== undefined && !line.includes(at); ) {
-    yield at
-    line.push(at)
-    at = members.find(at)?.replaces?.node
-  }
-}
 
 /**
  * A replacement host inherits the roster entry of the host that it replaces. Returns the entry left vacant if the

@@ -11,4 +11,4 @@ export {
   scrapeTargets,
 } from './catalog.ts'
 export { type ServicesConfig, servicesSchema } from './config.ts'
-export { createServices, GOING_DOWN, type Services } from './services.ts'
+export { createServices, type Services } from './services.ts'

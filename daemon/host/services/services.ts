@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { type Health, type LayerStatus, LIMITS, type Service, type ServiceVitals } from '../../../protocol/index.ts'
+import { GOING_DOWN } from '../../../rollout/index.ts'
 import { type Checks, createChecks } from '../drivers/checks/checks.ts'
 import type { ActiveSettings } from '../drivers/index.ts'
 import type { ServicesConfig } from './config.ts'
@@ -111,7 +112,5 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
   }
 }
 
-/** A layer's states from taking a permit until the new program runs. Its services have weight 0 during this time. */
-export const GOING_DOWN: readonly LayerStatus['state'][] = ['draining', 'starting', 'reverting']
 const BY_SEVERITY: readonly Health[] = ['passing', 'unknown', 'failing']
 const worse = (a: Health, b: Health): Health => (BY_SEVERITY.indexOf(a) > BY_SEVERITY.indexOf(b) ? a : b)

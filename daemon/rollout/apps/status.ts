@@ -17,13 +17,22 @@ import {
   runsNothing,
 } from '../../../protocol/index.ts'
 import { span } from '../../../protocol/input/duration.ts'
-import type { HistoryEntry } from '../../../rollout/index.ts'
-import { type AppState, appState, appsOf, isDenied, isFenced, isOver, settled } from '../../../rollout/index.ts'
+import {
+  type AppState,
+  appState,
+  appsOf,
+  dataOf,
+  dataProblemOf,
+  type HistoryEntry,
+  hostsAtLayerLimit,
+  isDenied,
+  isFenced,
+  isOver,
+  settled,
+} from '../../../rollout/index.ts'
 import { leadMs } from '../../base/clock.ts'
 import { mapInTurns } from '../../base/turns.ts'
 import { labelsOf } from '../host-labels.ts'
-import { dataOf, dataProblemOf } from '../placement/data.ts'
-import { hostsAtLayerLimit } from '../placement/hosts.ts'
 import { type MemoryLimits, memoryLimitOf } from '../placement/memory-limits.ts'
 import { memoryShortage } from '../placement/memory-report.ts'
 import { isOffline, releasesBehind } from './devices.ts'

@@ -1,7 +1,6 @@
 import { isReachable, type RunSettings } from '../../../protocol/index.ts'
-import { type AppState, appState, isPlaced, type JobHost } from '../../../rollout/index.ts'
+import { type AppState, appState, failingLayers, isPlaced, type JobHost } from '../../../rollout/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
-import { failingLayers } from '../../cluster/members/member-index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Tasks } from '../../host/drivers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'

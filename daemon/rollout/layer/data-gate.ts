@@ -1,10 +1,9 @@
 import { type Digest, FleetError } from '../../../protocol/index.ts'
-import { appState } from '../../../rollout/index.ts'
+import { appState, installRefusal, rolloutFor } from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Driver, ProgramHost } from '../../host/drivers/index.ts'
 import type { EffectiveLedger } from '../../ledger/index.ts'
 import { compileSelectors, labelsOf } from '../host-labels.ts'
-import { installRefusal, rolloutFor } from '../placement/data.ts'
 
 /** Throws `refused` if switching to the image would start the layer's program without its data (D1). */
 export type DataGate = (image: Digest, ledger: EffectiveLedger) => Promise<void>

@@ -16,6 +16,7 @@ import {
   activePhase,
   awaited,
   disrupts,
+  failingLayers,
   isFenced,
   isHostPermit,
   isOver,
@@ -27,7 +28,6 @@ import {
   zoneIn,
 } from '../../../rollout/index.ts'
 import type { MemberDirectory } from '../../cluster/members/directory.ts'
-import { failingLayers } from '../../cluster/members/member-index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 
 /** The maximum number of blocking hosts named in a message, and listed in an API response. */

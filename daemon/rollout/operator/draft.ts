@@ -15,6 +15,7 @@ import { compileFilter, filterInTurns, tagConditions } from '../../../protocol/p
 import {
   type AppState,
   appState,
+  failingLayers,
   isDenied,
   isFenced,
   isPerApp,
@@ -23,7 +24,6 @@ import {
 } from '../../../rollout/index.ts'
 import { mapInTurns } from '../../base/turns.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
-import { failingLayers } from '../../cluster/members/member-index.ts'
 import { type EffectiveLedger, mayConvert } from '../../ledger/index.ts'
 import { expiringBarriersOf } from '../legacy/expiring-barriers.ts'
 import type { PlacementDraft, ReleaseNeeds } from '../placement/draft.ts'

@@ -4,16 +4,17 @@ import {
   type ActionOf,
   type App,
   appsOf,
+  dataOf,
   isPerApp,
   type LedgerValue,
   majorityOf,
+  type RolloutsView,
   shouldPin,
 } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { compileSelectors, isCompiled, labelsOf } from '../host-labels.ts'
-import { dataOf, type RolloutsView } from './data.ts'
 
 const INTERVAL_MS = 1_000
 const PROPOSE_TIMEOUT_MS = 5_000

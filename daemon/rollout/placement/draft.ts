@@ -1,12 +1,19 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, isReachable, LIMITS, type NodeId, type Placement, type Plan } from '../../../protocol/index.ts'
-import { type App, assignReplicas, isFenced, isPlaced, type ReplicaHost } from '../../../rollout/index.ts'
+import {
+  type App,
+  assignReplicas,
+  dataLossOf,
+  isFenced,
+  isPlaced,
+  type ListedMember,
+  lacksMemoryToDeploy,
+  type PlacementView,
+  type ReplicaHost,
+  replicaHosts,
+} from '../../../rollout/index.ts'
 import { compileSelector } from '../apps/selector.ts'
 import { compileSelectors } from '../host-labels.ts'
-import { dataLossOf } from './data.ts'
-import { type PlacementView, replicaHosts } from './hosts.ts'
-import { lacksMemoryToDeploy } from './memory.ts'
 import { memoryRefusal } from './memory-report.ts'
 
 export interface PlacementDraft {
@@ -22,7 +29,7 @@ export interface PlacementDraft {
 export interface ReleaseNeeds {
   /** The release's memory limit in bytes, or 0 if it declares none. */
   readonly memory: number
-  selects(tags: MemberSnapshot['tags']): boolean
+  selects(tags: ListedMember['tags']): boolean
 }
 
 /**
@@ -97,7 +104,7 @@ function membersAmong(
   { members }: PlacementView,
   hosts: readonly ReplicaHost[],
   test: (host: ReplicaHost) => boolean,
-): MemberSnapshot[] {
+): ListedMember[] {
   const nodes = new Set(hosts.filter(host => host.matches && test(host)).map(({ node }) => node))
   return members.filter(({ id }) => nodes.has(id))
 }
@@ -138,7 +145,7 @@ function assertNotStranded({ value, members }: PlacementView, { layer }: App, as
   )
 }
 
-function layerLimitRefusal({ layer }: App, full: readonly MemberSnapshot[]): FleetError {
+function layerLimitRefusal({ layer }: App, full: readonly ListedMember[]): FleetError {
   const names = full.slice(0, MAX_NAMED).map(({ name }) => name)
   return new FleetError(
     'refused',

@@ -1,9 +1,8 @@
-import { type App, appsOf, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import { type App, appsOf, canVacate, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { labelsOf } from '../host-labels.ts'
 import type { LayerView } from '../layer/layer.ts'
-import { canVacate } from './hosts.ts'
 import type { MemoryLimits } from './memory-limits.ts'
 
 const POLL_MS = 100

@@ -1,10 +1,9 @@
 import type { Millis, NodeId } from '../../../protocol/index.ts'
-import { appsOf, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import { appsOf, type LedgerValue, majorityOf, reassignment } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { compileSelectors, isCompiled, labelsOf } from '../host-labels.ts'
-import { reassignment } from './hosts.ts'
 import type { MemoryLimits } from './memory-limits.ts'
 
 const INTERVAL_MS = 500

@@ -1,10 +1,9 @@
 import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { type Digest, type Manifest, type Millis, type Release, settings } from '../../../protocol/index.ts'
-import { appsOf, type LedgerValue, selectorsOf } from '../../../rollout/index.ts'
+import { appsOf, type LedgerValue, type MemoryLookup, selectorsOf } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { compileSelectors } from '../host-labels.ts'
-import type { MemoryLookup } from './memory.ts'
 
 const LOAD_TIMEOUT_MS = 3_000
 /** The minimum interval between attempts to fetch an unavailable manifest. Callers wait only for the first attempt. */

@@ -1,21 +1,22 @@
 // Tells an operator which hosts lack memory for an app.
-import type { MemberSnapshot } from '../../../membership/index.ts'
 import { type AppView, FleetError, isReachable } from '../../../protocol/index.ts'
-import type { App } from '../../../rollout/index.ts'
-import { type PlacementView, replicaHosts } from './hosts.ts'
-import { claimOf, memoryLeft, needOf, otherApps } from './memory.ts'
+import {
+  type App,
+  claimOf,
+  type ListedMember,
+  memoryLeft,
+  needOf,
+  otherApps,
+  type PlacementView,
+  replicaHosts,
+} from '../../../rollout/index.ts'
 
 const MAX_NAMED = 10
 
 const mebibytes = (bytes: number): string => `${Math.max(0, Math.floor(bytes / 2 ** 20))} MiB`
 
 /** Builds the `refused` error for a release that needs more memory than the hosts in `full` have free. */
-export function memoryRefusal(
-  view: PlacementView,
-  app: App,
-  need: number,
-  full: readonly MemberSnapshot[],
-): FleetError {
+export function memoryRefusal(view: PlacementView, app: App, need: number, full: readonly ListedMember[]): FleetError {
   const others = otherApps(view, app)
   const hosts = full.slice(0, MAX_NAMED).map(member => {
     const users = others.filter(other => claimOf(view, other, member) > 0).map(({ layer }) => layer)
@@ -36,11 +37,11 @@ export function memoryShortage(view: PlacementView, app: App): AppView['memory']
   const needed = needOf(view, app)
   if (needed === 0) return undefined
   const others = otherApps(view, app)
-  const described = (members: readonly MemberSnapshot[]): { name: string; left: number }[] =>
+  const described = (members: readonly ListedMember[]): { name: string; left: number }[] =>
     members
       .slice(0, MAX_NAMED)
       .map(member => ({ name: member.name, left: Math.max(0, memoryLeft(view, member, others)) }))
-  const isOvercommitted = (member: MemberSnapshot): boolean =>
+  const isOvercommitted = (member: ListedMember): boolean =>
     claimOf(view, app, member) > Math.max(0, memoryLeft(view, member, others))
   const overcommitted = described(view.members.filter(member => isReachable(member) && isOvercommitted(member)))
   const full = described(hostsPassedOver(view, app))
@@ -48,7 +49,7 @@ export function memoryShortage(view: PlacementView, app: App): AppView['memory']
 }
 
 /** The hosts that would get a missing replica if they had the memory. */
-function hostsPassedOver(view: PlacementView, app: App): MemberSnapshot[] {
+function hostsPassedOver(view: PlacementView, app: App): ListedMember[] {
   const { placement, assignment } = app
   if (placement?.replicas == null || assignment === null) return []
   const usable = replicaHosts(view, app, placement).filter(({ matches, state }) => matches && state === 'up')

@@ -8,12 +8,12 @@ import {
   type Plan,
   PRE_DEPLOY,
 } from '../../../protocol/index.ts'
-import { isSoakStalled } from '../duties/soak.ts'
-import { stalled } from '../duties/stall.ts'
 import { fence, isFenced } from '../rules/exclusions.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../rules/replay.ts'
+import { isSoakStalled } from '../rules/soak.ts'
 import { isOver } from '../rules/stages.ts'
+import { stalled } from '../rules/stall.ts'
 import { coversHost } from '../state/state.ts'
 import type {
   ActionOf,

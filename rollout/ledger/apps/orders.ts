@@ -1,5 +1,4 @@
 import { isUndeployment, type Plan } from '../../../protocol/index.ts'
-import { isPausedByStall } from '../duties/stall.ts'
 import { refuse } from '../rules/refusal.ts'
 import {
   activePhase,
@@ -11,6 +10,7 @@ import {
   limitReached,
   rollbackImage,
 } from '../rules/stages.ts'
+import { isPausedByStall } from '../rules/stall.ts'
 import type { AppState, Reason, Refusal } from '../state/value.ts'
 import { advance, nextStage, withoutFenced, wrongPhase } from './progress.ts'
 import { held } from './target.ts'

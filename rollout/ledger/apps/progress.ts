@@ -1,5 +1,4 @@
 import { isUndeployment, LIMITS, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
-import { isPausedByStall } from '../duties/stall.ts'
 import { skippable } from '../rules/departures.ts'
 import { deny, isFenced } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
@@ -15,6 +14,7 @@ import {
   rollbackImage,
   soakAfterStage,
 } from '../rules/stages.ts'
+import { isPausedByStall } from '../rules/stall.ts'
 import { clearBit, hasBit, setBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
 import { seatOf } from '../state/seat.ts'

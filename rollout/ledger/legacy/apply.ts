@@ -1,5 +1,4 @@
 import type { Millis, NodeId, Plan } from '../../../protocol/index.ts'
-import { stalled } from '../duties/stall.ts'
 import { skippable } from '../rules/departures.ts'
 import { deny, fence, isDenied, isFenced } from '../rules/exclusions.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
@@ -16,6 +15,7 @@ import {
   rollbackImage,
   stagesOf,
 } from '../rules/stages.ts'
+import { stalled } from '../rules/stall.ts'
 import { clearBit, countBits, emptyBits, hasBit, setBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
 import { seatOf } from '../state/seat.ts'

@@ -1,10 +1,10 @@
 import type { NodeId, Plan } from '../../../protocol/index.ts'
-import { awaited } from '../duties/stall.ts'
 import { countBits, hasBit } from '../state/bits.ts'
 import { seatOf } from '../state/seat.ts'
 import type { RolloutState } from '../state/value.ts'
 import { isFenced } from './exclusions.ts'
 import { activePhase, isOver } from './stages.ts'
+import { awaited } from './stall.ts'
 
 // Keeps departed roster members from blocking a rollout, normally by skipping them. But if no host has tried the image
 // yet, another host takes the departed member's place, because skipping a canary would let an untested image through.

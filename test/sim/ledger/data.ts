@@ -1,6 +1,14 @@
-import { dataLossOf, installRefusal } from '../../../daemon/rollout/placement/data.ts'
 import { dataUpdate } from '../../../daemon/rollout/placement/data-recorder.ts'
-import { type App, appState, appsOf, isPerApp, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import {
+  type App,
+  appState,
+  appsOf,
+  dataLossOf,
+  installRefusal,
+  isPerApp,
+  type LedgerValue,
+  majorityOf,
+} from '../../../rollout/index.ts'
 import { placementView } from './failover.ts'
 import { say } from './orders.ts'
 import { propose } from './proposals.ts'

@@ -1,6 +1,5 @@
-import { replicaHosts } from '../../../daemon/rollout/placement/hosts.ts'
 import type { Placement, Plan } from '../../../protocol/index.ts'
-import { type App, appState, assignReplicas, isPlaced, rolloutBefore } from '../../../rollout/index.ts'
+import { type App, appState, assignReplicas, isPlaced, replicaHosts, rolloutBefore } from '../../../rollout/index.ts'
 import { checkStart } from './checks/independence.ts'
 import { losesData } from './data.ts'
 import { placementView } from './failover.ts'

@@ -1,6 +1,13 @@
-import { type PlacementView, reassignment } from '../../../daemon/rollout/placement/hosts.ts'
 import type { Millis } from '../../../protocol/index.ts'
-import { type App, appsOf, isPerApp, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import {
+  type App,
+  appsOf,
+  isPerApp,
+  type LedgerValue,
+  majorityOf,
+  type PlacementView,
+  reassignment,
+} from '../../../rollout/index.ts'
 import { checkMove } from './checks/memory.ts'
 import { limitOf } from './memory.ts'
 import { propose } from './proposals.ts'

@@ -1,9 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import { installRefusal } from '../../../../daemon/rollout/placement/data.ts'
 import { dataUpdate } from '../../../../daemon/rollout/placement/data-recorder.ts'
 import { draftPlacement } from '../../../../daemon/rollout/placement/draft.ts'
-import { reassignment } from '../../../../daemon/rollout/placement/hosts.ts'
 import { type NodeId, type Placement, RUNS_RELEASES } from '../../../../protocol/index.ts'
+import { installRefusal, reassignment } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
 import { type Group, group } from '../../../rollout/ledger/group.ts'
 

@@ -1,10 +1,10 @@
 import { expect, test, vi } from 'vitest'
 import { memoryForReleases } from '../../../../daemon/host/memory.ts'
 import { draftPlacement } from '../../../../daemon/rollout/placement/draft.ts'
-import { canVacate, type PlacementView, reassignment } from '../../../../daemon/rollout/placement/hosts.ts'
 import { createMemoryLimits } from '../../../../daemon/rollout/placement/memory-limits.ts'
 import { memoryShortage } from '../../../../daemon/rollout/placement/memory-report.ts'
 import { millis, type NodeId, type Placement, type Plan, RUNS_RELEASES } from '../../../../protocol/index.ts'
+import { canVacate, type PlacementView, reassignment } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
 import { type Group, group, placedOn } from '../../../rollout/ledger/group.ts'
 

@@ -1,8 +1,8 @@
 import { type Millis, type NodeId, type Plan, windowsAt } from '../../../protocol/index.ts'
 import { isPreDeploying } from '../apps/runs.ts'
-import { activePhase, stageEnd } from '../rules/stages.ts'
 import { hasBit } from '../state/bits.ts'
 import type { AppState, RolloutState } from '../state/value.ts'
+import { activePhase, stageEnd } from './stages.ts'
 
 /**
  * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. It does not count as stalled:

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { reassignment } from '../../../../daemon/rollout/placement/hosts.ts'
-import { RUNS_RELEASES } from '../../../../protocol/index.ts'
-import { NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
-import { labels } from '../../../rollout/ledger/formats.ts'
-import { group, placedOn } from '../../../rollout/ledger/group.ts'
+import { RUNS_RELEASES } from '../../../protocol/index.ts'
+import { reassignment } from '../../../rollout/index.ts'
+import { NODES, NOW } from '../ledger/fixtures.ts'
+import { labels } from '../ledger/formats.ts'
+import { group, placedOn } from '../ledger/group.ts'
 
 const [downgraded, other] = [NODES[0]!, NODES[1]!]
 

@@ -1,11 +1,11 @@
 // A host reports its own failure, so one that the new image has killed reports nothing. A soak therefore does not end
 // while an updated host is down.
 import { type Digest, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
-import { isFenced } from '../rules/exclusions.ts'
-import { activePhase } from '../rules/stages.ts'
 import { hasBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
 import { type AppState, isHostPermit, type UnavailableMember } from '../state/value.ts'
+import { isFenced } from './exclusions.ts'
+import { activePhase } from './stages.ts'
 import { isPausedByStall } from './stall.ts'
 
 /** What this node last heard from the other members. */

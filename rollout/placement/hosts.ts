@@ -1,20 +1,14 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { MemberSnapshot } from '../../../membership/index.ts'
-import { capabilitiesOf, LIMITS, type Millis, type NodeId, type Placement } from '../../../protocol/index.ts'
-import {
-  type App,
-  appsOf,
-  assignReplicas,
-  coversHost,
-  isFenced,
-  isPinned,
-  isSettled,
-  matchesPlacement,
-  type Permit,
-  type ReplicaHost,
-} from '../../../rollout/index.ts'
-import { GOING_DOWN } from '../../host/services/index.ts'
-import { dataOf, type MembersView } from './data.ts'
+import { capabilitiesOf, LIMITS, type Millis, type NodeId, type Placement } from '../../protocol/index.ts'
+import { isFenced } from '../ledger/rules/exclusions.ts'
+import { appsOf } from '../ledger/state/read.ts'
+import { coversHost } from '../ledger/state/state.ts'
+import type { App, Permit } from '../ledger/state/value.ts'
+import { GOING_DOWN, type ListedMember } from '../members.ts'
+import { assignReplicas, isSettled, type ReplicaHost } from './assign.ts'
+import { isPinned } from './data.ts'
+import { dataOf, type MembersView } from './data-hosts.ts'
+import { matchesPlacement } from './match.ts'
 import { lacksMemoryFor, type MemoryView } from './memory.ts'
 
 /** A group as one node sees it. */
@@ -96,7 +90,7 @@ const isOverdue = ({ now, watchingSince }: PlacementView, since: Millis, { failo
 /** Classifies whether a member is available to run replicas. `whole` is the member's whole-host permit, if any. */
 function stateOf(
   view: PlacementView,
-  { id, status, since, drained, layers }: MemberSnapshot,
+  { id, status, since, drained, layers }: ListedMember,
   placement: Placement,
   whole: Permit | undefined,
 ): ReplicaHost['state'] {
@@ -107,7 +101,7 @@ function stateOf(
   return status === 'alive' && whole === undefined ? 'up' : 'down'
 }
 
-function membersIn({ members }: PlacementView, nodes: readonly NodeId[]): MemberSnapshot[] {
+function membersIn({ members }: PlacementView, nodes: readonly NodeId[]): ListedMember[] {
   const wanted = new Set(nodes)
   return members.filter(({ id }) => wanted.has(id))
 }
@@ -146,7 +140,7 @@ export function canVacate(view: PlacementView, app: App, node: NodeId): boolean 
  * If the app is short of hosts for its replicas, returns the hosts that are suitable but already have the maximum
  * number of layers.
  */
-export function hostsAtLayerLimit(view: PlacementView, app: App): MemberSnapshot[] {
+export function hostsAtLayerLimit(view: PlacementView, app: App): ListedMember[] {
   const { placement } = app
   if (placement?.replicas == null || !view.members.some(({ layers }) => layers.length >= LIMITS.layers)) return []
   const usable = replicaHosts(view, app, placement).filter(({ matches, state }) => matches && state === 'up')

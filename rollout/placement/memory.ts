@@ -1,16 +1,13 @@
 // Computes how many bytes of memory the apps on a host reserve. The ledger does not store memory limits, so they are
 // read from the releases that are placed on the host.
-import type { MemberSnapshot } from '../../../membership/index.ts'
-import type { Digest, NodeId, Plan, Statement } from '../../../protocol/index.ts'
-import {
-  type App,
-  appsOf,
-  type HostLabels,
-  isOver,
-  isPlaced,
-  type LedgerValue,
-  rosterIndex,
-} from '../../../rollout/index.ts'
+
+import type { Digest, NodeId, Plan, Statement } from '../../protocol/index.ts'
+import { isOver } from '../ledger/rules/stages.ts'
+import { appsOf } from '../ledger/state/read.ts'
+import { rosterIndex } from '../ledger/state/roster.ts'
+import type { App, LedgerValue } from '../ledger/state/value.ts'
+import type { ListedMember } from '../members.ts'
+import { type HostLabels, isPlaced } from './match.ts'
 
 export interface MemoryLookup {
   /** Returns a release's `run.resources.memory`, or 0 if the release sets no limit or its manifest is unknown. */
@@ -20,7 +17,7 @@ export interface MemoryLookup {
 
 export interface MemoryView {
   readonly value: LedgerValue
-  labelsOf(member: MemberSnapshot): HostLabels
+  labelsOf(member: ListedMember): HostLabels
   /** The source of memory limits. If absent, placement ignores memory. */
   readonly memory?: MemoryLookup | undefined
 }
@@ -36,7 +33,7 @@ function isComing({ plans }: MemoryLookup, { plan: id, incoming, assignment }: A
  * Returns which of an app's images the host runs or is due to run, ignoring any rollout in progress. Empty if the app
  * is no longer placed on the host.
  */
-function settledImages(app: App, member: MemberSnapshot, host: HostLabels): Digest[] {
+function settledImages(app: App, member: ListedMember, host: HostLabels): Digest[] {
   const { target } = app
   if (app.undeployedFrom !== null || (target === null && app.stopped) || !isPlaced(app, member.id, host)) return []
   const running = member.layers.flatMap(({ layer, digest }) => (layer === app.layer ? (digest ?? []) : []))
@@ -50,7 +47,7 @@ const activeImages = ({ phase, terms }: App): Digest[] => (isOver(phase) || term
  * The memory that an app reserves on a host. During a rollout this is the larger of the old and new releases' limits,
  * because the rollout may be undone.
  */
-export function claimOf({ memory, labelsOf }: MemoryView, app: App, member: MemberSnapshot): number {
+export function claimOf({ memory, labelsOf }: MemoryView, app: App, member: ListedMember): number {
   if (memory === undefined) return 0
   const coming = activeImages(app).filter(() => isComing(memory, app, member.id))
   return Math.max(0, ...[...settledImages(app, member, labelsOf(member)), ...coming].map(memory.limitOf))
@@ -67,7 +64,7 @@ export const otherApps = ({ value, memory }: MemoryView, { layer }: App): App[] 
  * Returns a host's memory minus the reservations of `apps`. The result may be negative, and is infinite if the host
  * does not report its total memory.
  */
-export const memoryLeft = (view: MemoryView, member: MemberSnapshot, apps: readonly App[]): number =>
+export const memoryLeft = (view: MemoryView, member: ListedMember, apps: readonly App[]): number =>
   apps.reduce((left, app) => left - claimOf(view, app, member), member.memory ?? Number.POSITIVE_INFINITY)
 
 const canMove = ({ assignment, placement }: App): boolean => assignment !== null && placement?.failover != null
@@ -77,7 +74,7 @@ const canMove = ({ assignment, placement }: App): boolean => assignment !== null
  * writes or a rollback have overcommitted a host, the predicate evicts replicas in reverse order of app name until the
  * rest fit.
  */
-export function lacksMemoryFor(view: MemoryView, app: App): (member: MemberSnapshot) => boolean {
+export function lacksMemoryFor(view: MemoryView, app: App): (member: ListedMember) => boolean {
   const need = needOf(view, app)
   if (need === 0) return () => false
   const others = otherApps(view, app)
@@ -93,7 +90,7 @@ export function lacksMemoryFor(view: MemoryView, app: App): (member: MemberSnaps
  * Like `lacksMemoryFor`, but for a new release. A release always fits on a host where the app already reserves at least
  * `need` bytes.
  */
-export function lacksMemoryToDeploy(view: MemoryView, app: App, need: number): (member: MemberSnapshot) => boolean {
+export function lacksMemoryToDeploy(view: MemoryView, app: App, need: number): (member: ListedMember) => boolean {
   if (need === 0) return () => false
   const others = otherApps(view, app)
   return member => need > Math.max(claimOf(view, app, member), memoryLeft(view, member, others))

@@ -1,5 +1,5 @@
-// Applies the rules of rollout/placement/data.ts to a member list.
-import type { MemberSnapshot } from '../../../membership/index.ts'
+// Applies the rules of data.ts to a member list.
+
 import {
   capabilitiesOf,
   FleetError,
@@ -7,32 +7,27 @@ import {
   isUndeployment,
   type NodeId,
   type Plan,
-} from '../../../protocol/index.ts'
+} from '../../protocol/index.ts'
+import { placementAfter } from '../ledger/apps/progress.ts'
+import { isFenced } from '../ledger/rules/exclusions.ts'
+import { activePhase, isForward } from '../ledger/rules/stages.ts'
+import type { App, AppState, DataHost, DataRecord, PlanLookup } from '../ledger/state/value.ts'
+import type { ListedMember } from '../members.ts'
 import {
-  type App,
-  type AppState,
-  activePhase,
-  type DataHost,
-  type DataRecord,
   type DataReport,
   dataLeftBehind,
   dataRecordOf,
   isDataOutOfUse,
-  isFenced,
-  isForward,
   isPinned,
-  isPlaced,
   type LocalData,
-  matchesPlacement,
   type PlacedHosts,
-  type PlanLookup,
-  placementAfter,
   reasonToAwaitData,
-} from '../../../rollout/index.ts'
+} from './data.ts'
+import { isPlaced, matchesPlacement } from './match.ts'
 import type { MemoryView } from './memory.ts'
 
 export interface MembersView extends Pick<MemoryView, 'value' | 'labelsOf'> {
-  readonly members: readonly MemberSnapshot[]
+  readonly members: readonly ListedMember[]
   readonly plans?: PlanLookup
   /** The hosts on which an operator has put data of the app that is being placed. */
   readonly restored?: readonly NodeId[]
@@ -40,12 +35,12 @@ export interface MembersView extends Pick<MemoryView, 'value' | 'labelsOf'> {
 
 export type RolloutsView = MembersView & { readonly plans: PlanLookup }
 
-const presentIn = ({ value, members }: MembersView): MemberSnapshot[] =>
+const presentIn = ({ value, members }: MembersView): ListedMember[] =>
   members.filter(({ id, group, status }) => group === value.group && status !== 'left' && !isFenced(value, id))
 
 export function placedHosts(view: MembersView, placed: Pick<App, 'placement' | 'assignment'>): PlacedHosts {
-  let byId: Map<NodeId, MemberSnapshot> | undefined
-  const find = (node: NodeId): MemberSnapshot | undefined => {
+  let byId: Map<NodeId, ListedMember> | undefined
+  const find = (node: NodeId): ListedMember | undefined => {
     byId ??= new Map(presentIn(view).map(member => [member.id, member]))
     return byId.get(node)
   }
@@ -63,7 +58,7 @@ export function placedHosts(view: MembersView, placed: Pick<App, 'placement' | '
   }
 }
 
-function reportOf(member: MemberSnapshot, app: string): DataReport[] {
+function reportOf(member: ListedMember, app: string): DataReport[] {
   const { id: node, name, layers } = member
   const layer = layers.find(each => each.layer === app)
   if (layer?.data !== undefined) return [{ node, name, data: layer.data }]
@@ -93,12 +88,12 @@ export function dataLossOf(
   view: MembersView,
   app: App,
   after: Pick<App, 'placement' | 'assignment'>,
-  { hosts, changesPlacement }: { readonly hosts: readonly MemberSnapshot[]; readonly changesPlacement: boolean },
+  { hosts, changesPlacement }: { readonly hosts: readonly ListedMember[]; readonly changesPlacement: boolean },
 ): FleetError | undefined {
   if (!isPinned(after.placement)) return undefined
   const { layer } = app
   const [{ hosts: holders }, placed] = [dataOf(view, app), placedHosts(view, after)]
-  const isNew = ({ id, layers }: MemberSnapshot): boolean =>
+  const isNew = ({ id, layers }: ListedMember): boolean =>
     placed.stateOf(id) !== 'gone' &&
     !holders.some(({ node }) => node === id) &&
     !layers.some(each => each.layer === layer && each.digest !== null)
