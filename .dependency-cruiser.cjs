@@ -42,7 +42,7 @@ module.exports = {
         'protocol/, membership/ and the machines of rollout/ take (now, input) and return effects: no clock, socket or file; what only computes is let in',
       severity: 'error',
       from: {
-        path: '^(protocol|membership|rollout/(audit|host|ledger|placement|replacement|swarm))/',
+        path: '^(protocol|membership|rollout/(audit|duties|host|ledger|placement|replacement|swarm))/',
         // They read directories and match patterns, for fleetctl and the daemon alike.
         pathNot: '^protocol/(tree|patterns)/',
       },

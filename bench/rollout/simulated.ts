@@ -43,6 +43,7 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
         drains: false,
         clocksJump: false,
         delegates: true,
+        hasNoDuties: true,
         readEvery: readEvery(count),
         isHealthy: () => true,
       },

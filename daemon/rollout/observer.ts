@@ -1,13 +1,13 @@
 import type { Digest } from '../../protocol/index.ts'
 import {
   appsOf,
+  createPresence,
   describePhase,
   isHostPermit,
   isLocalToken,
   isOver,
   isPlaced,
   type LedgerValue,
-  newestRollout,
   type Permit,
   placementAfter,
   plansIn,
@@ -20,14 +20,12 @@ import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { EffectiveLedger, Ledger } from '../ledger/index.ts'
 import { phaseChanged, planAccepted } from '../ledger/plans/audit-entries.ts'
-import { createPresence } from './absences.ts'
 import { compileSelectors, isCompiled, labelsOf } from './host-labels.ts'
 import type { HostLock } from './host-lock.ts'
 import type { ObservedLedger, ObservedLedgers } from './layer/init.ts'
 import type { LayerSet } from './layer/layer-set.ts'
 import type { Drains } from './maintenance/drains.ts'
 import type { MemoryLimits } from './placement/memory-limits.ts'
-import { createRolloutTimers, type RolloutTimers } from './rollout-timers.ts'
 import { createVoterDuties } from './voter-duties.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
@@ -54,12 +52,11 @@ export interface LedgerObserverInit {
 }
 
 export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit): LedgerObserver {
-  const { network, directory: members, audit, now, latest, random, log } = node
+  const { network, directory: members, audit, now, log } = node
   const { ledger, layers, drains, hostLock } = init
   const { host, plans } = ledger
-  const localTimers = new Map<string, RolloutTimers>()
-  const presence = createPresence(members, now)
-  const duties = createVoterDuties(node, ledger, presence, init.memory)
+  const presence = createPresence(members)
+  const duties = createVoterDuties(node, ledger, init.memory)
   const requestedPlans = new Set<Digest>()
   let audited = init.audited
   let last: { readonly value: LedgerValue; readonly plan: Digest | undefined } | undefined
@@ -78,30 +75,12 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
 
   function observeLocal(): void {
     updateLayers()
-    for (const [layer, { value, plans }] of host.local()) {
-      if (!localTimers.has(layer)) localTimers.set(layer, createLocalTimers(layer))
-      localTimers.get(layer)!.observe(newestRollout(value, plans), plans(value.plan!))
-      releaseOrphanedPermits(value)
+    for (const [layer, local] of host.local()) {
+      duties.observeLocal(layer, local)
+      releaseOrphanedPermits(local.value)
     }
     host.reconcile()
   }
-
-  const createLocalTimers = (layer: string): RolloutTimers =>
-    createRolloutTimers({
-      groups: {
-        // Drop the action if the layer now follows the group's ledger, because the action is meant for the local
-        // ledger.
-        propose: async (_group, action, signal) =>
-          host.localKeyOf(layer) === layer
-            ? host.of(layer).propose(action, signal)
-            : {
-                type: 'no-quorum',
-                reason:
-                  "cannot change the rollout on this host, because control of its layer has moved to the group's voters",
-              },
-      },
-      ...{ members, now: latest, random, log },
-    })
 
   /**
    * Asks peers again for plans that the ledger names but this node lacks. This node may have rejected such a plan under
@@ -140,7 +119,12 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
           plan.select !== undefined &&
           labels.matches(plan.select) === true &&
           [app, placementAfter(app, plan)].every(each => isPlaced(each, network.self, labels))
-        return vacantSeat(app, plan, { node: network.self, selected }, presence(plan))
+        return vacantSeat(
+          app,
+          plan,
+          { node: network.self, selected },
+          presence(plan, { monotonic: performance.now(), steady: now() }),
+        )
       },
     }
   }
@@ -200,9 +184,6 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   return {
     observe,
     tagsChanged: observeLocal,
-    stop() {
-      duties.stop()
-      for (const timers of localTimers.values()) timers.stop()
-    },
+    stop: duties.stop,
   }
 }

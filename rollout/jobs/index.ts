@@ -1,5 +1,4 @@
 // Decides when and on which host an app's pre-deploy command and scheduled jobs run. The ledger grants each run once.
-export { lostRuns, type RunWatch, watchRuns } from './losses.ts'
 export {
   createJobScheduler,
   type JobEffect,

@@ -64,7 +64,7 @@ for (let index = 0; index < schedules; index++) {
     )
 }
 process.stdout.write(describeTally(tally, schedules))
-const checked = `${values.rogue ? 'I1 to I4, I6, I7, S2' : 'I1 to I12, P1'}${values.jobs ? ', J1' : ''}${values.data ? ', D1' : ''}`
+const checked = `${values.rogue ? 'I1 to I4, I6, I7, I13, S2' : 'I1 to I13, P1'}${values.jobs ? ', J1' : ''}${values.data ? ', D1' : ''}`
 const verdict = violations === 0 ? 'no violation' : `${violations} with a violation`
 const seconds = (performance.now() - began) / 1000
 process.stdout.write(

@@ -66,6 +66,9 @@ const CAUGHT: readonly [Broken, string, number][] = [
   ['drained-unasked', 'I1: ', 6],
   ['undrained-early', 'I2: ', 10],
   ['deaf', 'I5: ', 1],
+  ['soak-cut-short', 'I13: a soak ended early', 1],
+  ['soak-never-ended', 'I5: ', 1],
+  ['waves-ignored', 'I13: a host went before its wave', 1],
 ]
 const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['roster-only', 'I8: layer', 6],
@@ -81,6 +84,7 @@ const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['never-stopped', 'I8: an unwanted', 18],
   ['pause-shared', 'I11: ', 65],
   ['outage-unnoticed', 'I12: ', 58],
+  ['soak-despite-down', 'I13: a voter ends a soak while an updated host is down', 1],
   ['failover-ignored', 'P1: api runs on', 4],
   ['pin-ignored', 'P1: a pinned replica', 36],
   ['memory-ignored', 'P1: a replica of api is given to a host that lacks', 23],
@@ -144,6 +148,6 @@ test('the test cases cover every injected bug and every ledger, job, placement a
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
   const reported = all.flatMap(([, violation]) => violation.match(/^[DIJP]\d+/) ?? [])
   expect(new Set(reported)).toEqual(
-    new Set(['D1', 'J1', 'P1', ...Array.from({ length: 12 }, (_, index) => `I${index + 1}`)]),
+    new Set(['D1', 'J1', 'P1', ...Array.from({ length: 13 }, (_, index) => `I${index + 1}`)]),
   )
 })

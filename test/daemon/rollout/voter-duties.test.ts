@@ -1,45 +1,74 @@
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { compileSelectors } from '../../../daemon/rollout/host-labels.ts'
 import { createVoterDuties } from '../../../daemon/rollout/voter-duties.ts'
-import { millis, seededRandom } from '../../../protocol/index.ts'
+import { RUNS_RELEASES, seededRandom } from '../../../protocol/index.ts'
+import { member } from '../../rollout/duties/voter.ts'
 import { knownPlans, NODES, NOW } from '../../rollout/ledger/fixtures.ts'
 import { group } from '../../rollout/ledger/group.ts'
 import { quiet } from '../network/support.ts'
 
-const MINUTE = 60_000
-
-beforeEach(() => void vi.useFakeTimers({ now: NOW }))
-afterEach(() => void vi.useRealTimers())
-
-test.each([
-  ['a stuck app rollout is marked as stalled', {}, {}, true],
-  ['a waiting system rollout is not marked as stalled', { wholeHost: true }, {}, false],
-  ['a rollout under a group-wide cap is not marked as stalled', {}, { maxUnavailable: 1 }, false],
-])('while other rollouts progress, %s', async (_, layer, policy, stalls) => {
-  const { value } = group().start('v1', { deadline: MINUTE, progressDeadline: 2 * MINUTE })
-  // `find` omits the plan's first host, as if it had been removed from the member list.
-  const member = { name: 'n1', group: 'web', status: 'alive', layers: [{ layer: 'app', ...layer }] }
-  const find = (id: string) => (id === NODES[0] ? undefined : member)
-  const node = {
+const nodeWith = (parts: object) =>
+  ({
     network: { self: NODES[0] },
-    directory: { find, isSystem: () => 'wholeHost' in layer },
     documents: { onPolicyChange: () => {} },
-    trust: { authority: () => undefined, demand: () => ({ policy: { groups: { web: policy } } }) },
+    trust: { authority: () => undefined },
+    now: () => NOW,
     random: seededRandom(1),
     log: quiet,
-  }
+    ...parts,
+  }) as never
+
+test('clearing the tag pattern cache does not cause a failover', async () => {
+  const [first, second] = [NODES[0]!, NODES[1]!]
+  const placed = (disk: string) => ({
+    placement: { replicas: 1, tags: [['disk', disk]] as [string, string][], hosts: [], failover: 60_000 },
+    assignment: [first],
+  })
+  // Both apps are assigned to the first host, whose disk tag matches `db` but not `app`.
+  const { value } = group()
+    .roll('v1', placed('hdd'))
+    .roll('db1', { layer: 'db', ...placed('ssd') })
+  const members = NODES.map(id => ({
+    ...{ id, name: id, group: 'web', zone: 'z', status: 'alive', drained: null, features: [RUNS_RELEASES], layers: [] },
+    tags: { disk: id === second ? 'hdd' : 'ssd' },
+  }))
   const propose = vi.fn(async () => ({ type: 'no-quorum' }))
-  const presence = () => ({ isGone: () => false, canStandIn: () => true })
-  const duties = createVoterDuties(
-    node as never,
-    { plans: { get: knownPlans }, propose, known: () => value } as never,
-    presence,
-  )
-  for (let minute = 0; minute < 10; minute++) {
-    duties.observe({ ...value, progressAt: millis(Date.now()) })
-    await vi.advanceTimersByTimeAsync(MINUTE)
-  }
-  expect(propose.mock.calls.length > 0).toBe(stalls)
-  await vi.advanceTimersByTimeAsync(5 * MINUTE)
-  expect(propose).toHaveBeenCalledWith('web', expect.objectContaining({ type: 'stall' }), expect.anything())
-  duties.stop()
+  propose.mockImplementationOnce(async () => {
+    await compileSelectors(Array.from({ length: 5_000 }, (_, at) => [[`tag${at}`, 'x']]))
+    await compileSelectors([])
+    return { type: 'no-quorum' }
+  })
+  const directory = { all: () => members, find: (id: string) => members.find(member => member.id === id) }
+  const duties = createVoterDuties(nodeWith({ directory }), { plans: { get: knownPlans }, propose } as never)
+  onTestFinished(duties.stop)
+  duties.observe(value)
+  await expect.poll(() => propose.mock.calls.length, { timeout: 20_000 }).toBeGreaterThan(1)
+  expect(propose.mock.calls.slice(0, 2).map(([, action]) => action)).toMatchObject([
+    { app: 'app', to: [second] },
+    { app: 'app', to: [second] },
+  ])
+})
+
+test('a new policy starts the reclaiming of a lost host, which is retried after an error, and audited', async () => {
+  const { value } = group().roll('v1')
+  const lost = NODES[3]!
+  const members = NODES.map(id => member(id, id === lost ? { status: 'failed', name: 'web-04' } : {}))
+  const [dismiss, note, onPolicyChange] = [vi.fn(), vi.fn(), vi.fn()]
+  const find = (id: string) => members.find(each => each.id === id)
+  const web: { reclaimAfter?: number } = {}
+  const node = nodeWith({
+    directory: { all: () => members, find, members: () => ({ dismiss }) },
+    documents: { onPolicyChange },
+    trust: { authority: () => ({ policy: { groups: { web } } }) },
+    audit: { note },
+  })
+  const propose = vi.fn(async () => ({ type: 'committed', value })).mockRejectedValueOnce(new Error('no route'))
+  const duties = createVoterDuties(node, { plans: { get: knownPlans }, known: () => value, propose } as never)
+  onTestFinished(duties.stop)
+  duties.observe(value)
+  web.reclaimAfter = 0
+  onPolicyChange.mock.calls[0]![0]()
+  await expect.poll(() => dismiss.mock.calls[0], { timeout: 20_000 }).toEqual([lost, false])
+  expect(propose).toHaveBeenNthCalledWith(2, 'web', expect.objectContaining({ type: 'reclaim' }), expect.anything())
+  expect(note.mock.calls[0]).toMatchObject([{ subject: lost, text: expect.stringContaining('reclaimed web-04') }])
 })

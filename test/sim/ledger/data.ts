@@ -1,26 +1,13 @@
-import { dataUpdate } from '../../../daemon/rollout/placement/data-recorder.ts'
-import {
-  type App,
-  appState,
-  appsOf,
-  dataLossOf,
-  installRefusal,
-  isPerApp,
-  type LedgerValue,
-  majorityOf,
-} from '../../../rollout/index.ts'
-import { placementView } from './failover.ts'
+import { type App, appState, dataLossOf, installRefusal, type LedgerValue } from '../../../rollout/index.ts'
+import { placementView } from './member-view.ts'
 import { say } from './orders.ts'
-import { propose } from './proposals.ts'
 import type { Host, Layer, World } from './types.ts'
 
-// Simulates apps that write data, and runs the daemon's code that keeps them with it: in the voters, in the draft of a
-// plan, and in a host that is about to install an app.
-
-const INTERVAL_MS = 500
+// Simulates apps that write data, and runs the daemon's code that keeps them with it: in the draft of a plan, and in a
+// host that is about to install an app.
 
 const viewOf = (world: World, host: Host, value: LedgerValue) => ({
-  ...placementView(world, host, value, host.member.view.now()),
+  ...placementView(world, host, value),
   plans: world.plan,
 })
 
@@ -65,17 +52,4 @@ export function losesData(
   if (world.broken !== 'data-loss-unasked' && dataLossOf(view, app, plan.after, { ...plan, hosts })) return true
   world.checks.data.drafted(app.layer, plan.after, plan.changesPlacement)
   return false
-}
-
-/** Has a voter record which hosts have data, as daemon/rollout/placement/data-recorder.ts does. */
-export function recordData(world: World, host: Host): void {
-  const again = (): void => world.at(host, INTERVAL_MS, () => recordData(world, host))
-  const value = host.heard ?? host.first
-  const live = value.voters.filter(voter => host.member.view.directory.find(voter)?.status === 'alive')
-  const isResponsible = isPerApp(value) && live.includes(host.node) && live.length >= majorityOf(value.voters.length)
-  if (!isResponsible || world.broken === 'data-unrecorded') return again()
-  const update = world.random.pick(appsOf(value).flatMap(app => dataUpdate(viewOf(world, host, value), app) ?? []))
-  if (update === undefined) return again()
-  world.tally['data-recorded'] += 1
-  propose(world, host, update, again)
 }

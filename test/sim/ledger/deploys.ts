@@ -2,10 +2,11 @@ import type { Placement, Plan } from '../../../protocol/index.ts'
 import { type App, appState, assignReplicas, isPlaced, replicaHosts, rolloutBefore } from '../../../rollout/index.ts'
 import { checkStart } from './checks/independence.ts'
 import { losesData } from './data.ts'
-import { placementView } from './failover.ts'
 import { imagesOf, planOf } from './fleet.ts'
+import { placementView } from './member-view.ts'
 import { budgetFor, spread } from './operator.ts'
 import { at, say } from './orders.ts'
+import { stagesFor } from './schedule.ts'
 import type { Host, World } from './types.ts'
 import { isUpgraded } from './world.ts'
 
@@ -52,7 +53,7 @@ export function startPlan(world: World): void {
       maxFailed: schedule.maxFailed,
       generation: value.generation + 1,
     },
-    canary: roster.length > 1 ? schedule.canary : 0,
+    ...stagesFor(schedule, roster.length, roster.length > 1 ? schedule.canary : 0),
     ...{ image: onlyScales ? previous : random.pick(imagesOf(layer))!, previous, force: random.int(4) === 0 },
     ...(!isRelease && random.int(4) < schedule.churn!.oldPlansInFour ? {} : { select }),
     ...(schedule.jobs && !onlyScales && random.int(4) > 0 ? { preDeploy: true } : {}),
@@ -75,7 +76,7 @@ function place(world: World, host: Host, app: App): Pick<App, 'placement'> & Pic
   const tags: Placement['tags'] = replicas === null || random.int(3) === 0 ? [['disk', host.member.disk]] : []
   const placement = { replicas, tags, hosts: [], failover }
   if (replicas === null) return { placement }
-  const view = placementView(world, host, world.watch.newest(), host.member.view.now())
+  const view = placementView(world, host, world.watch.newest())
   const hosts = replicaHosts(view, app, placement).filter(({ node }) => !view.value.fenced.includes(node))
   const running = hosts.filter(({ replica, state }) => replica !== 'none' && state !== 'lost').map(({ node }) => node)
   const { assignment } = assignReplicas({ replicas, pinned: failover === null }, app.assignment ?? running, hosts)

@@ -67,7 +67,9 @@ const policy = sign(
 export const AUTHORITY = authorityFrom([policy.bytes])
 
 /** The plan fields that vary between schedules. */
-export interface Shape extends Pick<Plan, 'placement' | 'assignment' | 'onFailure' | 'preDeploy' | 'allowDataLoss'> {
+export interface Shape
+  extends Pick<Plan, 'placement' | 'assignment' | 'onFailure' | 'preDeploy' | 'allowDataLoss'>,
+    Partial<Pick<Plan, 'waves' | 'soak' | 'analysis' | 'progressDeadline'>> {
   readonly hosts: number
   readonly k: number
   readonly canary: number
@@ -95,7 +97,7 @@ const bodyOf = ({ hosts, k, notAfter, group, reason, minHealthy = 100, ...rest }
   ...rest,
   group: group ?? 'web',
   version: `shop:v${versionOf(rest.image)}`,
-  strategy: rest.canary > 0 ? 'canary' : 'rolling',
+  strategy: rest.canary > 0 ? 'canary' : rest.waves?.length ? 'waves' : 'rolling',
   maxUnavailable: k,
   minHealthy,
   deadline: minHealthy + 1_400,

@@ -1,28 +1,21 @@
 import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
-import type { Digest, NodeId, Plan } from '../../../protocol/index.ts'
+import type { Digest, NodeId } from '../../../protocol/index.ts'
 import {
   type AppState,
   appState,
   isActive,
   isHostPermit,
-  isOver,
   isPlaced,
   type LedgerValue,
   type Permit,
   placementAfter,
-  rolloutsIn,
-  skippable,
-  stalled,
   vacantSeat,
 } from '../../../rollout/index.ts'
 import { adopt, discover } from './claims.ts'
-import { recordData } from './data.ts'
 import { bootDrain, drainInput } from './drains.ts'
-import { keepReplicas } from './failover.ts'
-import { endLostRuns } from './jobs.ts'
+import { bootDuties, observeDuties } from './duties.ts'
 import { bootLayer, input } from './layers.ts'
 import { createMemberView } from './member-view.ts'
-import { reclaimPermits } from './outages.ts'
 import { asHeard } from './planted.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
@@ -40,6 +33,7 @@ export function hear(world: World, host: Host, value: LedgerValue): void {
   // machines tolerate outdated values.
   if (hasChurn && host.heard !== undefined && value.version < host.heard.version) return
   host.heard = value
+  observeDuties(world, host, value)
   const plans = (id: Digest) => asHeard(world, world.plan(id))
   for (const layer of host.layers) {
     const seat = hasChurn ? standIn(world, host, appState(value, layer.name, plans)) : undefined
@@ -58,14 +52,6 @@ function standIn(world: World, { node, member }: Host, app: AppState): NodeId | 
     labels.matches(plan.select) === true &&
     [app, placementAfter(app, plan)].every(each => isPlaced(each, node, labels))
   return vacantSeat(app, plan, { node, selected }, presence(plan))
-}
-
-function skipAbsent(world: World, host: Host, value: AppState, plan: Plan): void {
-  if (world.schedule.churn === undefined || world.broken === 'leavers-awaited') return
-  if (host.busy) return
-  const nodes = skippable(value, plan).filter(host.member.view.presence(plan).isGone)
-  if (nodes.length > 0)
-    propose(world, host, { type: 'skip', nodes, generation: value.generation, now: host.clock() }, () => undefined)
 }
 
 export function boot(world: World, host: Host): void {
@@ -93,18 +79,15 @@ export function boot(world: World, host: Host): void {
   host.hearsay = undefined
   if (world.rogue !== undefined) Object.assign(host, { first: host.disk?.first ?? world.begin, round: 0 })
   host.lock = createHostLock()
-  Object.assign(host.member, { since: world.now, state: 'member', seen: undefined })
+  Object.assign(host.member, { since: world.now, state: 'member', seen: undefined, isDismissed: false })
   host.member.view = createMemberView(world, host)
   for (const { name, intent, isSystem } of host.layers)
     if (intent !== null) host.lock.resume(name, isSystem ? 'system' : intent.act === 'release' ? 'exclusive' : 'shared')
   for (const layer of host.layers) bootLayer(world, host, layer)
   bootDrain(world, host)
+  bootDuties(world, host)
   beat(world, host)
   if (world.schedule.churn !== undefined) keepVoters(world, host)
-  if (host.layers.some(({ isRelease }) => isRelease)) keepReplicas(world, host)
-  if (world.schedule.data) world.at(host, 0, () => recordData(world, host))
-  if (world.schedule.jobs) world.at(host, 0, () => endLostRuns(world, host))
-  if (world.schedule.reclaimAfterMs !== undefined) world.at(host, 0, () => reclaimPermits(world, host))
 }
 
 function askNeighbour(world: World, host: Host): void {
@@ -126,14 +109,6 @@ function askNeighbour(world: World, host: Host): void {
 
 export function look(world: World, host: Host, value: LedgerValue): void {
   hear(world, host, value)
-  for (const app of value.voters.includes(host.node) ? rolloutsIn(value, world.plan) : []) {
-    if (isOver(app.phase)) continue
-    const plan = world.plan(app.plan)!.body
-    const reason = stalled(app, plan, host.clock())
-    if (reason !== undefined)
-      propose(world, host, { type: 'stall', generation: app.generation, reason, now: host.clock() }, () => undefined)
-    skipAbsent(world, host, app, plan)
-  }
   for (const permit of value.permits)
     if (permit.node === host.node && !isHostPermit(permit)) releaseIfOrphaned(world, host, permit)
 }

@@ -1,5 +1,5 @@
-// Simulates a group with the real voters, proposers, reducer and replacement machines on a virtual clock. It adds
-// network, process, disk and clock faults, churn, operator commands and an attacker. Each seed determines one run,
+// Simulates a group with the real voters, proposers, reducer, duties and replacement machines on a virtual clock. It
+// adds network, process, disk and clock faults, churn, operator commands and an attacker. Each seed determines one run,
 // called a schedule.
 
 import { seededRandom } from '../../../protocol/index.ts'
@@ -10,6 +10,7 @@ import { startChurn } from './churn.ts'
 import { EPOCH_START } from './fleet.ts'
 import { hear } from './hosts.ts'
 import { intrude } from './intruder.ts'
+import { allowForPreDeploys } from './jobs.ts'
 import { loseFiles } from './lost-files.ts'
 import { orders, submit, tendToEnd, writeOffs } from './operator.ts'
 import type { Broken } from './planted-faults.ts'
@@ -23,6 +24,7 @@ import {
   withData,
   withMemory,
   withRogue,
+  withStages,
   withSystem,
 } from './schedule.ts'
 import type { Tally } from './tally.ts'
@@ -100,7 +102,8 @@ export function runSchedule(
   }
   const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
   const schedule = churn ? withMemory(withAbsences(drawn, apart), seededRandom(seed + 2 ** 30)) : drawn
-  const world = createWorld(data ? withData(schedule) : schedule, random, broken)
+  const staged = withStages(schedule, seededRandom(seed + 2 ** 29))
+  const world = createWorld(data ? withData(staged) : staged, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {
     const before = watch.newest()
@@ -119,6 +122,7 @@ export function runSchedule(
   else submitPlans(world)
   orders(world)
   writeOffs(world)
+  if (jobs) allowForPreDeploys(world)
   if (rogue) attack(world)
   if (rogue) loseFiles(world)
   for (let bad = random.int(4) - 1; bad > 0; bad--) agenda.add(world.now + random.int(14_000), () => intrude(world))

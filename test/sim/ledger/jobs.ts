@@ -1,4 +1,4 @@
-import { millis, type NodeId, PRE_DEPLOY, type RunResult } from '../../../protocol/index.ts'
+import { PRE_DEPLOY, type RunResult } from '../../../protocol/index.ts'
 import {
   apply,
   appState,
@@ -9,14 +9,10 @@ import {
   type JobHost,
   type JobInput,
   type LocalRun,
-  lostRuns,
-  type RunWatch,
-  watchRuns,
 } from '../../../rollout/index.ts'
 import { appOf } from './checks/read.ts'
 import { propose } from './proposals.ts'
 import type { Host, Layer, Task, World } from './types.ts'
-import { seesAlive } from './world.ts'
 
 // Runs a layer's real job scheduler as daemon/rollout/jobs does. Commands survive a daemon crash, but not host loss.
 
@@ -107,23 +103,11 @@ const awaitEnd = (world: World, host: Host, layer: Layer, { run, result, endsAt 
     input(world, host, layer, { type: 'ended', id: run.id, result }),
   )
 
-/** Makes a voter periodically end the job runs of lost hosts, as daemon/rollout/jobs/lost-runs.ts does. */
-export function endLostRuns(world: World, host: Host, before: RunWatch = new Map(), watchedMs = 0): void {
-  const value = host.heard ?? host.first
-  const isVoter = value.voters.includes(host.node)
-  const find = (node: NodeId) => ({ status: seesAlive(world, host, node) ? 'alive' : 'failed' })
-  const seen = (isVoter && watchRuns(before, value, find, watchedMs)) || new Map()
-  const patience = world.broken === 'lost-at-once' ? Number.POSITIVE_INFINITY : watchedMs
-  const [action] = lostRuns(value, seen, patience, millis(host.clock()))
-  const again = (): void => world.at(host, CHECK_MS, () => endLostRuns(world, host, seen, watchedMs + CHECK_MS))
-  // Time spent waiting for a pre-deploy command does not count towards the rollout's time limit.
+/** Keeps the time spent waiting for a pre-deploy command from counting towards the rollout's time limit. */
+export function allowForPreDeploys(world: World): void {
   const isWaiting = world.schedule.apps.some(({ name }) =>
     appOf(world.watch.newest(), name)?.jobs?.some(job => job.name === PRE_DEPLOY && job.runs.at(-1)?.end === null),
   )
   if (isWaiting) world.calmSince = Math.max(world.calmSince, world.now)
-  if (action === undefined) return again()
-  propose(world, host, action, ({ type }) => {
-    if (type === 'committed') world.tally['job-lost'] += 1
-    again()
-  })
+  world.agenda.add(world.now + CHECK_MS, () => allowForPreDeploys(world))
 }

@@ -287,6 +287,7 @@ function askPermit(world: World, host: Host, layer: Layer, request: PermitReques
     ...(failing ? { failing } : {}),
   }
   if (failing) world.tally['asked-while-failing'] += 1
+  if (failing) world.checks.stages.askedWhileFailing(host, action.now)
   world.checks.budget.requested(host, action.now, layer)
   propose(world, host, action, outcome => {
     const permit = outcome.type === 'no-quorum' ? undefined : permitOfLayer(outcome.value, host.node, layer.name, mode)

@@ -2,11 +2,16 @@ import { createMemberDirectory } from '../../../daemon/cluster/members/directory
 import type { Members } from '../../../daemon/cluster/members/members.ts'
 import { mayBeReplacingSystem, mayConvert } from '../../../daemon/ledger/legacy/format.ts'
 import { electorateOf } from '../../../daemon/ledger/reconfiguration/electorate.ts'
-import { createPresence } from '../../../daemon/rollout/absences.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'
-import type { UnavailableMember } from '../../../rollout/index.ts'
-import { memoryOf } from './memory.ts'
+import {
+  createPresence,
+  type Fleet,
+  type LedgerValue,
+  type PlacementView,
+  type UnavailableMember,
+} from '../../../rollout/index.ts'
+import { limitOf, memoryOf } from './memory.ts'
 import { DETECTION_MS } from './schedule.ts'
 import type { Host, Layer, MemberView, World } from './types.ts'
 import { isUpgraded } from './world.ts'
@@ -15,7 +20,7 @@ import { isUpgraded } from './world.ts'
 
 /** The delay before an unreachable voter is replaced. It is shorter than the daemon's, since churn lasts only 12 s. */
 const VOTER_TIMEOUT_MS = 2_000
-const OLD_FEATURES = ['releases', 'converge']
+const OLD_FEATURES = ['releases', 'converge', 'signed-orders']
 const FEATURES = [...OLD_FEATURES, 'app-ledger', 'app-data', RUNS_RELEASES]
 
 /** Returns the layers in a host's health report, which omits apps that are neither running nor being installed. */
@@ -25,10 +30,11 @@ export const reportedLayers = ({ layers }: Host): Layer[] =>
 function statusOf(world: World, observer: Host, { node, alive, member }: Host): MemberSnapshot['status'] | undefined {
   if (member.state === 'left') return 'left'
   if (member.group !== 'web') return 'alive'
-  if (alive) return node === observer.node || world.reaches(node, observer.node) ? 'alive' : 'failed'
+  const lost = member.isDismissed ? 'left' : 'failed'
+  if (alive) return node === observer.node || world.reaches(node, observer.node) ? 'alive' : lost
   const downMs = world.now - member.since
   if (downMs < DETECTION_MS) return 'alive'
-  return downMs < world.schedule.churn!.listedMs ? 'failed' : undefined
+  return downMs < (world.schedule.churn?.listedMs ?? Number.POSITIVE_INFINITY) ? lost : undefined
 }
 
 function snapshotOf(world: World, observer: Host, host: Host | undefined): MemberSnapshot | undefined {
@@ -69,10 +75,11 @@ export function createMemberView(world: World, host: Host): MemberView {
   }
   directory.attach(members as unknown as Members)
   const now = () => millis(world.now + host.skew)
+  const presence = createPresence(directory)
   const init = { directory, isRevoked: () => false, startedAt: now(), replaceAfterMs: VOTER_TIMEOUT_MS, now }
   return {
     directory,
-    presence: createPresence(directory, now, () => world.now),
+    presence: plan => presence(plan, { monotonic: world.now, steady: now() }),
     electorate: value => electorateOf(init, value),
     now,
     labels: {
@@ -92,6 +99,23 @@ export function createMemberView(world: World, host: Host): MemberView {
           ? isUpgraded(world) && !mayBeReplacingSystem(value, world.all.map(systemsOf))
           : mayConvert(value, layer, directory.all()),
     },
+  }
+}
+
+export const placementLookups = (world: World): Pick<Fleet, 'labelsOf' | 'memory'> => ({
+  labelsOf: ({ id }) => world.hosts.get(id)!.member.view.labels,
+  memory:
+    world.broken === 'memory-ignored' ? undefined : { limitOf: image => limitOf(world, image), plans: world.plan },
+})
+
+/** The group as a host sees it when it drafts a plan or installs an app. */
+export function placementView(world: World, { member: { view } }: Host, value: LedgerValue): PlacementView {
+  return {
+    ...placementLookups(world),
+    value,
+    members: view.directory.all(),
+    now: view.now(),
+    watchingSince: view.now(),
   }
 }
 

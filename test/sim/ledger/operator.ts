@@ -6,7 +6,7 @@ import { drainInput } from './drains.ts'
 import { imagesOf, NODES, planOf, type Shape } from './fleet.ts'
 import { repair } from './layers.ts'
 import { at, say, signed } from './orders.ts'
-import type { AppSpec } from './schedule.ts'
+import { type AppSpec, stagesFor } from './schedule.ts'
 import type { World } from './types.ts'
 
 // Simulates operators, who submit plans, give orders, write off absent hosts, and end stuck rollouts after the faults.
@@ -32,11 +32,12 @@ export function submit(world: World, version: 'second' | 'other', until: number)
   const app = random.pick(idle) ?? schedule.apps[0]!
   const [first, second] = imagesOf(app.name)
   const running = storedTarget(watch.newest(), app.name)
+  const hosts = schedule.hosts + (world.rogue === undefined ? 0 : 1)
   const shape: Shape = {
-    hosts: schedule.hosts + (world.rogue === undefined ? 0 : 1),
+    hosts,
     layer: app.name,
     k: budgetFor(world, app),
-    canary: generation === 0 ? schedule.canary : 0,
+    ...stagesFor(schedule, hosts, generation === 0 ? schedule.canary : 0),
     maxFailed: schedule.maxFailed,
     generation: generation + 1,
     image: version === 'other' && running === second ? first! : second!,

@@ -1,10 +1,7 @@
-import { type Absences, dueForReclaim, trackAbsences } from '../../../rollout/index.ts'
-import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { isOffline } from './world.ts'
 
 const CONTACT_CHECK_MS = 200
-const RECLAIM_CHECK_MS = 1_000
 
 /**
  * Sometimes takes a host offline just after it switches slots, for up to three times the health deadline. Once a host
@@ -27,21 +24,3 @@ export function mayLoseNetwork(world: World, host: Host, deadlineMs: number, run
 /** Whether the host detects that it is offline. Stays true briefly after the outage, until its peers answer again. */
 export const findsItselfCutOff = ({ broken, now }: World, { offlineUntil }: Host): boolean =>
   broken !== 'outage-unnoticed' && now <= offlineUntil + CONTACT_CHECK_MS
-
-/** Makes a voter periodically reclaim the permits of absent hosts, as daemon/rollout/reclaimer.ts does. */
-export function reclaimPermits(world: World, host: Host, before: Absences = new Map(), watchedMs = 0): void {
-  const reclaimAfterMs = world.schedule.reclaimAfterMs!
-  const value = host.heard ?? host.first
-  const absences = value.voters.includes(host.node)
-    ? trackAbsences(before, value, host.member.view.directory.all(), watchedMs)
-    : new Map()
-  const again = (): void =>
-    world.at(host, RECLAIM_CHECK_MS, () => reclaimPermits(world, host, absences, watchedMs + RECLAIM_CHECK_MS))
-  const due = dueForReclaim(absences, value, watchedMs - reclaimAfterMs).find(({ tokens }) => tokens.length > 0)
-  if (due === undefined) return again()
-  world.checks.disruption.reclaiming(due.node, due.tokens)
-  propose(world, host, { type: 'reclaim', ...due, now: host.clock() }, ({ type }) => {
-    if (type === 'committed') world.tally.reclaimed += 1
-    again()
-  })
-}

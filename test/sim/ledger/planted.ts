@@ -14,6 +14,7 @@ export const withoutExpired = (value: LedgerValue, now: number): LedgerValue => 
 export function asJudged({ broken }: World, plan: Statement<Plan>): Statement<Plan> {
   if (broken === 'denied-forgotten') return { ...plan, body: { ...plan.body, force: true } }
   if (broken === 'pre-deploy-ignored') return { ...plan, body: { ...plan.body, preDeploy: undefined } }
+  if (broken === 'waves-ignored') return { ...plan, body: { ...plan.body, waves: [] } }
   if (broken === 'limit-ignored') return { ...plan, body: { ...plan.body, maxFailed: 99 } }
   return plan
 }
@@ -21,7 +22,7 @@ export function asJudged({ broken }: World, plan: Statement<Plan>): Statement<Pl
 /** Returns the plan to pass to a host, altered if the injected bug makes hosts ignore part of the plan. */
 export function asHeard(world: World, plan: Statement<Plan> | undefined): Statement<Plan> | undefined {
   const { broken } = world
-  if (broken === 'pre-deploy-ignored') return plan && asJudged(world, plan)
+  if (broken === 'pre-deploy-ignored' || broken === 'waves-ignored') return plan && asJudged(world, plan)
   if (broken !== 'expiry-ignored' || plan === undefined) return plan
   return { ...plan, body: { ...plan.body, notAfter: millis(Number.MAX_SAFE_INTEGER) } }
 }

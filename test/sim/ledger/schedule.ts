@@ -1,5 +1,5 @@
-import { type Digest, MIN_RECLAIM_AFTER_MS, type Random } from '../../../protocol/index.ts'
-import { EPOCH_START, POLICY_BUDGET, versionOf } from './fleet.ts'
+import { type Digest, MIN_RECLAIM_AFTER_MS, NO_GATES, type Plan, type Random } from '../../../protocol/index.ts'
+import { EPOCH_START, POLICY_BUDGET, type Shape, versionOf } from './fleet.ts'
 
 export interface AppSpec {
   readonly name: string
@@ -76,6 +76,10 @@ export interface Schedule {
   readonly reclaimAfterMs?: number | undefined
   /** Gives releases memory limits, and makes hosts too small to fit every release. */
   readonly limitsMemory?: boolean
+  /** The plans' soaks and progress deadline, and whether those without a canary have waves. */
+  readonly stages?: Pick<Plan, 'soak' | 'analysis' | 'progressDeadline'> & { readonly hasWaves: boolean }
+  /** Leaves out the voters' duties, which a benchmark without faults does not need. */
+  readonly hasNoDuties?: boolean
   /** Whether a host is healthy with an image. */
   isHealthy(image: Digest, host: number): boolean
 }
@@ -178,6 +182,26 @@ export const withMemory = (schedule: Schedule, random: Random): Schedule => ({
   ...schedule,
   limitsMemory: schedule.apps.filter(({ isRelease }) => isRelease).length > 1 && random.int(2) === 0,
 })
+
+/** Sometimes gives the plans waves, soaks, and a progress deadline that is short enough for rollouts to stall. */
+export function withStages(schedule: Schedule, random: Random): Schedule {
+  if (random.int(2) === 0) return schedule
+  const stages = {
+    hasWaves: random.int(4) > 0,
+    soak: random.pick([0, 500, 500, 2_000])!,
+    analysis: random.pick([0, 0, 1_000])!,
+    progressDeadline: random.pick([1_000, NO_GATES.progressDeadline])!,
+  }
+  return { ...schedule, stages }
+}
+
+/** Returns the fields of a plan for `hosts` hosts that divide it into stages. */
+export function stagesFor({ stages }: Schedule, hosts: number, canary: number): Pick<Shape, 'canary' | 'waves'> {
+  if (stages === undefined) return { canary }
+  const { hasWaves, ...times } = stages
+  const waves = hasWaves && canary === 0 && hosts > 1 ? [...new Set([1, Math.ceil(hosts / 2), hosts])] : []
+  return { ...times, canary, waves }
+}
 
 /** Makes the apps releases that write data, under a ledger with the per-app format. */
 export const withData = (schedule: Schedule): Schedule => ({

@@ -1,5 +1,5 @@
 import { eraOf, type NodeId, type Plan } from '../../../protocol/index.ts'
-import { countBits, type LedgerValue } from '../../../rollout/index.ts'
+import type { LedgerValue } from '../../../rollout/index.ts'
 import { appOf, hasApps, isActive, type Rollout, rolloutsOf } from './checks/read.ts'
 import type { World } from './types.ts'
 
@@ -44,8 +44,7 @@ function tallyRollout(world: World, before: LedgerValue, value: LedgerValue, rol
   if (earlier === undefined) {
     tallyPlan(world, world.plan(rollout.plan)!.body)
     if (rolloutsOf(value).filter(isActive).length > 1) tally['rolled-together'] += 1
-  } else if (value.fenced.length === before.fenced.length)
-    tally.skipped += countBits(rollout.writtenOff) - countBits(earlier.writtenOff)
+  }
   const over = phase === 'done' || phase === 'rolled-back'
   if (phase === earlier?.phase) {
     const fresh = value.permits.filter(held => held.token >= before.nextToken && held.generation === generation)

@@ -6,6 +6,7 @@ import type {
   Attempts,
   Drain,
   DrainIntent,
+  Duties,
   Electorate,
   GroupRules,
   HostLabels,
@@ -94,6 +95,8 @@ export interface Member {
   /** Whether the host was powered off or stopped by a leave, and so does not restart automatically. */
   off: boolean
   state: 'member' | 'leaving' | 'left'
+  /** Whether a voter has reclaimed the host since its daemon started, so that it is listed as left, not as failed. */
+  isDismissed?: boolean
   /** The newest epoch in which the host agreed to become a voter, or 0. Survives a restart. */
   offeredIn: number
   seen: SeenEpoch | undefined
@@ -116,7 +119,19 @@ export interface Recall {
   readonly waiting: Map<number, (() => void)[]>
 }
 
+/** The machine of a host's duties as a voter, which begins anew with its daemon. */
+export interface RunningDuties {
+  readonly machine: Duties
+  wakes: number
+  /** The newest value that the machine has got, and the one for which it last had memory limits loaded. */
+  value?: LedgerValue
+  loadedFor?: LedgerValue
+  /** Since when every value that it has got lists the host as a voter. */
+  voterSince?: number | undefined
+}
+
 export interface Host {
+  duties?: RunningDuties
   readonly recall: Recall
   /** An unverified ledger value that other members have reported, from a later epoch than `first`. */
   hearsay: LedgerValue | undefined
@@ -281,6 +296,7 @@ export interface Checks {
   readonly denials: DenialCheck
   readonly jobs: JobCheck
   readonly data: DataCheck
+  readonly stages: StageCheck
   /** Runs the checks on a committed value. `value` must be newer than every value passed before. */
   committed(before: LedgerValue, value: LedgerValue): void
   /**
@@ -410,4 +426,16 @@ export interface DataCheck {
   drafted(app: string, after: Pick<App, 'placement' | 'assignment'>, changesPlacement: boolean): void
   /** Returns a violation if the ledger lacks a host on which the app runs with data. */
   unsettled(app: string): string | undefined
+}
+
+/**
+ * Checks invariant I13: unless an operator promotes it, a rollout takes its stages in order, and leaves each only after
+ * its whole soak, with no updated host known to be down or failing.
+ */
+export interface StageCheck {
+  /** Records a permit request by a host that does not serve. The granted permit will carry the timestamp `at`. */
+  askedWhileFailing(host: Host, at: Millis): void
+  /** Checks a voter that has decided, by this ledger value, to end a soak. */
+  endsSoak(voter: Host, value: LedgerValue, generation: number): void
+  committed(before: LedgerValue, value: LedgerValue): void
 }

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { createMemberDirectory } from '../../../../daemon/cluster/members/directory.ts'
-import { createPresence } from '../../../../daemon/rollout/absences.ts'
 import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { millis, type NodeId, type Plan, seededRandom } from '../../../../protocol/index.ts'
+import { createPresence } from '../../../../rollout/index.ts'
 import { counting } from '../../../support/counting.ts'
 import { memberView } from '../../../support/members.ts'
 
@@ -28,14 +28,17 @@ test('finds the failed members in a single pass over the member list', () => {
 test("finds which of a plan's hosts have left in a single pass over the member list", () => {
   const fleet = fleetWith('left')
   const { directory, reads } = directoryOf(fleet)
-  const { isGone } = createPresence(directory, () => millis(0))({ group: 'default' } as Plan)
+  const { isGone } = createPresence(directory)({ group: 'default' } as Plan, { monotonic: 0, steady: millis(0) })
   expect(fleet.filter(({ id }) => isGone(id))).toHaveLength(SIZE / 10)
   expect(reads()).toBeLessThanOrEqual(SIZE)
 })
 
 test("counts a plan's host as gone once it has moved to another group", () => {
   const fleet = [memberView('stays'), memberView('moved', { group: 'other' })]
-  const { isGone } = createPresence(directoryOf(fleet).directory, () => millis(0))({ group: 'default' } as Plan)
+  const { isGone } = createPresence(directoryOf(fleet).directory)({ group: 'default' } as Plan, {
+    monotonic: 0,
+    steady: millis(0),
+  })
   expect(fleet.map(({ id }) => isGone(id))).toEqual([false, true])
 })
 

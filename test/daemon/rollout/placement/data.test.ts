@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { dataUpdate } from '../../../../daemon/rollout/placement/data-recorder.ts'
 import { draftPlacement } from '../../../../daemon/rollout/placement/draft.ts'
 import { type NodeId, type Placement, RUNS_RELEASES } from '../../../../protocol/index.ts'
+import { dataUpdate } from '../../../../rollout/duties/record-data.ts'
 import { installRefusal, reassignment } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
 import { type Group, group } from '../../../rollout/ledger/group.ts'

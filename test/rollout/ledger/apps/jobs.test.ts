@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { type NodeId, PRE_DEPLOY } from '../../../../protocol/index.ts'
+import { lostRuns } from '../../../../rollout/duties/lost-runs.ts'
 import {
   apply,
   decodeProposal,
@@ -10,11 +11,10 @@ import {
   forbidden,
   isDenied,
   isRefusal,
-  lostRuns,
   recovered,
   stalled,
-  watchRuns,
 } from '../../../../rollout/index.ts'
+import { TestVoter } from '../../duties/voter.ts'
 import { image, knownPlans, later, NODES, NOW } from '../fixtures.ts'
 import { refused } from '../formats.ts'
 import { type Group, grant, group, placedOn } from '../group.ts'
@@ -41,9 +41,8 @@ function runAt(ledger: Group, due: number, job?: string): string {
  * Returns how many job runs a voter marks as lost once host `b` has been in the state `member` for `ms` milliseconds.
  */
 function lostAfter({ value }: Group, member: { status: string; group?: string }, ms: number): number {
-  const find = (node: NodeId) => (node === b ? member : { status: 'alive' })
-  const first = watchRuns(new Map(), value, find, 0)!
-  return lostRuns(value, watchRuns(first, value, find, ms)!, ms, NOW).length
+  const { asked } = new TestVoter([lostRuns]).list(b, member).observe(value).wait(ms)
+  return new Set(asked.map(action => action.type === 'finish' && action.outcome === 'lost' && action.id)).size
 }
 
 describe('scheduled jobs', () => {

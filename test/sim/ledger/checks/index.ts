@@ -8,6 +8,7 @@ import { createLeaveCheck } from './leaves.ts'
 import { overcommitted } from './memory.ts'
 import { isActive, rolloutOf } from './read.ts'
 import { checkPlacements, misplaced } from './replicas.ts'
+import { createStageCheck } from './stages.ts'
 import { createTargetCheck } from './targets.ts'
 
 export function createChecks(world: () => World): Checks {
@@ -17,10 +18,13 @@ export function createChecks(world: () => World): Checks {
   const leaves = createLeaveCheck(world)
   const denials = createDenialCheck(world)
   const data = createDataCheck(world)
+  const stages = createStageCheck(world)
   return {
+    stages,
     ...{ disruption, targets, budget, leaves, denials, data, jobs: createJobCheck(world) },
     committed(before, value) {
       disruption.committed(before, value)
+      stages.committed(before, value)
       if (world().schedule.churn === undefined) return
       denials.committed(value)
       targets.committed(value)

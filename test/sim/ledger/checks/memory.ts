@@ -1,5 +1,4 @@
-import type { NodeId } from '../../../../protocol/index.ts'
-import type { App, LedgerValue } from '../../../../rollout/index.ts'
+import type { ActionOf, App, LedgerValue } from '../../../../rollout/index.ts'
 import { limitOf, memoryOf } from '../memory.ts'
 import type { Host, World } from '../types.ts'
 import { appOf, fits, hasApps, includes, isActive } from './read.ts'
@@ -29,7 +28,8 @@ export function hasRoom(world: World, value: LedgerValue, name: string, host: Ho
 }
 
 /** Records a violation if a voter proposes to move a replica to a host that, in `value`, lacks the memory. */
-export function checkMove(world: World, value: LedgerValue, app: App, to: readonly NodeId[]): void {
+export function checkMove(world: World, value: LedgerValue, { app: layer, to }: ActionOf<'assign'>): void {
+  const app = appOf(value, layer)!
   const others = appsIn(value).filter(({ layer }) => layer !== app.layer)
   const added = to.filter(node => !app.assignment?.includes(node)).map(node => world.hosts.get(node)!)
   const need = limitOf(world, app.target?.image)

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../../protocol/index.ts'
-import { dueForReclaim, isRefusal, trackAbsences } from '../../../../rollout/index.ts'
+import { isRefusal } from '../../../../rollout/index.ts'
 import { stepper } from '../../replacement/stepper.ts'
 import { later, NODES } from '../fixtures.ts'
 import { attempt } from '../formats.ts'
 import { type Group, grant, group } from '../group.ts'
 
-const [a, b, c, d] = NODES
+const [a, b, c] = NODES
 const reclaim = ({ value }: Group, node) => ({
   ...{ type: 'reclaim', node },
   tokens: value.permits.filter(permit => permit.node === node).map(({ token }) => token),
@@ -85,33 +85,4 @@ describe.each([
 
   test('a rollout that an operator paused stays paused', () =>
     expect(end(stalled().order('pause')).app().phase).toBe('paused'))
-})
-
-describe('absence tracking', () => {
-  const value = { group: 'web', voters: [a, b, c], permits: [{ node: d, token: 7 }] }
-  /**
-   * Returns the hosts that were absent for the whole period. Each argument lists the statuses of a, b and c during one
-   * second of that period.
-   */
-  const goneSinceStart = (...lists: string[]) => {
-    const listed = list => list.split(' ').map((status, at) => ({ id: NODES[at], group: 'web', status }))
-    const absences = lists.reduce(
-      (before, list, at) => trackAbsences(before, value, listed(list), at * 1_000),
-      new Map(),
-    )
-    return dueForReclaim(absences, value, 0)
-  }
-  const unlisted = { node: d, tokens: [7] }
-
-  test('counts a host as absent if it has failed, or holds a permit without being a member', () => {
-    expect(goneSinceStart('alive alive failed', 'alive alive failed')).toEqual([{ node: c, tokens: [] }, unlisted])
-  })
-
-  test("resets a host's absence timer when the host returns", () => {
-    expect(goneSinceStart('alive alive failed', 'alive alive alive', 'alive alive failed')).toEqual([unlisted])
-  })
-
-  test("a voter resets all hosts' absence timers when it loses contact with the majority", () => {
-    expect(goneSinceStart('alive alive failed', 'alive failed failed', 'alive alive failed')).toEqual([])
-  })
 })

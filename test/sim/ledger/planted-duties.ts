@@ -1,0 +1,62 @@
+import type { Duty, DutyView, Finding } from '../../../rollout/duties/duty.ts'
+import { GROUP_DUTIES, type LedgerValue } from '../../../rollout/index.ts'
+import { appOf, hasApps } from './checks/read.ts'
+import type { Broken } from './planted-faults.ts'
+import type { World } from './types.ts'
+
+// Plants faults in the real duties, by changing what one of them sees.
+
+const seeing =
+  (change: (view: DutyView) => Partial<DutyView>) =>
+  (duty: Duty): Duty => ({
+    ...duty,
+    start(first) {
+      const changed = (view: DutyView): DutyView => ({ ...view, ...change(view) })
+      const watch = duty.start(changed(first))
+      return {
+        observe: view => watch.observe?.(changed(view)) === true,
+        look: view => watch.look(changed(view)).map(finding => withRealPlacement(view.value, finding)),
+      }
+    },
+  })
+
+/** The ledger refuses a move that names another placement than its own. */
+const withRealPlacement = (value: LedgerValue, finding: Finding): Finding =>
+  finding.type === 'due' && finding.action.type === 'assign'
+    ? { ...finding, action: { ...finding.action, placement: appOf(value, finding.action.app)!.placement } }
+    : finding
+
+const never = (duty: Duty): Duty => ({ ...duty, applies: () => false })
+
+const withFailover = (failover: number | null) =>
+  seeing(({ value }) => ({
+    value: hasApps(value)
+      ? {
+          ...value,
+          apps: value.apps.map(app => ({ ...app, placement: app.placement && { ...app.placement, failover } })),
+        }
+      : value,
+  }))
+
+const halvingSoaks = seeing(({ plans }) => ({
+  plans(id) {
+    const plan = plans(id)
+    return plan && { ...plan, body: { ...plan.body, soak: plan.body.soak / 2, analysis: plan.body.analysis / 2 } }
+  },
+}))
+
+const FAULTS: Partial<Record<Broken, readonly [duty: string, plant: (duty: Duty) => Duty]>> = {
+  'soak-cut-short': ['soak', halvingSoaks],
+  'soak-despite-down': ['soak', seeing(({ members }) => ({ members: { ...members, down: () => [] } }))],
+  'soak-never-ended': ['soak', never],
+  'leavers-awaited': ['skip', never],
+  'failover-ignored': ['failover', withFailover(null)],
+  'pin-ignored': ['failover', withFailover(0)],
+  'data-unrecorded': ['record-data', never],
+  'lost-at-once': ['lost-runs', seeing(({ watchedMs }) => ({ watchedMs: watchedMs * 1_000 }))],
+}
+
+export function dutiesAsPlanted({ broken }: World): readonly Duty[] {
+  const fault = broken && FAULTS[broken]
+  return GROUP_DUTIES.map(duty => (fault && duty.name === fault[0] ? fault[1](duty) : duty))
+}
