@@ -66,9 +66,9 @@ const CAUGHT: readonly [Broken, string, number][] = [
   ['drained-unasked', 'I1: ', 6],
   ['undrained-early', 'I2: ', 10],
   ['deaf', 'I5: ', 1],
-  ['soak-cut-short', 'I13: a soak ended early', 1],
-  ['soak-never-ended', 'I5: ', 1],
-  ['waves-ignored', 'I13: a host went before its wave', 1],
+  ['soak-cut-short', 'I13: a soak ended early', 2],
+  ['soak-never-ended', 'I5: ', 2],
+  ['waves-ignored', 'I13: a host went before its wave', 2],
 ]
 const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['roster-only', 'I8: layer', 6],
@@ -116,7 +116,7 @@ const CAUGHT_WITH_JOBS: typeof CAUGHT = [
 const CAUGHT_WITH_DATA: typeof CAUGHT = [
   ['data-unrecorded', 'D1: the ledger does not list', 1],
   ['data-gate-open', 'D1: db starts on empty data', 12],
-  ['data-loss-unasked', 'D1: a plan takes api from the host with its oldest data', 5],
+  ['data-loss-unasked', 'D1: a plan takes api from the host with its oldest data', 1],
 ]
 const NEEDS_PAUSE: Partial<Record<Broken, Options['always']>> = {
   'grant-without-re-read': 'pause-after-grant',

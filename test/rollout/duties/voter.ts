@@ -21,7 +21,7 @@ export const member = (id: NodeId, rest: object = {}): ListedMember => ({
   name: id,
   status: 'alive',
   since: NOW,
-  class: 'server' as never,
+  class: 'physical',
   group: 'web',
   zone: 'z',
   tags: {},
