@@ -1,14 +1,11 @@
 import { relative } from 'node:path'
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type ProjectConfig, type TestSpecification } from 'vitest/node'
-import { CI_FILES, filesOf, ISOLATED_FILES, PART_NAMES, SLOW_FILES } from './test/parts.ts'
+import { CI_FILES, filesOf, PART_NAMES, SLOW_FILES } from './test/parts.ts'
 import { failureList } from './test/support/failure-list.ts'
 
-/**
- * Tests of state machines, codecs and simulations, which can share a module cache. The image store's tests are excluded
- * because they use the disk.
- */
-const PURE = ['protocol', 'membership', 'rollout/!(images)', 'sim'].map(folder => `test/${folder}/**/*.test.ts`)
+/** Files that need a process each. The others share processes: loading the source takes longer than most tests. */
+const ISOLATED = 'test/**/*.isolated.test.ts'
 
 /** Tests of rules that hold in both ledger formats. Each runs a second time with the format of fleetd 0.1 and 0.2. */
 const BOTH_FORMATS = [
@@ -25,17 +22,15 @@ const setupFiles = ['test/support/seed-properties.ts', 'test/support/compare-byt
 /** Fake timers start at a fixed time, because some timers are aligned to whole seconds of the wall clock. */
 const fakeTimers = { now: Date.UTC(2026, 0, 1) }
 
+const SHARED: ProjectConfig = { isolate: false, setupFiles: [...setupFiles, 'test/support/shared-process.ts'] }
+
 const SLOW: ProjectConfig = { testTimeout: 90_000, hookTimeout: 120_000 }
 
-/**
- * Defines a vitest project. Projects with different `groupOrder` values run one after another, so that a CPU-heavy
- * simulation never starves a test that has timeouts.
- */
+/** Defines a vitest project. Projects with different `groupOrder` values run one after another. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
   test: {
     name,
-    // Tests outside the pure projects spend much of their time waiting, so it takes three workers to keep two cores
-    // busy.
+    // Tests spend much of their time waiting, so it takes three workers to keep two cores busy.
     maxWorkers: 3,
     sequence: { groupOrder },
     testTimeout: 30_000,
@@ -61,26 +56,10 @@ export default defineConfig(({ mode }) => ({
       ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { ...SLOW, include: [...CI_FILES] })] }
       : {
           projects: [
-            project('pure', 0, { include: PURE, maxWorkers: 2, isolate: false, setupFiles, testTimeout: 120_000 }),
-            project('pure-legacy', 0, {
-              include: BOTH_FORMATS,
-              maxWorkers: 2,
-              isolate: false,
-              setupFiles,
-              env: { TEST_LEDGER_FORMAT: 'legacy' },
-            }),
-            project('unit', 1, {
-              include: ['test/**/*.test.ts'],
-              exclude: [...PURE, ...SLOW_FILES, ...ISOLATED_FILES],
-              isolate: false,
-              setupFiles,
-            }),
-            project('unit-isolated', 1, {
-              include: [...ISOLATED_FILES],
-              exclude: [...PURE, ...SLOW_FILES],
-              setupFiles,
-            }),
-            ...PART_NAMES.map(part => project(part, 2, { ...SLOW, include: filesOf(part) })),
+            project('unit', 0, { ...SHARED, include: ['test/**/*.test.ts'], exclude: [...SLOW_FILES, ISOLATED] }),
+            project('unit-isolated', 0, { include: [ISOLATED], exclude: [...SLOW_FILES], setupFiles }),
+            project('legacy-format', 0, { ...SHARED, include: BOTH_FORMATS, env: { TEST_LEDGER_FORMAT: 'legacy' } }),
+            ...PART_NAMES.map(part => project(part, 1, { ...SLOW, include: filesOf(part) })),
           ],
         }),
   },

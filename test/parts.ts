@@ -1,6 +1,5 @@
 // Defines which test files are slow, how they are grouped, and which run in CI. Paths are relative to the checkout.
-import { readdirSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { readdirSync } from 'node:fs'
 
 /**
  * Splits the slow test files into named parts; the first matching pattern wins. CONTRIBUTING.md says which code each
@@ -38,24 +37,6 @@ const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|com
 const FILES = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' }).map(file => `test/${file}`)
 
 export const SLOW_FILES: readonly string[] = FILES.filter(isSlow)
-
-/** Source patterns that indicate that a test changes or measures process-wide state. */
-const PROCESS_WIDE = [
-  /\bvi\.(?!fn|wait)/,
-  /process\.(chdir|umask|on|env\.\w+ =|set)|globalThis|prototype\.\w+ =/,
-  /process\.(memoryUsage|getActive)|node:v8|\/collect\.ts|\/proc\/self/,
-  // These tests depend on import order: importing the network module restricts libp2p's key decoder process-wide.
-  /await import\(|secp256k1/,
-]
-
-/**
- * The test files that need their own process. All other files share processes, because loading the source takes longer
- * than most tests.
- */
-export const ISOLATED_FILES: readonly string[] = FILES.filter(file => file.endsWith('.test.ts')).filter(file => {
-  const text = readFileSync(join(import.meta.dirname, '..', file), 'utf8')
-  return PROCESS_WIDE.some(sign => sign.test(text))
-})
 
 export const PART_NAMES: readonly string[] = Object.keys(PARTS)
 

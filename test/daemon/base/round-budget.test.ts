@@ -1,12 +1,12 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import * as largeFleet from '../../../daemon/base/large-fleet.ts'
 import { whenNotBusy, yieldIfBusy } from '../../../daemon/base/round-budget.ts'
 
-const fleet = vi.hoisted(() => ({ isLarge: true }))
-vi.mock('../../../daemon/base/large-fleet.ts', () => ({ isTunedForLargeFleet: () => fleet.isLarge }))
-
+const fleet = { isLarge: true }
 let clockMs = 0
 beforeEach(() => {
   fleet.isLarge = true
+  vi.spyOn(largeFleet, 'isTunedForLargeFleet').mockImplementation(() => fleet.isLarge)
   vi.spyOn(performance, 'now').mockImplementation(() => clockMs)
 })
 afterEach(async () => {

@@ -1,19 +1,14 @@
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, type Mock, test, vi } from 'vitest'
-import { run as driftJob } from '../../../rollout/images/slot/drift.job.ts'
-import { run as sealJob } from '../../../rollout/images/slot/seal.job.ts'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import * as driftJob from '../../../rollout/images/slot/drift.job.ts'
+import * as sealJob from '../../../rollout/images/slot/seal.job.ts'
 import { FEW_ENTRIES, hasFewEntries } from '../../../rollout/images/slot/small-work.ts'
-import { run as unpackJob } from '../../../rollout/images/slot/unpack.job.ts'
+import * as unpackJob from '../../../rollout/images/slot/unpack.job.ts'
 import { buildImage, driftOf, isEditedSince, openStore, seal, unpackImage, unseal } from '../../../rollout/index.ts'
 import { memoryMetadata, type Scratch, scratch } from './support.ts'
 
-const { spied } = vi.hoisted(() => ({
-  spied: async (original: () => Promise<{ run: () => unknown }>) => ({ run: vi.fn((await original()).run) }),
-}))
-vi.mock('../../../rollout/images/slot/unpack.job.ts', spied)
-vi.mock('../../../rollout/images/slot/seal.job.ts', spied)
-vi.mock('../../../rollout/images/slot/drift.job.ts', spied)
+const jobs = { unpack: vi.spyOn(unpackJob, 'run'), seal: vi.spyOn(sealJob, 'run'), drift: vi.spyOn(driftJob, 'run') }
 
 const { signal } = new AbortController()
 let disk: Scratch
@@ -44,8 +39,7 @@ async function jobsFor(files: number, bytes: number): Promise<Record<string, num
   expect(await isEditedSince(slot, Date.now())).toBe(false)
   expect((await driftOf(store, digest, slot, { signal, ignore: [], pace: async () => undefined })).total).toBe(0)
   await store.close()
-  const calls = (job: unknown): number => (job as Mock).mock.calls.length
-  return { unpack: calls(unpackJob), seal: calls(sealJob), drift: calls(driftJob) }
+  return Object.fromEntries(Object.entries(jobs).map(([name, job]) => [name, job.mock.calls.length]))
 }
 
 test('uses no worker threads to unpack a small image, make it read-only or check it for drift', async () => {

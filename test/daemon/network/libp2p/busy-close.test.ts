@@ -1,14 +1,13 @@
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import * as roundBudget from '../../../../daemon/base/round-budget.ts'
 import { eventually } from '../../../support/wait.ts'
 import { type Libp2pMember, libp2pMember } from '../fixtures.ts'
 import { bytes, soon, text } from '../support.ts'
 import { createProxy } from '../tcp-proxy.ts'
 
-const load = vi.hoisted(() => ({ isBusy: false }))
-vi.mock('../../../../daemon/base/round-budget.ts', () => ({
-  yieldIfBusy: () => (load.isBusy ? setTimeout(20) : undefined),
-}))
+const load = { isBusy: false }
+vi.spyOn(roundBudget, 'yieldIfBusy').mockImplementation(() => (load.isBusy ? setTimeout(20) : undefined))
 beforeEach(() => {
   load.isBusy = false
 })

@@ -1,11 +1,11 @@
 import { PassThrough } from 'node:stream'
 import { expect, test, vi } from 'vitest'
 import { createOneOffs } from '../../../../daemon/rollout/jobs/one-offs.ts'
-import { serveSession } from '../../../../daemon/rollout/jobs/session.ts'
+import * as session from '../../../../daemon/rollout/jobs/session.ts'
 import { type Deployer, generateKeyPair, millis, RUN_ORDER, sha256, sign } from '../../../../protocol/index.ts'
 import { at, fleet, HOUR, NOW, node } from '../../../protocol/fleet.ts'
 
-vi.mock('../../../../daemon/rollout/jobs/session.ts', () => ({ serveSession: vi.fn(async () => undefined) }))
+const serveSession = vi.spyOn(session, 'serveSession').mockResolvedValue(undefined)
 
 const home = fleet()
 const self = node(home).id
@@ -38,7 +38,7 @@ async function host() {
   )
   const serve = await oneOffs.connect(self)
   serve(new PassThrough())
-  const [, , start] = vi.mocked(serveSession).mock.lastCall!
+  const [, , start] = serveSession.mock.lastCall!
   const body = { group: 'web', app: 'shop', node: self, image, command: ['sh'], nonce: '', notAfter: at(HOUR) }
   const order = sign(RUN_ORDER, home.id, millis(Date.now()), body, [deployer])
   return {

@@ -1,10 +1,11 @@
 import { expect, test, vi } from 'vitest'
+import * as observer from '../../../../daemon/rollout/observer.ts'
 import { createRollouts } from '../../../../daemon/rollout/operator/rollouts.ts'
 import { millis, ORDER, sign } from '../../../../protocol/index.ts'
 import { genesis } from '../../../../rollout/ledger/legacy/apply.ts'
 import { fleet, HOUR, node } from '../../../protocol/fleet.ts'
 
-vi.mock('../../../../daemon/rollout/observer.ts', () => ({ createLedgerObserver: () => ({}) }))
+vi.spyOn(observer, 'createLedgerObserver').mockReturnValue({} as never)
 
 test.for(['write-off', 'readmit'] as const)(
   'rejects a signed %s request that is dated in the future',
