@@ -8,7 +8,7 @@ import { bundleScript } from '../../support/script.ts'
 
 /** Returns the stderr and stdout of a process that logs and is then killed. */
 async function logged(level: string, format: string): Promise<{ stderr: string; stdout: string }> {
-  const child = spawn(process.execPath, [bundleScript(join(import.meta.dirname, 'log-child.ts')), level, format])
+  const child = spawn(process.execPath, [await bundleScript(join(import.meta.dirname, 'log-child.ts')), level, format])
   const [stderr, stdout] = await Promise.all([text(child.stderr), text(child.stdout), once(child, 'exit')])
   return { stderr, stdout }
 }
@@ -39,7 +39,7 @@ it('writes pretty logs to stderr, without colours when it is not a terminal', as
 it.each(['json', 'pretty'])('does not crash when %s logs are written to a full disk', async format => {
   const script = join(import.meta.dirname, 'log-child.ts')
   const full = openSync('/dev/full', 'w')
-  const child = spawn(process.execPath, [bundleScript(script), 'info', format], {
+  const child = spawn(process.execPath, [await bundleScript(script), 'info', format], {
     stdio: ['ignore', 'pipe', full],
   })
   const [code, signal] = await once(child, 'exit')

@@ -16,6 +16,7 @@ import { isExempt } from '../../../../cli/images/build/container/proxy.ts'
 import { nextDelayMs, retryAfterMs, TransientError } from '../../../../cli/images/build/container/retry.ts'
 import { Layout, writeFiles } from '../../../support/containers.ts'
 import { lacks } from '../../../support/needs.ts'
+import { bundleScript } from '../../../support/script.ts'
 import { listen, type OpenOptions, openImage, serve } from './container-support.ts'
 import { sh, signal } from './support.ts'
 
@@ -253,11 +254,8 @@ describe('HTTP proxies', () => {
     const source = 'docker://registry.invalid/shop:1'
     await expect(openImage(dir, source, { env })).rejects.toThrow(/self-signed.*NODE_EXTRA_CA_CERTS/)
     // Pull in a child process, because Node reads NODE_EXTRA_CA_CERTS only at startup.
-    const program = `import('${import.meta.dirname}/../../../../cli/images/build/container/index.ts')
-      .then(({ openContainer }) => openContainer(
-        { signal: new AbortController().signal, json: true, terminal: process }, '${source}', '.'))
-      .then(content => { console.log(content.blobs[0].digest); return content.close() })`
-    const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', '-e', program], {
+    const script = await bundleScript(join(import.meta.dirname, 'pull-child.ts'))
+    const { stdout } = await promisify(execFile)(process.execPath, [script, source], {
       env: { ...env, HOME: dir, NODE_EXTRA_CA_CERTS: join(dir, 'cert') },
     })
     expect(stdout.trim()).toBe((await pull()).digests[0])

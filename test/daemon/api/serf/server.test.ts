@@ -3,6 +3,7 @@ import pino from 'pino'
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createSerfRpc, type SerfRpc } from '../../../../daemon/api/serf/index.ts'
 import { SERF_LIMITS } from '../../../../daemon/api/serf/limits.ts'
+import { speedUpTime } from '../../../support/fast-time.ts'
 import { memberView } from '../../../support/members.ts'
 import { eventually } from '../../../support/wait.ts'
 import { greeted, type RawClient, rawClient } from './client.ts'
@@ -34,6 +35,7 @@ afterEach(async () => {
 
 describe('handshake and authentication', () => {
   test('rejects a command before the handshake and closes the connection', async () => {
+    speedUpTime()
     const early = await client(rawClient(rpc.address))
     expect(await early.ask('members', 3)).toEqual({ Seq: 3, Error: 'Handshake required' })
     expect(await early.next()).toBeUndefined()
@@ -61,6 +63,7 @@ describe('handshake and authentication', () => {
   })
 
   test('closes the connection on a wrong token', async () => {
+    speedUpTime()
     await rpc.close()
     await serve('correct horse')
     for (const AuthKey of ['', 'correct', 'correct horsE', 'correct horse ']) {
@@ -89,6 +92,7 @@ describe('handshake and authentication', () => {
   })
 
   test('rejects an unknown command and closes the connection', async () => {
+    speedUpTime()
     const one = await client()
     expect(await one.ask('reboot', 9)).toEqual({ Seq: 9, Error: 'Unsupported command' })
     expect(await one.next()).toBeUndefined()
@@ -440,6 +444,7 @@ describe('connections', () => {
   })
 
   test('times out a client that never sends a handshake', { timeout: 20_000 }, async () => {
+    speedUpTime()
     const silent = await client(rawClient(rpc.address))
     expect(await silent.next()).toBeUndefined()
   })

@@ -61,8 +61,8 @@ const visit = async (work: (dir: DataDir) => Promise<void> = async () => undefin
     await dir.close()
   }
 }
-const run = (script: string, ...args: string[]): ChildProcess => {
-  const child = spawn(process.execPath, [bundleScript(join(import.meta.dirname, script)), ...args], {
+const run = async (script: string, ...args: string[]): Promise<ChildProcess> => {
+  const child = spawn(process.execPath, [await bundleScript(join(import.meta.dirname, script)), ...args], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   children.push(child)
@@ -112,7 +112,7 @@ describe('a data directory', () => {
 
   it('increments the epoch on every start, including a start that is killed', async () => {
     await visit(async dir => expect(dir.epoch).toBe(1))
-    const child = run('open-child.ts', path)
+    const child = await run('open-child.ts', path)
     expect(await firstLine(child)).toMatchObject({ epoch: 2 })
     child.kill('SIGKILL')
     await once(child, 'exit')
@@ -192,15 +192,15 @@ describe('directory lock', () => {
     const dir = await open()
     const message = `${path} is in use by another fleetd (pid ${process.pid}); stop it, or use another --data-dir`
     await expect(openDataDir(path)).rejects.toMatchObject({ code: 'conflict', message })
-    expect(await firstLine(run('open-child.ts', path))).toEqual({ error: message })
+    expect(await firstLine(await run('open-child.ts', path))).toEqual({ error: message })
     symlinkSync(path, join(base, 'link'))
     await expect(openDataDir(join(base, 'link'))).rejects.toMatchObject({ code: 'conflict' })
-    expect(await firstLine(run('open-child.ts', path))).toEqual({ error: message })
+    expect(await firstLine(await run('open-child.ts', path))).toEqual({ error: message })
     await expect(dir.ledger.save('web', bytes('still mine'))).resolves.toBeUndefined()
   })
 
   it('acquires the lock immediately after its holder is killed with SIGKILL', async () => {
-    const child = run('open-child.ts', path)
+    const child = await run('open-child.ts', path)
     const { pid } = await firstLine(child)
     await expect(openDataDir(path)).rejects.toThrow(`(pid ${pid})`)
     child.kill('SIGKILL')
@@ -211,7 +211,7 @@ describe('directory lock', () => {
   it('omits a stale pid from the lock error', async () => {
     const dir = await open()
     writeFileSync(join(path, 'fleetd.pid'), `${process.ppid} 1\n`)
-    expect(await firstLine(run('open-child.ts', path))).toEqual({
+    expect(await firstLine(await run('open-child.ts', path))).toEqual({
       error: `${path} is in use by another fleetd; stop it, or use another --data-dir`,
     })
     await dir.close()
@@ -222,7 +222,7 @@ describe('crash safety', () => {
   it('a SIGKILL never leaves a partly written value or loses an acknowledged write', async () => {
     let last = 0
     for (let round = 0; round < 4; round++) {
-      const child = run('write-child.ts', path, String(last + 1))
+      const child = await run('write-child.ts', path, String(last + 1))
       let acknowledged = last
       const lines = createInterface({ input: child.stdout! })
       lines.on('line', line => {

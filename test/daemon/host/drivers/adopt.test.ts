@@ -6,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type Driver, stopOrphanedPrograms } from '../../../../daemon/host/drivers/index.ts'
 import { seededRandom } from '../../../../protocol/index.ts'
 import { freePort } from '../../../support/ports.ts'
+import { bundleScript } from '../../../support/script.ts'
 import { eventually } from '../../../support/wait.ts'
 import {
   ask,
@@ -44,7 +45,7 @@ describe('program adoption after a daemon restart', () => {
     const config = JSON.stringify(serverConfig(port))
     const child = spawn(
       process.execPath,
-      ['--import', 'tsx', join(import.meta.dirname, 'host-child.ts'), place.directory, config, task],
+      [await bundleScript(join(import.meta.dirname, 'host-child.ts')), place.directory, config, task],
       { cwd: ROOT, stdio: ['ignore', 'pipe', 'inherit'] },
     )
     children.push(child)

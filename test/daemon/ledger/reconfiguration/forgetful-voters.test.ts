@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { genesis, type LedgerAction } from '../../../../rollout/index.ts'
+import { speedUpTime } from '../../../support/fast-time.ts'
 import { soon } from '../../network/support.ts'
 import { diskWith, ids, ledgerPeers, now, type Peer } from '../peers.ts'
 
@@ -11,6 +12,7 @@ const briefly = () => AbortSignal.timeout(1_500)
 
 let peers: ReturnType<typeof ledgerPeers>
 beforeEach(() => {
+  speedUpTime()
   peers = ledgerPeers()
 })
 afterEach(() => peers.stop())

@@ -1,9 +1,11 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { genesis, successor } from '../../../../rollout/index.ts'
+import { speedUpTime } from '../../../support/fast-time.ts'
 import { diskWith, ids, ledgerPeers } from '../peers.ts'
 
 let peers: ReturnType<typeof ledgerPeers>
 beforeEach(() => {
+  speedUpTime()
   peers = ledgerPeers()
 })
 afterEach(() => peers.stop())

@@ -4,6 +4,7 @@ import { recoveryOf } from '../../../../daemon/ledger/recovery/draft.ts'
 import { type Recovery, seededRandom } from '../../../../protocol/index.ts'
 import { draftRecovery, genesis, type LedgerValue, successor } from '../../../../rollout/index.ts'
 import { plan } from '../../../rollout/ledger/fixtures.ts'
+import { speedUpTime } from '../../../support/fast-time.ts'
 import { soon } from '../../network/support.ts'
 import { diskWith, ids, ledgerPeers, now, type Peer } from '../peers.ts'
 
@@ -44,6 +45,7 @@ test('a new host discovers the voters through its neighbours', async () => {
 })
 
 test('retries voter discovery once the host has neighbours', async () => {
+  speedUpTime()
   const stranger = await start(5)
   const looking = stranger.groups.read('web', soon())
   await start(1, diskWith(second))
@@ -52,6 +54,7 @@ test('retries voter discovery once the host has neighbours', async () => {
 })
 
 test('unresponsive neighbours do not delay a read from the voters', async () => {
+  speedUpTime()
   const [one] = [await start(1, diskWith(second)), await start(2, diskWith(second))]
   for (const at of [3, 4]) (await start(at)).network.serve('ledger-news', () => new Promise(() => undefined))
   // Remove both voters from the neighbour list, so that only the unresponsive members remain as neighbours.

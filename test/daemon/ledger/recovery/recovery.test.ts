@@ -19,6 +19,7 @@ import { quorumRemedy } from '../../../../protocol/rollouts/diagnosis.ts'
 import { genesis, type LedgerValue, recovered } from '../../../../rollout/index.ts'
 import { nextPolicy } from '../../../protocol/fleet.ts'
 import { image, plan } from '../../../rollout/ledger/fixtures.ts'
+import { speedUpTime } from '../../../support/fast-time.ts'
 import { quiet, soon } from '../../network/support.ts'
 import { diskWith, ids, ledgerPeers, now } from '../peers.ts'
 
@@ -29,6 +30,7 @@ const briefly = () => AbortSignal.timeout(500)
 let peers: ReturnType<typeof ledgerPeers>
 let authority: typeof peers.fleet.authority
 beforeEach(() => {
+  speedUpTime()
   peers = ledgerPeers()
   authority = peers.fleet.authority
 })

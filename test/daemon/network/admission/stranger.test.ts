@@ -29,6 +29,7 @@ import {
   nodeIdOf,
   publicKeyOf,
 } from '../../../../protocol/index.ts'
+import { speedUpTime } from '../../../support/fast-time.ts'
 import { eventually } from '../../../support/wait.ts'
 import { type Libp2pMember, libp2pMember } from '../fixtures.ts'
 import { admissionOf, bytes, SECRET, soon } from '../support.ts'
@@ -163,6 +164,7 @@ async function admit(from: Stranger, to: Libp2pMember, fleet: string): Promise<C
 
 describe('non-member peers', () => {
   test('a non-member that tries every protocol is disconnected and receives no fleet data', async () => {
+    speedUpTime()
     const [a, b] = await talkingPair()
     const raw = await stranger()
     const connection = await raw.libp2p.dial(multiaddr(a.addresses[0]!))

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { afterEach, describe, expect, test } from 'vitest'
 import type { DialError } from '../../../../daemon/network/index.ts'
 import { type Address, generateKeyPair, LIMITS } from '../../../../protocol/index.ts'
+import { speedUpTime } from '../../../support/fast-time.ts'
 import { bundleScript } from '../../../support/script.ts'
 import { eventually } from '../../../support/wait.ts'
 import { type Libp2pMember, libp2pMember, libp2pNetwork } from '../fixtures.ts'
@@ -26,7 +27,7 @@ async function member(fleet = 'fleet-one', options: Parameters<typeof libp2pMemb
 /** Starts a member in a child process and connects it to `addresses`. */
 async function child(...addresses: readonly Address[]) {
   const script = fileURLToPath(new URL('./node-child.ts', import.meta.url))
-  const process_ = spawn(process.execPath, [bundleScript(script), 'fleet-one', ...addresses], {
+  const process_ = spawn(process.execPath, [await bundleScript(script), 'fleet-one', ...addresses], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
   ends.push(() => process_.kill('SIGKILL'))
@@ -248,6 +249,7 @@ describe('dialling', () => {
   })
 
   test('a dial to a silent port times out or can be aborted', async () => {
+    speedUpTime()
     const silent = createServer(socket => socket.on('error', () => {}).resume())
     await new Promise<void>(done => silent.listen(0, '127.0.0.1', done))
     const sockets = new Set<Socket>()

@@ -4,14 +4,15 @@ import { expect, test } from 'vitest'
 import { createMdnsLimiter } from '../../../../daemon/network/mdns/mdns.ts'
 import { type NodeId, seededRandom } from '../../../../protocol/index.ts'
 import { ability, lacks } from '../../../support/needs.ts'
+import { bundleScript } from '../../../support/script.ts'
 
 // The test runs in a network namespace that has only a loopback interface, so that no packet reaches the LAN.
 const ON_LOOPBACK = 'ip link set lo up && ip link set lo multicast on && ip route add 224.0.0.0/4 dev lo'
 const UNSHARE = ability('user and network namespaces', `unshare -rn sh -c '${ON_LOOPBACK}'`)
 
 test.skipIf(lacks(UNSHARE))('mDNS discovers only nodes of the same fleet', async () => {
-  const script = fileURLToPath(new URL('./child.ts', import.meta.url))
-  const command = `${ON_LOOPBACK} && exec "${process.execPath}" --import tsx "${script}"`
+  const script = await bundleScript(fileURLToPath(new URL('./child.ts', import.meta.url)))
+  const command = `${ON_LOOPBACK} && exec "${process.execPath}" "${script}"`
   const output = await new Promise<string>((resolve, reject) => {
     execFile('unshare', ['-rn', 'sh', '-c', command], { timeout: 25_000 }, (error, stdout, stderr) =>
       error === null ? resolve(stdout) : reject(new Error(`${error.message}\n${stderr}`)),

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { askForConfirmation, reachesAny } from '../../../../daemon/rollout/layer/confirmation.ts'
 import { encode } from '../../../../protocol/index.ts'
+import { speedUpTime } from '../../../support/fast-time.ts'
 
 const yes = async () => encode(true)
 const no = async () => encode(false)
@@ -14,6 +15,7 @@ test.each([
   ['one is silent', [silent, yes, yes, no], { asked: 4, enough: true }],
   ['only one confirms', [no, yes, no, unreachable], { asked: 4, enough: false }],
 ])('a host asks more peers to confirm its health unless the first two both do (%s)', async (_, peers, expected) => {
+  speedUpTime()
   let asked = 0
   const request = (peer: number, _service: string, _body: Uint8Array, { signal }: { signal: AbortSignal }) => {
     asked += 1
@@ -35,6 +37,7 @@ test.each([
   ['the first is silent', [silent, yes, silent, silent], { asked: 4, reached: true }],
   ['none of four answers', [silent, unreachable, silent, unreachable, yes], { asked: 4, reached: false }],
 ])('a connectivity check asks one neighbour, and more only if it gets no answer: %s', async (_, peers, expected) => {
+  speedUpTime()
   let asked = 0
   const request = (peer: number, _service: string, _body: Uint8Array, { signal }: { signal: AbortSignal }) => {
     asked += 1

@@ -7,22 +7,13 @@ import { processInfo } from '../../../../../daemon/host/drivers/process/process-
 import { createProgram, type Program, type ProgramSpec } from '../../../../../daemon/host/drivers/process/program.ts'
 import { seededRandom } from '../../../../../protocol/index.ts'
 import { ability, lacks } from '../../../../support/needs.ts'
+import { bundleScript } from '../../../../support/script.ts'
 import { eventually } from '../../../../support/wait.ts'
 import { type Lab, lab, quiet, textOf } from '../support.ts'
 
 const UNSHARE = ability('user and mount namespaces', 'unshare -rm true')
 const SCRIPT = 'echo started; echo $$ >pid; cd work; exec sleep 600'
 const SLOT = 'slots/a'
-
-/** Starts a program as a daemon does, and exits while the program runs. */
-const GUEST_DAEMON = `
-  import { pino } from 'pino'
-  import { createProgram } from './daemon/host/drivers/process/program.ts'
-  import { seededRandom } from './protocol/index.ts'
-  const [directory, cwd, script] = process.argv.slice(1)
-  const program = createProgram({ directory, random: seededRandom(2), now: Date.now, log: pino(), onChange() {} })
-  await program.start({ cwd, stopTimeout: 500, invocation: async () => ({ command: ['sh', '-c', script], env: {} }) })
-  await program.release()`
 
 describe.skipIf(lacks(UNSHARE))('a host whose container runs another daemon with the same data path', () => {
   let place: Lab
@@ -45,7 +36,7 @@ describe.skipIf(lacks(UNSHARE))('a host whose container runs another daemon with
 
   async function startGuest() {
     const mount = ['sh', '-c', 'mount --bind "$1" "$2" && shift 2 && exec "$@"', 'sh', guest, host]
-    const daemon = [process.execPath, '--import=tsx', '--input-type=module', '-e', GUEST_DAEMON]
+    const daemon = [process.execPath, await bundleScript(join(import.meta.dirname, 'guest-child.ts'))]
     await promisify(execFile)('unshare', ['-rm', ...mount, ...daemon, host, spec.cwd, SCRIPT])
     return pidIn(guest)
   }
