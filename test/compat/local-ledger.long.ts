@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, test } from 'vitest'
 import type { Imported, RolloutHistory } from '../../protocol/index.ts'
 import { untilAlive, writeFiles } from '../process/deploy/fleet.ts'
 import { type Daemon, FLEETD, sandbox } from '../support/daemons.ts'
@@ -15,9 +15,11 @@ const kill = (daemon: Daemon) => {
   return daemon.exited()
 }
 
-test.each(RELEASES)(
+// The device spends most of the time waiting for voters that are gone, so the releases run side by side.
+test.concurrent.for(RELEASES)(
   'an offline device keeps a local ledger written by fleetd $version across an upgrade and a downgrade',
-  async ({ fleetd: program }) => {
+  { timeout: 240_000 },
+  async ({ fleetd: program }, { expect, onTestFinished }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())
     let [shore, ship] = await box.fleet(2, index =>
@@ -64,5 +66,4 @@ test.each(RELEASES)(
     ship = await ship.restart({ program })
     expect(await history()).toContain('5 radio done')
   },
-  240_000,
 )

@@ -2,13 +2,13 @@ import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../protocol/index.ts'
 import { lacks } from '../../support/needs.ts'
 import { NAMESPACES } from '../../support/netns.ts'
-import { passed, statuses } from '../support.ts'
+import { lasting, passed, statuses } from '../support.ts'
 import { lanFleet, POLL, runPrinted, served } from './lan-fleet.ts'
 
 const SLOW = { rollout: { minHealthy: '5s' } }
 
 describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeout: 600_000 }, () => {
-  test('five hosts converge on the last of three releases while hosts are replaced every minute', async () => {
+  test('five hosts converge on the last of three releases while a host is replaced during each', async () => {
     const { live, add, release, reclaimAfter, terminate, firstOn, allServe, ledger } = await lanFleet(5)
     const random = seededRandom(1)
     await reclaimAfter('10s')
@@ -18,11 +18,11 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeou
       const holder = await firstOn(version)
       const victim = version === 'v2' ? random.pick(live.filter(each => each !== holder)) : holder
       terminate(victim)
-      const minute = passed(60)
+      const pause = passed(lasting(60, 0))
       if (victim === holder) expect((await ledger()).permits).toMatchObject([{ name: victim.name }])
       await add()
       await expect.poll(ledger, POLL).toMatchObject({ phase: 'done', denied: [] })
-      await minute
+      await pause
     }
     await allServe('v3')
     await expect.poll(() => live[0].ctl('doctor'), POLL).toMatchObject({ code: 0 })
