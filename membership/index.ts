@@ -41,7 +41,7 @@ export type {
   MembershipInit,
   MembershipInput,
   SelfRecord,
-  SelfVitals,
+  SelfReport,
   VerifiedStatement,
 } from './state/types.ts'
 export { createTokenBucket, type TokenBucket } from './token-bucket.ts'

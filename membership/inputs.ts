@@ -91,8 +91,8 @@ export function createInputHandler(components: Components): (now: Millis, input:
           detector.networkChanged()
         }
         return localNode.change(now, input.change)
-      case 'vitals':
-        return localNode.setVitals(now, input.vitals)
+      case 'health-report':
+        return localNode.setHealthReport(now, input.healthReport)
       case 'document':
         if (table.addDocument(documentId(input.bytes), input.bytes)) output.publish('document', input.bytes)
         return
@@ -108,7 +108,7 @@ export function createInputHandler(components: Components): (now: Millis, input:
         tracker.expel(now, input.node)
         // Members reject new suspicions raised by a revoked node, so also drop those that it raised earlier.
         for (const subject of table.dropSuspicionsBy(input.node))
-          tracker.reflect(now, subject, { record: false, vitals: false })
+          tracker.reflect(now, subject, { record: false, healthReport: false })
         if (redial.linked(input.node)) output.emit({ type: 'disconnect', peer: input.node })
         return
       case 'dismiss':

@@ -100,7 +100,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       return member?.reaped === false ? member.status : undefined
     },
     record: node => table.entries.get(node)?.record,
-    vitals: node => table.entries.get(node)?.vitals,
+    healthReport: node => table.entries.get(node)?.healthReport,
     devices: () => snapshotDevices(tracker.members, tracker.devicesValidForMs()),
     isRestored: node => tracker.isRestored(node) && !redial.linked(node),
     links: () => [...redial.links().keys()],

@@ -70,7 +70,7 @@ export interface Profile {
    * shows progress and health sooner, but each report is gossiped to every member. The interval does not apply when a
    * node withdraws or restores a service, or when an intermittent node runs a new image.
    */
-  readonly vitalsInterval: number
+  readonly reportInterval: number
   /**
    * How often an intermittent member gossips a health report to show that it is online. It becomes `away` after two
    * intervals of silence. A shorter interval detects absence sooner, but each report goes to every member and wakes the
@@ -96,7 +96,7 @@ export function lan(): Profile {
     redialFirst: 1_000,
     redialLast: 65_000,
     unwantedGrace: 30_000,
-    vitalsInterval: 2_000,
+    reportInterval: 2_000,
     announceInterval: 60_000,
     reapAfter: 24 * 3_600_000,
   }
@@ -128,7 +128,7 @@ export function local(): Profile {
     redialFirst: 250,
     redialLast: 5_000,
     unwantedGrace: 10_000,
-    vitalsInterval: 200,
+    reportInterval: 200,
   }
 }
 

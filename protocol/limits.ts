@@ -19,7 +19,7 @@ export const LIMITS = {
    * expire.
    */
   roll: 100_000,
-  vitals: 16 * 1024,
+  healthReport: 16 * 1024,
   suspicion: 1024,
   dismissal: 1024,
   certificate: 4 * 1024,

@@ -1,5 +1,5 @@
 import { millis, type NodeId, seededRandom } from '../../protocol/index.ts'
-import { apply, appsOf, isRefusal, type LedgerValue, noticeDelayMs } from '../../rollout/index.ts'
+import { apply, appsOf, gossipDelayMs, isRefusal, type LedgerValue } from '../../rollout/index.ts'
 import { EPOCH_START, nodesOf, planOf, V1, V2 } from '../../test/sim/ledger/fleet.ts'
 import { boot, hear } from '../../test/sim/ledger/hosts.ts'
 import type { Host } from '../../test/sim/ledger/types.ts'
@@ -60,13 +60,13 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
   const order: NodeId[] = []
   const traffic = new LedgerTraffic(count, plan.bytes.byteLength)
   let announced = { value: begun, at: Number.NEGATIVE_INFINITY }
-  /** Gossips the newest ledger value, with the same rate limit as daemon/ledger/gossip/notice-publisher.ts. */
+  /** Gossips the newest ledger value, with the same rate limit as daemon/ledger/gossip/publisher.ts. */
   const announce = (value: LedgerValue): void => {
     if (value !== world.watch.newest()) return
-    const due = announced.at + noticeDelayMs(announced.value, value)
+    const due = announced.at + gossipDelayMs(announced.value, value)
     if (due > world.now) return world.agenda.add(due, () => announce(value))
     announced = { value, at: world.now }
-    traffic.notice(value)
+    traffic.gossip(value)
     for (const host of world.all) world.at(host, world.latency(), () => hearIfNew(host, value))
   }
   const hearIfNew = (host: Host, value: LedgerValue): void => {

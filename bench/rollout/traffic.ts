@@ -29,7 +29,7 @@ export class LedgerTraffic {
   readonly #sizes = new WeakMap<object, number>()
   /** The gossip bytes that each host forwards. */
   #gossipBytes: number
-  #notices = 0
+  #gossiped = 0
   #base: Base | undefined
 
   constructor(hosts: number, planBytes: number) {
@@ -37,13 +37,13 @@ export class LedgerTraffic {
     this.#gossipBytes = GOSSIP_COPIES * (planBytes + hosts * REPORT_BYTES)
   }
 
-  notice(value: LedgerValue): void {
+  gossip(value: LedgerValue): void {
     const bytes = encodeValue(value)
     const delta = encodeDelta(this.#base?.bytes ?? new Uint8Array(), bytes).byteLength
     // A delta that is too large for the gossip message is fetched once per host, so count only one copy of it.
     this.#gossipBytes +=
       GOSSIP_COPIES * ANNOUNCEMENT_BYTES + (delta > MAX_ANNOUNCED_DELTA_BYTES ? 1 : GOSSIP_COPIES) * delta
-    this.#notices += 1
+    this.#gossiped += 1
     this.#base = { id: baseIdOf(bytes), bytes }
   }
 
@@ -56,7 +56,7 @@ export class LedgerTraffic {
   figures(leader: NodeId): Figure[] {
     const perHost = (this.#requests.get(leader) ?? 0) / this.#hosts
     return [
-      { what: 'notices', value: this.#notices, unit: '' },
+      { what: 'notices', value: this.#gossiped, unit: '' },
       {
         what: 'sent by the median host',
         value: (this.#gossipBytes + median([...this.#sent.values()])) / 1e6,

@@ -8,6 +8,8 @@ import {
   certify,
   type Digest,
   FEATURES,
+  HEALTH_REPORT,
+  type HealthReport,
   type InviteToken,
   type KeyPair,
   keyPairFromSeed,
@@ -24,8 +26,6 @@ import {
   type Suspicion,
   sha256,
   sign,
-  VITALS,
-  type Vitals,
 } from '../../protocol/index.ts'
 
 export const GROUP = 'web'
@@ -69,9 +69,9 @@ export class MockHost {
     return sign(RECORD, this.#token.fleet, wallClock(), body, [this.key])
   }
 
-  healthReport({ digest, version }: Release, state: LayerState): Statement<Vitals> {
+  healthReport({ digest, version }: Release, state: LayerState): Statement<HealthReport> {
     const vector = Array.from({ length: 8 }, () => Math.random() / 1_000)
-    const body: Vitals = {
+    const body: HealthReport = {
       ...{ node: this.node, epoch: 1, seq: ++this.#seq, health: 'passing', reason: '', taint: [] },
       layers: [{ layer: APP, digest, version, state, progress: 1, health: 'passing' }],
       images: [digest],
@@ -79,7 +79,7 @@ export class MockHost {
       coordinate: packCoordinate({ vector, height: 0.000_1, error: 0.2, adjustment: 0 }),
       services: [{ name: APP, health: 'passing', weight: 100 }],
     }
-    return sign(VITALS, this.#token.fleet, wallClock(), body, [this.key])
+    return sign(HEALTH_REPORT, this.#token.fleet, wallClock(), body, [this.key])
   }
 
   /** Signs a backdated suspicion, so that the receiver immediately marks the suspected node as failed. */

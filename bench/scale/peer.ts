@@ -85,7 +85,7 @@ export async function startMockPeer({ fleet, hosts, running, daemon }: MockPeerI
   for (const host of hosts) {
     const record = host.record(addressOf(host))
     table.mergeRecord(record)
-    table.mergeVitals(host.healthReport(running, 'running'))
+    table.mergeHealthReport(host.healthReport(running, 'running'))
     if (host.hasFailed) table.mergeSuspicion(self.suspicionOf(record), self.node)
   }
   const stopping = new AbortController()
@@ -97,7 +97,7 @@ export async function startMockPeer({ fleet, hosts, running, daemon }: MockPeerI
     network,
     report(host, release, state) {
       const report = host.healthReport(release, state)
-      table.mergeVitals(report)
+      table.mergeHealthReport(report)
       network.publish('members', encodeGossip('vitals', report.bytes))
     },
     publishAuditHead: host => network.publish('events', encodeEvents('audit', host.auditHead().bytes)),

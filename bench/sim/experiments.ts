@@ -66,7 +66,15 @@ function fleet(nodes: number, { loss = 0, frames = 'counted', assembled = nodes 
       wronged.add(of)
     }
   }
-  const world = createWorld({ seed: SEED, nodes, loss, frames, vitals: 'never', gossipGrain: GOSSIP_HOP, onEvent })
+  const world = createWorld({
+    seed: SEED,
+    nodes,
+    loss,
+    frames,
+    healthReport: 'never',
+    gossipGrain: GOSSIP_HOP,
+    onEvent,
+  })
   showProgress(world)
   if (assembled > 0) {
     world.startTogether(world.hosts.slice(0, assembled))

@@ -4,7 +4,7 @@ import {
   isReachable,
   knownHealth,
   type MemberStatus,
-  type PromiseVitals,
+  type PromiseReport,
   type RolloutStatusView,
 } from '../../protocol/index.ts'
 import { isOver } from '../../rollout/index.ts'
@@ -137,11 +137,11 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     'phase',
     () => groups.stats.rounds,
   )
-  counter('fleet_ledger_notices_total', 'Ledger update notices gossiped by this node.', () => groups.stats.notices)
+  counter('fleet_ledger_notices_total', 'Ledger values gossiped by this node.', () => groups.stats.gossiped)
   gauge(
     'fleet_ledger_notice_max_bytes',
-    'Size of the largest ledger update notice gossiped by this node, in bytes.',
-    set => set.set(groups.stats.largestNoticeBytes),
+    'Size of the largest message in which this node gossiped a ledger value, in bytes.',
+    set => set.set(groups.stats.largestGossipBytes),
   )
   const perGroup = (name: string, help: string, value: (rollout: RolloutStatusView) => number): void =>
     gauge(
@@ -216,7 +216,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   gauge('fleet_chunks_lacking', 'Damaged chunks that have not been repaired yet.', set =>
     set.set(scrub.stats().lacking),
   )
-  const perPromise = (name: string, help: string, value: (promise: PromiseVitals) => number | undefined): void =>
+  const perPromise = (name: string, help: string, value: (promise: PromiseReport) => number | undefined): void =>
     gauge(
       name,
       help,

@@ -1,10 +1,10 @@
 import type { NodeId } from '../../protocol/index.ts'
 import {
+  gossipSpacingMs,
   isActive,
-  isTrustedNotice,
+  isTrustedValue,
   type LedgerAction,
   type LedgerValue,
-  noticeSpacingMs,
   type Position,
   type ProposerOutcome,
   spacingOf,
@@ -13,8 +13,8 @@ import { timeLimit } from '../base/time-limit.ts'
 import { Quorum, type QuorumDeps } from './client/quorum.ts'
 import { Announcements } from './gossip/announcements.ts'
 import { GroupNews, type NewsDeps } from './gossip/news.ts'
-import { NoticePublisher, type NoticePublisherDeps } from './gossip/notice-publisher.ts'
-import { openNotice, type SignedAnnouncement, type SignedValue } from './gossip/notices.ts'
+import { ValuePublisher, type ValuePublisherDeps } from './gossip/publisher.ts'
+import { openSignedValue, type SignedAnnouncement, type SignedValue } from './gossip/signed-values.ts'
 import { GroupView } from './group-view.ts'
 import { needsMemberProposers } from './legacy/member-proposers.ts'
 import { OwnVoter, type OwnVoterDeps } from './voter/own-voter.ts'
@@ -43,7 +43,7 @@ const PROPOSAL_DISCOVERY_MS = 1_000
  */
 const VERIFY_JITTER_MS = 10_000
 
-export interface GroupLedgerDeps extends NewsDeps, NoticePublisherDeps, OwnVoterDeps, QuorumDeps {
+export interface GroupLedgerDeps extends NewsDeps, ValuePublisherDeps, OwnVoterDeps, QuorumDeps {
   /** Called with each newer value, and with the last value after each poll. */
   readonly onValue: (value: LedgerValue) => void
   readonly stopping: AbortSignal
@@ -57,7 +57,7 @@ export interface GroupLedgerDeps extends NewsDeps, NoticePublisherDeps, OwnVoter
 export class GroupLedger {
   readonly quorum: Quorum
   readonly voter: OwnVoter
-  readonly #publisher: NoticePublisher
+  readonly #publisher: ValuePublisher
   readonly announcements: Announcements
   readonly news: GroupNews
   readonly view: GroupView
@@ -76,7 +76,7 @@ export class GroupLedger {
     this.view = new GroupView(group, deps.trust)
     this.news = new GroupNews(this.view, deps)
     this.announcements = new Announcements(group, deps)
-    this.#publisher = new NoticePublisher(this.news, this.announcements, deps)
+    this.#publisher = new ValuePublisher(this.news, this.announcements, deps)
     this.voter = new OwnVoter(this.view, this.news, deps)
     this.quorum = new Quorum(this.view, this.voter, deps)
     this.#deps = deps
@@ -137,14 +137,14 @@ export class GroupLedger {
   /**
    * Applies a signed ledger value from a peer, if the signer is trusted. Returns whether to forward it to other peers.
    */
-  receive(notice: SignedValue, source: 'gossip' | 'poll' | 'link' = 'gossip'): boolean {
+  receive(signed: SignedValue, source: 'gossip' | 'poll' | 'link' = 'gossip'): boolean {
     const { view } = this
-    const { value, signer } = notice
+    const { value, signer } = signed
     if (!view.isKnownEra(value)) return false
     const { voters, epoch } = view.lastVoters()
     const context = { voters, epoch, cached: view.value, isOldRelease: this.#deps.members.isOldRelease }
-    if (isTrustedNotice({ from: signer, value }, context)) {
-      this.news.keep(notice)
+    if (isTrustedValue({ from: signer, value }, context)) {
+      this.news.keep(signed)
       if (source === 'gossip') this.#publisher.heard(value)
       return view.isBehind(value) && this.#learn(value)
     }
@@ -177,8 +177,8 @@ export class GroupLedger {
     }
     const resolved = this.announcements.take(body, from, isFromVoter)
     void resolved?.then(bytes => {
-      const notice = bytes === undefined ? 'ignore' : openNotice(this.#deps, bytes)
-      if (typeof notice !== 'string' && notice.value.group === view.group) this.receive(notice)
+      const signed = bytes === undefined ? 'ignore' : openSignedValue(this.#deps, bytes)
+      if (typeof signed !== 'string' && signed.value.group === view.group) this.receive(signed)
       else if (this.#isFollowed && view.isBehind(body)) this.#missed(body)
     })
     return resolved !== undefined
@@ -233,9 +233,9 @@ export class GroupLedger {
   async catchUp(peer?: NodeId): Promise<void> {
     const { members, stopping } = this.#deps
     const { value } = this.view
-    const notice = value && (await this.news.askNeighbour(value, stopping, peer))
-    if (notice !== undefined && members.isGroup(this.view.group))
-      this.receive(notice, peer === undefined ? 'poll' : 'link')
+    const signed = value && (await this.news.askNeighbour(value, stopping, peer))
+    if (signed !== undefined && members.isGroup(this.view.group))
+      this.receive(signed, peer === undefined ? 'poll' : 'link')
   }
 
   /** Schedules an early quorum read, and starts polling the ledger if necessary. */
@@ -314,7 +314,7 @@ export class GroupLedger {
     const intervalMs = isActive(value) || this.#isLacking ? ACTIVE_POLL_MS : IDLE_POLL_MS
     const budget = value.plan === null ? 0 : (plans.get(value.plan)?.body.maxUnavailable ?? 0)
     const backoffMs = Math.min(POLL_BACKOFF.mostMs, POLL_BACKOFF.factor * this.#lastPollMs)
-    return noticeSpacingMs(budget) + backoffMs + intervalMs / 2 + random.int(intervalMs)
+    return gossipSpacingMs(budget) + backoffMs + intervalMs / 2 + random.int(intervalMs)
   }
 
   #schedulePoll(): void {

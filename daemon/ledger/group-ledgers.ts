@@ -14,7 +14,7 @@ import { withVoterTime } from './client/proposal-server.ts'
 import { createLedgerStats, type LedgerStats } from './client/stats.ts'
 import { serveAnnouncements } from './gossip/announcements.ts'
 import { type NewsDeps, serveNews } from './gossip/news.ts'
-import { openAnnouncement, openNotice } from './gossip/notices.ts'
+import { openAnnouncement, openSignedValue } from './gossip/signed-values.ts'
 import { GroupLedger, type GroupLedgerDeps } from './group-ledger.ts'
 import { genesisVoters } from './group-view.ts'
 import { needsMemberProposers } from './legacy/member-proposers.ts'
@@ -46,7 +46,7 @@ export interface LedgerTable extends GroupLedgers {
   used(): readonly string[]
   /** Lists the groups for which this node has stored a ledger or may be about to store one. */
   begun(): Promise<readonly string[]>
-  /** Handles a gossiped notice: a signed message that carries a group's new ledger value. */
+  /** Handles a gossiped signed value. */
   gossip(message: Uint8Array): GossipVerdict
   /** Handles a short gossip message that identifies a new signed ledger value, and may carry it as a delta. */
   hear(message: Uint8Array, from: NodeId): GossipVerdict
@@ -132,10 +132,10 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
       return value !== undefined && refersTo(value, id)
     },
     gossip(message) {
-      const notice = openNotice(deps, message)
-      if (typeof notice === 'string') return notice
-      const { group } = notice.value
-      return members.isGroup(group) && of(group).receive(notice) ? 'accept' : 'ignore'
+      const signed = openSignedValue(deps, message)
+      if (typeof signed === 'string') return signed
+      const { group } = signed.value
+      return members.isGroup(group) && of(group).receive(signed) ? 'accept' : 'ignore'
     },
     hear(message, from) {
       const announcement = openAnnouncement(deps, message)

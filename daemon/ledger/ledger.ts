@@ -11,8 +11,8 @@ import { groupRulesOf, ledgerMembersOf } from './members.ts'
 import { createPlans, type Plans } from './plans/plans.ts'
 import { createPlanValidator, type PlanValidator } from './plans/validator.ts'
 import { groupsOf } from './reconfiguration/electorate.ts'
+import { FirstVoterRole } from './reconfiguration/first-voter.ts'
 import { HandoverStore } from './reconfiguration/handover-store.ts'
-import { Succession } from './reconfiguration/succession.ts'
 import { createVoterUpkeep, type VoterUpkeep } from './reconfiguration/voter-upkeep.ts'
 import { createRecoveries, type Recoveries } from './recovery/recovery.ts'
 import { createAskerCheck } from './voter/askers.ts'
@@ -76,7 +76,7 @@ export function createLedger(
   // One node is the first voter of every new ledger, and can hand that role over for groups that have no ledger yet.
   // Count every known group as having one, in case this node created the ledger and has lost the record of it.
   const begun = async (): Promise<string[]> => [...(await groups.begun()), ...groupsOf(node)]
-  const succession = new Succession(node, { handovers, members, begun })
+  const firstVoterRole = new FirstVoterRole(node, { handovers, members, begun })
   const host: HostLedger = createHostLedger(node, { groups, plans, validator, ...local })
   const recoveries = createRecoveries(node, groups, plans)
   const isLocal = (): boolean => host.local().size > 0
@@ -110,7 +110,7 @@ export function createLedger(
     host,
     plans,
     validator,
-    voters: createVoterUpkeep(node, { registers, groups, members, succession, replaceAfterMs: voterTimeoutMs }),
+    voters: createVoterUpkeep(node, { registers, groups, members, firstVoterRole, replaceAfterMs: voterTimeoutMs }),
     reportVoters: createVoterReport(node, { groups, recoveries, isLocal }),
     recoveries,
     async start(group) {

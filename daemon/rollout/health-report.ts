@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { SelfVitals } from '../../membership/index.ts'
+import type { SelfReport } from '../../membership/index.ts'
 import { type Digest, type Health, isReachable, type LayerStatus, LIMITS } from '../../protocol/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import type { DriftMonitor } from '../host/drift/index.ts'
@@ -42,7 +42,7 @@ const LARGE_DOWNLOAD_BYTES = 8 * 1024 * 1024
 
 export function createHealthReporter(directory: MemberDirectory): HealthReporter {
   let sources: HealthSources | undefined
-  let reported: SelfVitals | undefined
+  let reported: SelfReport | undefined
   let isScheduled = false
   /**
    * While a report is being delayed, holds the layers' current update steps and the deadline for sending the report.
@@ -50,11 +50,11 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
   let withheld:
     | { readonly steps: readonly string[]; readonly until: number; readonly timer: NodeJS.Timeout }
     | undefined
-  const send = (vitals: SelfVitals): void => {
+  const send = (healthReport: SelfReport): void => {
     clearTimeout(withheld?.timer)
     withheld = undefined
-    reported = vitals
-    directory.members()?.setVitals(vitals)
+    reported = healthReport
+    directory.members()?.setHealthReport(healthReport)
   }
   /**
    * Delays the report by `delayMs` while the updating layers keep making progress. Returns false if the report must be
@@ -66,7 +66,7 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
     if (withheld !== undefined && (!hasMoved || now >= withheld.until)) return false
     const until = withheld?.until ?? now + MAX_DELAY_MS
     const sendIfStuck = (): void => {
-      if (!postpone(delayMs)) send(vitalsOf(sources!))
+      if (!postpone(delayMs)) send(healthReportOf(sources!))
     }
     clearTimeout(withheld?.timer)
     withheld = { steps, until, timer: setTimeout(sendIfStuck, Math.min(delayMs, until - now)).unref() }
@@ -83,13 +83,13 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
         const services = sources.services.offered() ?? []
         if (members !== undefined && !isDeepStrictEqual(services, members.record().services ?? []))
           members.changeRecord({ services })
-        const vitals = vitalsOf(sources)
+        const healthReport = healthReportOf(sources)
         const delayMs = stepDelayMs(members?.stats().alive ?? 0)
         const predecessor = members?.record().replaces?.node
-        const incoming = incomingOf(sources, vitals, isReachable(predecessor && directory.find(predecessor)))
-        if (reported === undefined || delayMs === 0 || !differsOnlyInSteps(reported, vitals, incoming))
-          return send(vitals)
-        if (isDeepStrictEqual(reported, vitals)) return
+        const incoming = incomingOf(sources, healthReport, isReachable(predecessor && directory.find(predecessor)))
+        if (reported === undefined || delayMs === 0 || !differsOnlyInSteps(reported, healthReport, incoming))
+          return send(healthReport)
+        if (isDeepStrictEqual(reported, healthReport)) return
         const whole = reported.images.slice(0, reported.whole)
         for (const image of incoming.images)
           if (!whole.includes(image) && sources.replicator.isWhole(image)) sources.hints.tell(image)
@@ -115,7 +115,11 @@ const stepsOf = ({ layers, images, replicator }: HealthSources): string[] =>
       return `${layer.name} ${layer.holdsPermit() ? state : layer.updatedHosts()}`
     })
 
-function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfVitals, isSpare: boolean): Incoming {
+function incomingOf(
+  { layers, images, replicator }: HealthSources,
+  healthReport: SelfReport,
+  isSpare: boolean,
+): Incoming {
   const moving = layers.filter(layer => layer.wanted() !== null)
   const hasMuchToFetch = (layer: LayerView): boolean => {
     const { progress } = layer.status()
@@ -134,7 +138,7 @@ function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfV
     expected: isSpare ? [] : moving.filter(layer => layer.updatedHosts() !== undefined).map(({ name }) => name),
     images: [
       ...moving.flatMap(layer => (hasMuchToFetch(layer) ? [] : [layer.wanted()!])),
-      ...vitals.images.slice(vitals.whole).filter(isUnclaimed),
+      ...healthReport.images.slice(healthReport.whole).filter(isUnclaimed),
     ],
   }
 }
@@ -148,7 +152,7 @@ function reportedStatus(layer: LayerView): LayerStatus {
   return status.state === 'verifying' && layer.isReleasing() ? { ...status, state: 'running' } : status
 }
 
-function vitalsOf(sources: HealthSources): SelfVitals {
+function healthReportOf(sources: HealthSources): SelfReport {
   const { images, replicator, services, promises, drift, drains, evacuation } = sources
   const layers = listedLayers(sources.layers)
   const states = layers.map(layer => layer.health())

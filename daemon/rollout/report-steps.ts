@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { SelfVitals } from '../../membership/index.ts'
+import type { SelfReport } from '../../membership/index.ts'
 import type { Digest, LayerState, LayerStatus } from '../../protocol/index.ts'
 
 // Health reports are costly because each reaches every member. So a host gossips only the result of a layer's update,
@@ -42,7 +42,7 @@ export interface Incoming {
  * - a host drains to hand over to its successor or to reboot;
  * - a layer appears that is not in `incoming.expected`.
  */
-export function differsOnlyInSteps(last: SelfVitals, next: SelfVitals, incoming: Incoming): boolean {
+export function differsOnlyInSteps(last: SelfReport, next: SelfReport, incoming: Incoming): boolean {
   const isInStep = ({ layer, state, surges, wholeHost }: LayerStatus): boolean =>
     state === 'running' || state === 'empty'
       ? incoming.layers.includes(layer)
@@ -60,7 +60,7 @@ export function differsOnlyInSteps(last: SelfVitals, next: SelfVitals, incoming:
     layers
       .filter(({ layer, health }) => health === 'failing' && !isCovered(layer))
       .map(({ layer, state }) => [layer, state])
-  const resultsOf = ({ health, reason, layers, images, whole, ...rest }: SelfVitals): unknown => ({
+  const resultsOf = ({ health, reason, layers, images, whole, ...rest }: SelfReport): unknown => ({
     ...rest,
     failing: failingIn(layers),
     failure: failingIn(layers).length > 0 ? reason : null,

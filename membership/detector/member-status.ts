@@ -29,10 +29,10 @@ const OVERDUE_LISTED_MS = 90 * DAY_MS
 const CONTACT_DEADLINE_MS = DAY_MS
 const SWEEP_INTERVAL_MS = 15_000
 
-/** Whether newly received statements replaced a member's record, its health report (`vitals`), or both. */
+/** Whether newly received statements replaced a member's record, its health report, or both. */
 export interface EntryChange {
   record: boolean
-  vitals: boolean
+  healthReport: boolean
 }
 
 /**
@@ -157,8 +157,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     member.reaped = true
   }
 
-  const lastSignedAt = (now: Millis, { record, vitals }: MemberEntry): Millis =>
-    millis(Math.min(now, Math.max(record.clock, vitals?.clock ?? 0) + init.leadMs()))
+  const lastSignedAt = (now: Millis, { record, healthReport }: MemberEntry): Millis =>
+    millis(Math.min(now, Math.max(record.clock, healthReport?.clock ?? 0) + init.leadMs()))
   const markRestored = (validForMs: number): void => {
     restored = new Set([...intermittent].filter(node => node !== self))
     restoredValidForMs = validForMs
@@ -244,9 +244,9 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
       const { body } = known.entry.record
       // If the member is marked as left, e.g. by force-leave, do not count its health report as contact: the report may
       // be an old one that arrived late. A member that is really alive will send a new member record.
-      if (change.record || (change.vitals && known.status !== 'left'))
+      if (change.record || (change.healthReport && known.status !== 'left'))
         known.heardAt = restored.delete(node) ? millis(Math.max(known.heardAt, lastSignedAt(now, known.entry))) : now
-      if (change.vitals && known.entry.vitals?.body.coordinate !== undefined) known.coordinate = undefined
+      if (change.healthReport && known.entry.healthReport?.body.coordinate !== undefined) known.coordinate = undefined
       if (body.class === 'intermittent') {
         intermittent.add(node)
         timers.cancel(known)
@@ -264,7 +264,7 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
       // Emit no join event for a suspect that refutes the suspicion, because it never left.
       if ((before !== status || relisted) && !(before === 'suspect' && status === 'alive'))
         notify(EVENT_OF[status], known)
-      else if (change.record || change.vitals) notify('update', known)
+      else if (change.record || change.healthReport) notify('update', known)
       prune(known)
     },
     heard(now, node) {

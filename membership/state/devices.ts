@@ -29,9 +29,9 @@ export function devicesValidForMs(members: MemberStore, self: NodeId): number {
 /** Includes devices that have left, so that an older snapshot on another host cannot bring them back. */
 export function snapshotDevices(members: MemberStore, validForMs: number): DeviceSnapshot {
   const devices = validForMs === 0 ? [] : [...members.values()].filter(isDevice)
-  const messages = devices.flatMap(({ entry: { record, vitals, dismissals } }) => [
+  const messages = devices.flatMap(({ entry: { record, healthReport, dismissals } }) => [
     encodeGossip('record', record.bytes),
-    ...(vitals === undefined ? [] : [encodeGossip('vitals', vitals.bytes)]),
+    ...(healthReport === undefined ? [] : [encodeGossip('vitals', healthReport.bytes)]),
     ...dismissals.map(({ bytes }) => encodeGossip('dismissal', bytes)),
   ])
   return { messages, validForMs }

@@ -18,8 +18,8 @@ import {
 import { ALL_BUCKETS, BUCKETS, PARTS_BYTES } from './digest-tree.ts'
 
 /**
- * The kinds of statement that membership gossips. A `document` (plan, revocation, policy) is replicated as opaque
- * bytes.
+ * The kinds of statement that membership gossips. These tags are sent as they are: `vitals` is a health report. A
+ * `document` (plan, revocation, policy) is replicated as opaque bytes.
  */
 export type GossipKind = 'record' | 'vitals' | 'suspicion' | 'dismissal' | 'document'
 
@@ -36,7 +36,7 @@ export type Rank = readonly [epoch: number, left: 0 | 1, seq: number, id: number
 export interface Key {
   readonly node: NodeId
   readonly record: Rank
-  readonly vitals: Rank | null
+  readonly healthReport: Rank | null
   /** The first 32 bits of the id of each suspicion and force-leave statement about the member. */
   readonly claims: readonly number[]
 }
@@ -118,9 +118,9 @@ const isRank = (value: unknown): boolean =>
   isWord(value[3])
 const isKey = (value: unknown): boolean => {
   if (!Array.isArray(value) || value.length !== 4) return false
-  const [id, record, vitals, claims] = value as unknown[]
+  const [id, record, healthReport, claims] = value as unknown[]
   const areClaims = Array.isArray(claims) && claims.length <= MAX_CLAIMS && claims.every(isWord)
-  return isNode(id) && isRank(record) && (vitals === null || isRank(vitals)) && areClaims
+  return isNode(id) && isRank(record) && (healthReport === null || isRank(healthReport)) && areClaims
 }
 const KINDS: readonly GossipKind[] = ['record', 'vitals', 'suspicion', 'dismissal', 'document']
 const isItem = (value: unknown): value is Item =>
@@ -142,7 +142,7 @@ const listOf = <T>(max: number, what: string, isOne: (value: unknown) => boolean
     `expected at most ${max} ${what}`,
   )
 const members = listOf<[NodeId, Rank, Rank | null, number[]]>(MAX_KEYS, 'keys of members', isKey).transform(keys =>
-  keys.map(([id, record, vitals, claims]): Key => ({ node: id, record, vitals, claims })),
+  keys.map(([id, record, healthReport, claims]): Key => ({ node: id, record, healthReport, claims })),
 )
 const documents = z.array(digest).max(MAX_KEYS)
 const bucketNumbers = listOf<number>(BUCKETS, 'numbers of buckets', each => within(each, 0, ALL_BUCKETS - 1))
@@ -175,7 +175,8 @@ const SCHEMAS: { readonly [K in Frame['type']]: z.ZodType<Extract<Frame, { type:
     .transform(([type, items, last]) => ({ type, items: items.filter(isKnown), last })),
 }
 
-const keysOf = (keys: readonly Key[]): unknown[] => keys.map(key => [key.node, key.record, key.vitals, key.claims])
+const keysOf = (keys: readonly Key[]): unknown[] =>
+  keys.map(key => [key.node, key.record, key.healthReport, key.claims])
 
 export function encodeFrame(frame: Frame): Uint8Array {
   switch (frame.type) {

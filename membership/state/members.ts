@@ -10,9 +10,9 @@ import {
   type NeedsUpgrade,
   type NodeClass,
   type NodeId,
-  type PromiseVitals,
+  type PromiseReport,
   type Service,
-  type ServiceVitals,
+  type ServiceReport,
   unpackCoordinate,
 } from '../../protocol/index.ts'
 import type { IndexedNode, NodeIndex } from './node-index.ts'
@@ -168,7 +168,7 @@ class Handle implements Member {
     else this.#of.marks[this.row]! &= ~MISSING
   }
   get coordinate(): Coordinate | undefined {
-    const reported = this.entry.vitals?.body.coordinate
+    const reported = this.entry.healthReport?.body.coordinate
     return this.#of.rare.get(this.row)?.coordinate ?? (reported === undefined ? undefined : unpackedOf(reported))
   }
   set coordinate(coordinate) {
@@ -298,7 +298,7 @@ export interface MemberSnapshot {
   /** The member has no space for more replicas. */
   readonly full: boolean
   readonly services: readonly ServiceState[]
-  readonly promises: readonly PromiseVitals[]
+  readonly promises: readonly PromiseReport[]
   /** For a replacement host: the node that it replaces and the host name that it was launched under. Otherwise null. */
   readonly replaces: { readonly node: NodeId; readonly host: string } | null
   /** True if the member reports that a second daemon is running with the same node key. */
@@ -320,12 +320,12 @@ export interface MemberSnapshot {
 }
 
 /** A service from the member's record, with its last reported health. */
-export type ServiceState = Service & Pick<ServiceVitals, 'health' | 'weight'>
+export type ServiceState = Service & Pick<ServiceReport, 'health' | 'weight'>
 
 const NONE: readonly never[] = []
-function servicesOf({ record, vitals }: MemberEntry): readonly ServiceState[] {
+function servicesOf({ record, healthReport }: MemberEntry): readonly ServiceState[] {
   if (record.body.services === undefined) return NONE
-  const states = new Map(vitals?.body.services?.map(state => [state.name, state]))
+  const states = new Map(healthReport?.body.services?.map(state => [state.name, state]))
   return record.body.services.map(service => ({
     health: 'unknown',
     weight: 0,
@@ -335,7 +335,7 @@ function servicesOf({ record, vitals }: MemberEntry): readonly ServiceState[] {
 }
 
 export function viewOf(member: Member): MemberSnapshot {
-  const { record, vitals } = member.entry
+  const { record, healthReport } = member.entry
   return {
     id: member.id,
     name: record.body.name,
@@ -350,17 +350,17 @@ export function viewOf(member: Member): MemberSnapshot {
     features: record.body.features ?? NONE,
     memory: record.body.memory,
     certificate: record.body.certificate,
-    layers: vitals?.body.layers ?? NONE,
-    health: vitals?.body.health ?? 'unknown',
-    reason: vitals?.body.reason ?? '',
-    taint: vitals?.body.taint ?? NONE,
-    drained: vitals?.body.drained ?? null,
-    images: vitals?.body.images ?? NONE,
-    whole: vitals?.body.images.slice(0, vitals.body.whole ?? 0) ?? NONE,
-    inventory: vitals?.body.inventory ?? null,
-    full: vitals?.body.full ?? false,
+    layers: healthReport?.body.layers ?? NONE,
+    health: healthReport?.body.health ?? 'unknown',
+    reason: healthReport?.body.reason ?? '',
+    taint: healthReport?.body.taint ?? NONE,
+    drained: healthReport?.body.drained ?? null,
+    images: healthReport?.body.images ?? NONE,
+    whole: healthReport?.body.images.slice(0, healthReport.body.whole ?? 0) ?? NONE,
+    inventory: healthReport?.body.inventory ?? null,
+    full: healthReport?.body.full ?? false,
     services: servicesOf(member.entry),
-    promises: vitals?.body.promises ?? NONE,
+    promises: healthReport?.body.promises ?? NONE,
     replaces: record.body.replaces ?? null,
     duplicated: record.body.duplicated === true,
     needsUpgrade: record.body.needsUpgrade,

@@ -1,6 +1,6 @@
 import { documentId, type NodeId, type NodeRecord, type Statement } from '../../protocol/index.ts'
 import { voids, withDismissal } from './dismissals.ts'
-import { compareRecords, compareVitals, type MembershipTable, refutes } from './table.ts'
+import { compareHealthReports, compareRecords, type MembershipTable, refutes } from './table.ts'
 import type { VerifiedStatement } from './types.ts'
 
 /** The member that a statement is about; undefined for a document. */
@@ -37,7 +37,10 @@ export function isNews(table: MembershipTable, revoked: ReadonlySet<NodeId>, ite
     case 'record':
       return !revoked.has(subject) && (known === undefined || compareRecords(item.statement, known.record) > 0)
     case 'vitals':
-      return !revoked.has(subject) && (known?.vitals === undefined || compareVitals(item.statement, known.vitals) > 0)
+      return (
+        !revoked.has(subject) &&
+        (known?.healthReport === undefined || compareHealthReports(item.statement, known.healthReport) > 0)
+      )
     case 'suspicion':
       return (
         known !== undefined &&

@@ -1,4 +1,4 @@
-import type { Digest, Dismissal, NodeId, NodeRecord, Statement, Suspicion, Vitals } from '../../protocol/index.ts'
+import type { Digest, Dismissal, HealthReport, NodeId, NodeRecord, Statement, Suspicion } from '../../protocol/index.ts'
 import { createMemberChanges, type MemberChanges } from './changes.ts'
 import { BUCKETS, createBucketIndex, leafOf, PARTS_BYTES } from './digest-tree.ts'
 import { voids, withDismissal } from './dismissals.ts'
@@ -27,7 +27,7 @@ interface Sum {
 export interface MemberEntry extends Sum {
   readonly node: NodeId
   readonly record: Statement<NodeRecord>
-  readonly vitals: Statement<Vitals> | undefined
+  readonly healthReport: Statement<HealthReport> | undefined
   /**
    * Suspicions keyed by observer. Only those against the incarnation in `record` take effect. Suspicions against later
    * incarnations are stored, and those against earlier ones are dropped.
@@ -57,7 +57,7 @@ export interface MemberTable {
   readonly entries: Entries
   readonly changes: MemberChanges
   mergeRecord(statement: Statement<NodeRecord>): boolean
-  mergeVitals(statement: Statement<Vitals>): boolean
+  mergeHealthReport(statement: Statement<HealthReport>): boolean
   mergeSuspicion(statement: Statement<Suspicion>, observer: NodeId): boolean
   mergeDismissal(statement: Statement<Dismissal>): boolean
   remove(node: NodeId): void
@@ -113,7 +113,7 @@ export function compareRecords(a: Statement<NodeRecord>, b: Statement<NodeRecord
   )
 }
 
-export function compareVitals(a: Statement<Vitals>, b: Statement<Vitals>): number {
+export function compareHealthReports(a: Statement<HealthReport>, b: Statement<HealthReport>): number {
   return a.body.epoch - b.body.epoch || a.body.seq - b.body.seq || compareIds(a.id, b.id)
 }
 
@@ -146,9 +146,9 @@ export const counts = (record: Statement<NodeRecord>, { body }: Statement<Suspic
 const compareIds = (a: Digest, b: Digest): number => (a < b ? -1 : a > b ? 1 : 0)
 
 /** The statements about a node other than its record. */
-type OtherStatements = Pick<MemberEntry, 'vitals' | 'suspicions' | 'dismissals'>
+type OtherStatements = Pick<MemberEntry, 'healthReport' | 'suspicions' | 'dismissals'>
 
-const NOTHING: OtherStatements = { vitals: undefined, suspicions: new Map(), dismissals: [] }
+const NOTHING: OtherStatements = { healthReport: undefined, suspicions: new Map(), dismissals: [] }
 
 export function createTable(nodeIndex: NodeIndex): MembershipTable {
   const sums = createBucketSums()
@@ -306,19 +306,20 @@ function createMemberTable(
       return true
     },
 
-    mergeVitals(statement) {
+    mergeHealthReport(statement) {
       const { node } = statement.body
       const known = at(node)
       if (known === undefined) {
-        orphan(node, ({ vitals }) => ({
-          vitals: vitals === undefined || compareVitals(statement, vitals) > 0 ? statement : vitals,
+        orphan(node, ({ healthReport }) => ({
+          healthReport:
+            healthReport === undefined || compareHealthReports(statement, healthReport) > 0 ? statement : healthReport,
         }))
         return false
       }
-      if (known.vitals !== undefined && compareVitals(statement, known.vitals) <= 0) return false
+      if (known.healthReport !== undefined && compareHealthReports(statement, known.healthReport) <= 0) return false
       put(
         nodeIndex.lookup(node)!,
-        nodeIndex.derived(known, statement, () => entryOf(known.record, { ...known, vitals: statement })),
+        nodeIndex.derived(known, statement, () => entryOf(known.record, { ...known, healthReport: statement })),
       )
       return true
     },
@@ -412,13 +413,13 @@ const without = (suspicions: MemberEntry['suspicions'], observer: NodeId): Membe
   new Map([...suspicions].filter(([by]) => by !== observer))
 
 /** Builds a member's entry, dropping the suspicions and force-leaves that its newer record supersedes. */
-function entryOf(record: Statement<NodeRecord>, { vitals, ...held }: OtherStatements): MemberEntry {
+function entryOf(record: Statement<NodeRecord>, { healthReport, ...held }: OtherStatements): MemberEntry {
   let { suspicions, dismissals } = held
   if (suspicions.size > 0) suspicions = new Map([...suspicions].filter(([, suspicion]) => !refutes(record, suspicion)))
   if (dismissals.length > 0) dismissals = dismissals.filter(dismissal => !voids(record, dismissal))
   let high = 0
   let low = 0
-  for (const each of [record, vitals, ...suspicions.values(), ...dismissals]) {
+  for (const each of [record, healthReport, ...suspicions.values(), ...dismissals]) {
     if (each === undefined) continue
     high ^= word(each.id, 0)
     low ^= word(each.id, 1)
@@ -426,11 +427,11 @@ function entryOf(record: Statement<NodeRecord>, { vitals, ...held }: OtherStatem
   return {
     node: record.body.node,
     record,
-    vitals,
+    healthReport,
     suspicions: suspicions.size === 0 ? NOTHING.suspicions : suspicions,
     suspected: [...suspicions.values()].some(suspicion => counts(record, suspicion)),
     dismissals: dismissals.length === 0 ? NOTHING.dismissals : dismissals,
-    key: keyOf(record, vitals, [...suspicions.values(), ...dismissals]),
+    key: keyOf(record, healthReport, [...suspicions.values(), ...dismissals]),
     high,
     low,
   }
@@ -439,16 +440,16 @@ const sumOf = (id: Digest): Sum => ({ high: word(id, 0), low: word(id, 1) })
 
 const keyOf = (
   record: MemberEntry['record'],
-  vitals: MemberEntry['vitals'],
+  healthReport: MemberEntry['healthReport'],
   claims: readonly Statement<unknown>[],
 ): Key => ({
   node: record.body.node,
   record: rankOf(record),
-  vitals: vitals === undefined ? null : rankOf(vitals),
+  healthReport: healthReport === undefined ? null : rankOf(healthReport),
   claims: claims.length === 0 ? NO_IDS : claims.map(({ id }) => word(id, 0) >>> 0),
 })
 const NO_IDS: readonly number[] = []
-const rankOf = (statement: Statement<NodeRecord | Vitals>): Rank => [
+const rankOf = (statement: Statement<NodeRecord | HealthReport>): Rank => [
   statement.body.epoch,
   'presence' in statement.body && statement.body.presence === 'left' ? 1 : 0,
   statement.body.seq,

@@ -2,6 +2,7 @@ import type {
   Address,
   Digest,
   Dismissal,
+  HealthReport,
   Millis,
   NodeId,
   NodeRecord,
@@ -9,7 +10,6 @@ import type {
   Statement,
   StatementKind,
   Suspicion,
-  Vitals,
 } from '../../protocol/index.ts'
 import type { Profile } from '../profiles.ts'
 import type { DeviceSnapshot } from './devices.ts'
@@ -24,8 +24,8 @@ export type SelfRecord = Pick<
   'name' | 'addresses' | 'class' | 'zone' | 'group' | 'tags' | 'version' | 'certificate'
 > &
   Partial<Pick<NodeRecord, 'contactDeadline' | 'services' | 'replaces' | 'features' | 'memory' | 'needsUpgrade'>>
-export type SelfVitals = Pick<
-  Vitals,
+export type SelfReport = Pick<
+  HealthReport,
   | 'health'
   | 'reason'
   | 'layers'
@@ -42,7 +42,7 @@ export type SelfVitals = Pick<
 /** A statement whose signatures and authorization have been checked. */
 export type VerifiedStatement =
   | { readonly kind: 'record'; readonly statement: Statement<NodeRecord> }
-  | { readonly kind: 'vitals'; readonly statement: Statement<Vitals> }
+  | { readonly kind: 'vitals'; readonly statement: Statement<HealthReport> }
   | { readonly kind: 'suspicion'; readonly statement: Statement<Suspicion>; readonly observer: NodeId }
   | { readonly kind: 'dismissal'; readonly statement: Statement<Dismissal> }
   | { readonly kind: 'document'; readonly bytes: Uint8Array }
@@ -95,7 +95,7 @@ export type MembershipInput =
   /** Join addresses, from the operator or from mDNS. They are dialled until one answers. */
   | { readonly type: 'join'; readonly addresses: readonly Address[]; readonly peer: NodeId | undefined }
   | { readonly type: 'record'; readonly change: Partial<SelfRecord> }
-  | { readonly type: 'vitals'; readonly vitals: SelfVitals }
+  | { readonly type: 'health-report'; readonly healthReport: SelfReport }
   /** A locally submitted document to store and gossip. */
   | { readonly type: 'document'; readonly bytes: Uint8Array }
   /** Drops a superseded document. It is not requested from peers again for a day. */
@@ -160,7 +160,7 @@ export interface Membership {
   /** Returns only a member's status. Cheaper than `member`, for callers that look up many nodes. */
   status(node: NodeId): Status | undefined
   record(node: NodeId): Statement<NodeRecord> | undefined
-  vitals(node: NodeId): Statement<Vitals> | undefined
+  healthReport(node: NodeId): Statement<HealthReport> | undefined
   /** The statements about intermittent members, for the next run to restore. */
   devices(): DeviceSnapshot
   /** Whether a device is listed only because this node remembers it from before a restart or suspend. */

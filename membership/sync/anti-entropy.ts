@@ -133,7 +133,7 @@ const newer = (a: Rank | null, b: Rank | null): boolean => a !== null && (b === 
 
 /** Whether a peer's summary of a member (`key`) has a statement that is missing from our summary (`known`). */
 function lacks(known: Key | undefined, key: Key): boolean {
-  if (known === undefined || newer(key.record, known.record) || newer(key.vitals, known.vitals)) return true
+  if (known === undefined || newer(key.record, known.record) || newer(key.healthReport, known.healthReport)) return true
   return compareRanks(known.record, key.record) === 0 && key.claims.some(claim => !known.claims.includes(claim))
 }
 
@@ -175,7 +175,7 @@ export function itemFrames(table: TableDigests, { members, documents }: Names): 
 /** Lists a member's statements. The record goes first, because the other statements refer to it. */
 function itemsOf(entry: MemberEntry): Item[] {
   const items: Item[] = [['record', entry.record.bytes]]
-  if (entry.vitals !== undefined) items.push(['vitals', entry.vitals.bytes])
+  if (entry.healthReport !== undefined) items.push(['vitals', entry.healthReport.bytes])
   return [...items, ...claimItems(entry)]
 }
 

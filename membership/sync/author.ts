@@ -59,12 +59,13 @@ export function createAuthor(init: MembershipInit, parts: AuthorParts): Author {
 
   const publishOwn = (now: Millis): void => {
     if (now < localNode.nextAt()) return
-    const { record, vitals } = localNode.signDue(now)
+    const { record, healthReport } = localNode.signDue(now)
     if (record !== undefined && table.mergeRecord(record)) {
       output.publish('record', record.bytes)
-      tracker.reflect(now, self, { record: true, vitals: false })
+      tracker.reflect(now, self, { record: true, healthReport: false })
     }
-    if (vitals !== undefined && table.mergeVitals(vitals)) output.publish('vitals', vitals.bytes)
+    if (healthReport !== undefined && table.mergeHealthReport(healthReport))
+      output.publish('vitals', healthReport.bytes)
   }
 
   return { suspect, dismiss, publishOwn }

@@ -1,6 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import {
   type Coordinate,
+  HEALTH_REPORT,
+  type HealthReport,
   type Millis,
   millis,
   type NodeId,
@@ -9,12 +11,10 @@ import {
   RECORD,
   type Statement,
   type StatementKind,
-  VITALS,
-  type Vitals,
 } from '../../protocol/index.ts'
 import { createCoordinatePublisher } from '../coordinates/publisher.ts'
 import type { Profile } from '../profiles.ts'
-import type { SelfRecord, SelfVitals } from '../state/types.ts'
+import type { SelfRecord, SelfReport } from '../state/types.ts'
 import { watchServices } from './service-changes.ts'
 
 /**
@@ -36,7 +36,7 @@ export interface LocalNode {
   readonly leaving: boolean
   change(now: Millis, change: Partial<SelfRecord>): void
   /** Sets the health report. A new one is published only if it differs from the last. */
-  setVitals(now: Millis, vitals: SelfVitals): void
+  setHealthReport(now: Millis, healthReport: SelfReport): void
   /**
    * Sets this node's network (Vivaldi) coordinate, which every health report includes. A large enough change triggers a
    * new report.
@@ -55,11 +55,11 @@ export interface LocalNode {
   /**
    * Signs and returns this node's member record and health report. Each is undefined unless it is due to be published.
    */
-  signDue(now: Millis): { record: Statement<NodeRecord> | undefined; vitals: Statement<Vitals> | undefined }
+  signDue(now: Millis): { record: Statement<NodeRecord> | undefined; healthReport: Statement<HealthReport> | undefined }
   nextAt(): number
 }
 
-const runsNewImage = (last: SelfVitals, next: SelfVitals): boolean =>
+const runsNewImage = (last: SelfReport, next: SelfReport): boolean =>
   next.layers.some(({ digest }) => digest !== null && !last.layers.some(layer => layer.digest === digest))
 
 export function createLocalNode(
@@ -75,15 +75,15 @@ export function createLocalNode(
 ): LocalNode {
   const { self, profile } = init
   const never = Number.POSITIVE_INFINITY
-  let vitals: SelfVitals = { health: 'unknown', reason: '', layers: [], images: [], taint: [] }
-  let vitalsSeq = 0
+  let healthReport: SelfReport = { health: 'unknown', reason: '', layers: [], images: [], taint: [] }
+  let reportSeq = 0
   const isUrgent = watchServices()
   const publisher = createCoordinatePublisher(members)
   let recordAt: number = init.now
   let recordDue: number = init.now
   let duplicatedUntil = never
-  let vitalsAt = Number.NEGATIVE_INFINITY
-  let vitalsDue = init.record.class === 'intermittent' ? init.now + profile.announceInterval : never
+  let reportAt = Number.NEGATIVE_INFINITY
+  let reportDue = init.record.class === 'intermittent' ? init.now + profile.announceInterval : never
 
   const dueRecord = (now: Millis): void => {
     recordDue = Math.min(recordDue, Math.max(now, recordAt + RECORD_INTERVAL_MS))
@@ -98,18 +98,18 @@ export function createLocalNode(
       localNode.record = { ...localNode.record, ...change }
       dueRecord(now)
     },
-    setVitals(now, next) {
-      if (vitalsSeq > 0 && isDeepStrictEqual(next, vitals)) return
+    setHealthReport(now, next) {
+      if (reportSeq > 0 && isDeepStrictEqual(next, healthReport)) return
       // An intermittently connected host reports a new image at once. If it went offline before reporting, members
       // would keep showing its old image until it reconnected.
-      if (localNode.record.class === 'intermittent' && runsNewImage(vitals, next)) vitalsDue = now
-      if (isUrgent(next.services)) vitalsDue = now
-      vitals = next
-      vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))
+      if (localNode.record.class === 'intermittent' && runsNewImage(healthReport, next)) reportDue = now
+      if (isUrgent(next.services)) reportDue = now
+      healthReport = next
+      reportDue = Math.min(reportDue, Math.max(now, reportAt + profile.reportInterval))
     },
     locate(now, coordinate) {
       publisher.moved(now, coordinate)
-      if (publisher.due(now)) vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))
+      if (publisher.due(now)) reportDue = Math.min(reportDue, Math.max(now, reportAt + profile.reportInterval))
     },
     refute: dueRecord,
     bumpEpoch(now, theirs) {
@@ -117,7 +117,7 @@ export function createLocalNode(
       localNode.epoch = theirs + 1
       localNode.seq = 0
       dueRecord(now)
-      if (vitalsSeq > 0) vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))
+      if (reportSeq > 0) reportDue = Math.min(reportDue, Math.max(now, reportAt + profile.reportInterval))
     },
     reportDuplicate(now) {
       duplicatedUntil = now + DUPLICATED_FOR_MS
@@ -129,9 +129,9 @@ export function createLocalNode(
     },
     signDue(now) {
       const { record, epoch, leaving } = localNode
-      const signed: { record: Statement<NodeRecord> | undefined; vitals: Statement<Vitals> | undefined } = {
+      const signed: { record: Statement<NodeRecord> | undefined; healthReport: Statement<HealthReport> | undefined } = {
         record: undefined,
-        vitals: undefined,
+        healthReport: undefined,
       }
       if (now >= duplicatedUntil) {
         duplicatedUntil = never
@@ -145,22 +145,22 @@ export function createLocalNode(
         const flags = duplicatedUntil === never ? {} : { duplicated: true as const }
         signed.record = init.sign(RECORD, { ...record, ...flags, node: self, epoch, seq: localNode.seq, presence })
       }
-      if (now >= vitalsDue && !leaving) {
-        vitalsSeq += 1
-        vitalsAt = now
-        vitalsDue = record.class === 'intermittent' ? now + profile.announceInterval : never
+      if (now >= reportDue && !leaving) {
+        reportSeq += 1
+        reportAt = now
+        reportDue = record.class === 'intermittent' ? now + profile.announceInterval : never
         const place = publisher.publish(now)
-        signed.vitals = init.sign(VITALS, {
-          ...vitals,
+        signed.healthReport = init.sign(HEALTH_REPORT, {
+          ...healthReport,
           node: self,
           epoch,
-          seq: vitalsSeq,
+          seq: reportSeq,
           ...(place === undefined ? {} : { coordinate: packCoordinate(place) }),
         })
       }
       return signed
     },
-    nextAt: () => millis(Math.min(recordDue, duplicatedUntil, localNode.leaving ? never : vitalsDue)),
+    nextAt: () => millis(Math.min(recordDue, duplicatedUntil, localNode.leaving ? never : reportDue)),
   }
   return localNode
 }

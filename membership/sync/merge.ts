@@ -5,7 +5,7 @@ import type { Overlay } from '../overlay/overlay.ts'
 import type { Profile } from '../profiles.ts'
 import { voids } from '../state/dismissals.ts'
 import { subjectOf } from '../state/statements.ts'
-import { compareRecords, compareVitals, type MembershipTable, refutes } from '../state/table.ts'
+import { compareHealthReports, compareRecords, type MembershipTable, refutes } from '../state/table.ts'
 import type { VerifiedStatement } from '../state/types.ts'
 import type { LocalNode } from './local-node.ts'
 
@@ -83,9 +83,9 @@ export function createMerger(init: MergerInit): Merger {
       news += 1
       onNews?.(index)
       if (node === undefined) continue
-      pending ??= { node, record: false, vitals: false, known }
+      pending ??= { node, record: false, healthReport: false, known }
       if (item.kind === 'record') pending.record = true
-      if (item.kind === 'vitals') pending.vitals = true
+      if (item.kind === 'vitals') pending.healthReport = true
     }
     if (pending !== undefined) conclude(now, pending)
     return news
@@ -105,7 +105,7 @@ export function createMerger(init: MergerInit): Merger {
         if (revoked.has(node)) return false
         // If the health report has no coordinate, keep the member's previous coordinate.
         const place = coordinate === undefined ? tracker.members.get(node)?.coordinate : undefined
-        if (!table.mergeVitals(item.statement)) return false
+        if (!table.mergeHealthReport(item.statement)) return false
         if (place !== undefined) tracker.members.get(node)!.coordinate = place
         return true
       }
@@ -141,16 +141,16 @@ export function createMerger(init: MergerInit): Merger {
   }
   const handleOwn = (now: Millis, item: VerifiedStatement): void => {
     if (localNode.leaving) return
-    const { record, vitals } = table.entries.get(self)!
+    const { record, healthReport } = table.entries.get(self)!
     switch (item.kind) {
       case 'record':
         if (compareRecords(item.statement, record) <= 0) return
         return bumpEpoch(now, item.statement.body.epoch, item.statement.body.addresses)
       case 'vitals':
         if (
-          vitals === undefined
+          healthReport === undefined
             ? item.statement.body.epoch <= localNode.epoch
-            : compareVitals(item.statement, vitals) <= 0
+            : compareHealthReports(item.statement, healthReport) <= 0
         )
           return
         return bumpEpoch(now, item.statement.body.epoch)

@@ -278,6 +278,6 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
 function authorIfNextReport(table: MembershipTable, heard: VerifiedStatement): NodeId | undefined {
   if (heard.kind !== 'vitals') return undefined
   const { node, epoch, seq } = heard.statement.body
-  const held = table.entries.get(node)?.vitals?.body
+  const held = table.entries.get(node)?.healthReport?.body
   return held?.epoch === epoch && held.seq === seq - 1 ? node : undefined
 }

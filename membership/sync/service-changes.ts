@@ -1,4 +1,4 @@
-import type { ServiceVitals } from '../../protocol/index.ts'
+import type { ServiceReport } from '../../protocol/index.ts'
 
 /**
  * Returns a function that takes each new state of this node's services, and says whether to report it without delay.
@@ -6,8 +6,8 @@ import type { ServiceVitals } from '../../protocol/index.ts'
  * host in a rollout may soon withdraw its own instance. Other changes wait, so that a flapping check cannot flood the
  * fleet.
  */
-export function watchServices(): (services?: readonly ServiceVitals[]) => boolean {
-  let last: readonly ServiceVitals[] = []
+export function watchServices(): (services?: readonly ServiceReport[]) => boolean {
+  let last: readonly ServiceReport[] = []
   let withdrawn = new Set<string>()
   return (services = []) => {
     const offered = services.filter(({ weight }) => weight > 0)

@@ -7,12 +7,12 @@ import { LAUNCH, LAUNCH_CLAIM } from '../statements/launch.ts'
 import {
   DISMISSAL,
   type Dismissal,
+  HEALTH_REPORT,
+  type HealthReport,
   type NodeRecord,
   RECORD,
   SUSPICION,
   type Suspicion,
-  VITALS,
-  type Vitals,
 } from '../statements/member.ts'
 import { PUSH, type Push } from '../statements/push.ts'
 import { ANSWER, type Answer, QUERY, type Query } from '../statements/query.ts'
@@ -92,8 +92,8 @@ function openTimely<T extends { readonly node: NodeId }>(
 
 // The timestamps of records, health reports and suspicions are not checked, since these statements are ordered by
 // (epoch, seq). A timestamp check would prevent a node with a fast clock from ever refuting a suspicion.
-export const openVitals = (authority: Authority, bytes: Uint8Array): Statement<Vitals> =>
-  openOwn(VITALS, authority, bytes)
+export const openHealthReport = (authority: Authority, bytes: Uint8Array): Statement<HealthReport> =>
+  openOwn(HEALTH_REPORT, authority, bytes)
 
 /** Verifies a suspicion, but leaves it to membership to check that the signer is one of the subject's observers. */
 export function openSuspicion(authority: Authority, bytes: Uint8Array): Statement<Suspicion> {

@@ -140,8 +140,8 @@ export const layerStatusSchema = z.object({
 })
 export type LayerStatus = z.infer<typeof layerStatusSchema>
 
-export const serviceVitalsSchema = z.object({ name: serviceName, health, weight })
-export type ServiceVitals = z.infer<typeof serviceVitalsSchema>
+export const serviceReportSchema = z.object({ name: serviceName, health, weight })
+export type ServiceReport = z.infer<typeof serviceReportSchema>
 
 /**
  * The state of a host promise. `unknown`: too few check results so far. `repairing`: broken, with a repair running.
@@ -151,7 +151,7 @@ export const promiseState = enumOr(z.enum(['unknown', 'kept', 'broken', 'repairi
 export type PromiseState = z.infer<typeof promiseState>
 
 /** The status of one host promise: a health objective that the host checks and tries to repair. */
-export const promiseVitalsSchema = z.object({
+export const promiseReportSchema = z.object({
   name: serviceName,
   state: promiseState,
   /**
@@ -165,7 +165,7 @@ export const promiseVitalsSchema = z.object({
   brokenAt: time.optional(),
   repairedAt: time.optional(),
 })
-export type PromiseVitals = z.infer<typeof promiseVitalsSchema>
+export type PromiseReport = z.infer<typeof promiseReportSchema>
 
 /**
  * A compact summary of a node's image replicas. The node holds every image assigned to it, except those in `lacking`.
@@ -175,7 +175,7 @@ const inventorySchema = z.object({ of: digest, lacking: z.array(digest).max(LIMI
 export type Inventory = z.infer<typeof inventorySchema>
 
 /** A node's health report: small and frequently updated. Its (epoch, seq) is counted separately from the record's. */
-export const vitalsSchema = z.object({
+export const healthReportSchema = z.object({
   node: nodeId,
   epoch: counter,
   seq: counter,
@@ -198,14 +198,14 @@ export const vitalsSchema = z.object({
   /** The node's network coordinate (`packCoordinate`), once it has measured a round trip. */
   coordinate: packedCoordinate.optional(),
   /** The health of the record's services. A service that is missing here does not count as healthy. */
-  services: byName(serviceVitalsSchema, LIMITS.services).optional(),
-  promises: byName(promiseVitalsSchema, LIMITS.promises).optional(),
+  services: byName(serviceReportSchema, LIMITS.services).optional(),
+  promises: byName(promiseReportSchema, LIMITS.promises).optional(),
 })
-export type Vitals = z.infer<typeof vitalsSchema>
-export const VITALS: StatementKind<Vitals> = {
+export type HealthReport = z.infer<typeof healthReportSchema>
+export const HEALTH_REPORT: StatementKind<HealthReport> = {
   domain: 'fleetd/vitals/1',
-  schema: vitalsSchema,
-  maxBytes: LIMITS.vitals,
+  schema: healthReportSchema,
+  maxBytes: LIMITS.healthReport,
 }
 
 /**

@@ -18,9 +18,10 @@ export {
   takesBatches,
 } from './paxos/batch.ts'
 export { type CatchUp, type CatchUpInput, catchUp, lossText } from './paxos/catch-up.ts'
-export { type Claim, credibleClaim, isTrustedNotice, MAX_VERSION_JUMP } from './paxos/claims.ts'
+export { type Claim, credibleClaim, isTrustedValue, MAX_VERSION_JUMP } from './paxos/claims.ts'
 export { createLedgerClient, type LedgerClient } from './paxos/client.ts'
 export { fastReject } from './paxos/fast-reject.ts'
+export { gossipDelayMs, gossipSpacingMs, spacingOf } from './paxos/gossip-pacing.ts'
 export {
   type Ballot,
   compareBallots,
@@ -39,7 +40,6 @@ export {
   type VoterReply,
   type VoterRequest,
 } from './paxos/messages.ts'
-export { noticeDelayMs, noticeSpacingMs, spacingOf } from './paxos/notice-pacing.ts'
 export { isNewer, type Position } from './paxos/position.ts'
 export {
   createProposer,
@@ -94,6 +94,7 @@ export {
   type Refusal,
   type UnavailableMember,
 } from './state/value.ts'
+export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } from './voters/handovers.ts'
 export { KnownEpoch } from './voters/known-epoch.ts'
 export { mayCloseEpoch, nextLeaveStep, type SeenEpoch, seeEpoch } from './voters/leaving.ts'
 export { draftRecovery, dropsPlacement, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './voters/recovery.ts'
@@ -108,4 +109,3 @@ export {
   votersAfterLeave,
   withGone,
 } from './voters/selection.ts'
-export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } from './voters/succession.ts'

@@ -1,6 +1,6 @@
 import { type Digest, INSTALLED_SYSTEM, type Millis, millis } from '../../protocol/index.ts'
 import { takesBatches } from '../ledger/paxos/batch.ts'
-import { noticeSpacingMs } from '../ledger/paxos/notice-pacing.ts'
+import { gossipSpacingMs } from '../ledger/paxos/gossip-pacing.ts'
 import { activePhase, countSettled, isForward } from '../ledger/rules/stages.ts'
 import type { AppState, Permit, Refusal } from '../ledger/state/value.ts'
 import { strikesAgainst } from './cut-off.ts'
@@ -225,7 +225,7 @@ function staggerOf(m: ReplacementState, wanted: ReplacementTarget): number {
   if (late === 0) return Math.min(OUT_OF_TURN_MS, STAGGER_MS.apart * wanted.before)
   // Wait one interval between the voters' gossiped ledger updates. Nodes ahead in the queue may have taken the free
   // permits since the last update.
-  const unannounced = isBatched(m) ? noticeSpacingMs(m.value!.permits.length + wanted.before) : 0
+  const unannounced = isBatched(m) ? gossipSpacingMs(m.value!.permits.length + wanted.before) : 0
   return Math.max(Math.min(OUT_OF_TURN_MS, STAGGER_MS.each * late), unannounced + STAGGER_MS.each)
 }
 

@@ -2,8 +2,15 @@ import { expect, test } from 'vitest'
 import { ORIGIN } from '../../membership/coordinates/vivaldi.ts'
 import type { MembershipEffect } from '../../membership/index.ts'
 import { decodeGossip, type Frame } from '../../membership/state/frames.ts'
-import { type Coordinate, decode, LIMITS, packCoordinate, unpackCoordinate, type Vitals } from '../../protocol/index.ts'
-import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
+import {
+  type Coordinate,
+  decode,
+  type HealthReport,
+  LIMITS,
+  packCoordinate,
+  unpackCoordinate,
+} from '../../protocol/index.ts'
+import { type Bench, bench, healthReport, nodeNumber, record } from './support.ts'
 
 // Tests how a node handles direct and indirect probes, and how it learns coordinates from acks.
 
@@ -66,9 +73,9 @@ test("an ack records the peer's RTT and coordinate and updates the local coordin
 
 test('learns a coordinate from a health report and keeps it if a later report omits it', () => {
   const one = known()
-  one.hear({ kind: 'vitals', statement: vitals(SUBJECT, { coordinate: packCoordinate(place) }) })
+  one.hear({ kind: 'vitals', statement: healthReport(SUBJECT, { coordinate: packCoordinate(place) }) })
   expect(one.machine.member(SUBJECT)!.coordinate).toEqual(place)
-  one.hear({ kind: 'vitals', statement: vitals(SUBJECT, { seq: 2 }) })
+  one.hear({ kind: 'vitals', statement: healthReport(SUBJECT, { seq: 2 }) })
   expect(one.machine.member(SUBJECT)!.coordinate).toEqual(place)
 })
 
@@ -88,7 +95,7 @@ test("gossips this node's network coordinate only a few times, after an initial 
       if (effect.type !== 'publish') continue
       const [kind, bytes] = decodeGossip(effect.message)
       if (kind !== 'vitals') continue
-      const [, , body] = decode(bytes, LIMITS.vitals) as [string, number, Vitals]
+      const [, , body] = decode(bytes, LIMITS.healthReport) as [string, number, HealthReport]
       expect(unpackCoordinate(body.coordinate!)).toBeDefined()
       said.push(tick)
     }

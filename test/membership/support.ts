@@ -12,6 +12,8 @@ import {
   type Dismissal,
   encode,
   type FleetId,
+  HEALTH_REPORT,
+  type HealthReport,
   millis,
   type NodeId,
   type NodeRecord,
@@ -24,8 +26,6 @@ import {
   type Suspicion,
   seededRandom,
   sha256,
-  VITALS,
-  type Vitals,
 } from '../../protocol/index.ts'
 
 /**
@@ -71,8 +71,8 @@ export const record = (node: NodeId, change: Partial<NodeRecord> = {}, clock = T
     clock,
   )
 
-export const vitals = (node: NodeId, change: Partial<Vitals> = {}): Statement<Vitals> =>
-  unsigned(VITALS, {
+export const healthReport = (node: NodeId, change: Partial<HealthReport> = {}): Statement<HealthReport> =>
+  unsigned(HEALTH_REPORT, {
     node,
     epoch: 1,
     seq: 1,

@@ -3,7 +3,7 @@ import { lan, type MembershipEffect } from '../../membership/index.ts'
 import { BUCKETS } from '../../membership/state/digest-tree.ts'
 import type { Frame, Key } from '../../membership/state/frames.ts'
 import type { NodeId } from '../../protocol/index.ts'
-import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
+import { type Bench, bench, healthReport, nodeNumber, record } from './support.ts'
 
 const [PEER, NOISY] = [nodeNumber(1), nodeNumber(2)]
 const sentTo = (peer: NodeId, effects: readonly MembershipEffect[]): string[] =>
@@ -13,7 +13,7 @@ const say = (it: Bench, peer: NodeId, frame: Frame): string[] => sentTo(peer, it
 let seq = 0
 function storm(it: Bench): void {
   it.hear({ kind: 'record', statement: record(NOISY) })
-  for (let count = 0; count < 150; count++) it.hear({ kind: 'vitals', statement: vitals(NOISY, { seq: ++seq }) })
+  for (let count = 0; count < 150; count++) it.hear({ kind: 'vitals', statement: healthReport(NOISY, { seq: ++seq }) })
 }
 
 test('syncs with a newly connected peer immediately, except during a burst of gossip', () => {
@@ -41,7 +41,7 @@ test("a node with a sync backlog ignores a peer's first sync request but answers
   const invented = (index: number): Key => ({
     node: nodeNumber(10 + index),
     record: [1, 0, 1, 1],
-    vitals: null,
+    healthReport: null,
     claims: [],
   })
   const members = Array.from({ length: 200 }, (_, index) => invented(index))

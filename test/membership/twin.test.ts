@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { MembershipEffect } from '../../membership/index.ts'
 import type { Address } from '../../protocol/index.ts'
-import { bench, record, T0, vitals } from './support.ts'
+import { bench, healthReport, record, T0 } from './support.ts'
 
 const twins = (effects: readonly MembershipEffect[]) => effects.filter(({ type }) => type === 'duplicateIdentity')
 const ELSEWHERE = ['/ip4/10.0.0.77/tcp/7946' as Address]
@@ -25,7 +25,7 @@ test('a node detects a duplicate of itself after three conflicting health report
   const at = bench()
   const hear = (epoch: number) => {
     at.pass(2_000)
-    return twins(at.hear({ kind: 'vitals', statement: vitals(at.self, { epoch }) }))
+    return twins(at.hear({ kind: 'vitals', statement: healthReport(at.self, { epoch }) }))
   }
   expect([hear(9), hear(9), hear(11), hear(11), hear(13)]).toEqual([
     ...[[], [], [], []],

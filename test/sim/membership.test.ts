@@ -57,7 +57,7 @@ test.runIf(SWEEP).each<[Fault, RegExp]>([
 test.each(SWEEP ? [10, 60] : [10])(
   'the checker detects diverging views among %i members if some ignore force-leave',
   nodes => {
-    const world = fleet(nodes, { fault: 'ignores-dismissals', vitals: 'never' })
+    const world = fleet(nodes, { fault: 'ignores-dismissals', healthReport: 'never' })
     const [victim] = world.hosts.slice(5) as [Host]
     world.crash(victim)
     world.until('failed', everywhere(world, victim, 'failed'), 60_000)
@@ -67,7 +67,7 @@ test.each(SWEEP ? [10, 60] : [10])(
 )
 
 test.each(SWEEP ? [10, 60] : [10])('the checker detects a pruned member that reappears (%i nodes)', nodes => {
-  const world = fleet(nodes, { fault: 'believes-forgeries', vitals: 'never' })
+  const world = fleet(nodes, { fault: 'believes-forgeries', healthReport: 'never' })
   const [victim] = world.hosts.slice(5) as [Host]
   world.crash(victim)
   world.until('failed', everywhere(world, victim, 'failed'), 60_000)
@@ -85,7 +85,7 @@ test('the invariant checker detects a permanent partition if nodes never redial 
 
 const fleet = (
   nodes: number,
-  rest: Pick<Partial<WorldOptions>, 'fault' | 'intermittent' | 'seed' | 'loss' | 'vitals'> = {},
+  rest: Pick<Partial<WorldOptions>, 'fault' | 'intermittent' | 'seed' | 'loss' | 'healthReport'> = {},
 ): World => {
   const world = createWorld({ seed: 1, nodes, profile: lan(), ...rest })
   assemble(world)
@@ -116,7 +116,7 @@ test.runIf(SWEEP)(
       const wronged: string[] = []
       let healed = false
       const world = createWorld({
-        ...{ seed, nodes: 60, profile: lan(), vitals: 'synced' },
+        ...{ seed, nodes: 60, profile: lan(), healthReport: 'synced' },
         onEvent(host, of, event) {
           if (healed && event === 'failed' && host.index < 30 === of.index < 30)
             wronged.push(`${of.index} at ${host.index}`)
@@ -157,7 +157,7 @@ test.each([3, 5, 20])('all members detect a powered-off host within three second
 })
 
 test.runIf(SWEEP)('detects every failure within six seconds when a quarter of the fleet loses power', () => {
-  const world = createWorld({ seed: 1, nodes: 200, profile: lan(), vitals: 'never' })
+  const world = createWorld({ seed: 1, nodes: 200, profile: lan(), healthReport: 'never' })
   world.startTogether()
   world.run(8_000)
   const dark = world.hosts.filter(({ index }) => index % 4 === 1)
@@ -193,7 +193,7 @@ test.runIf(SWEEP)(
 test.runIf(SWEEP)(
   'at 30% packet loss, members rarely suspect a live host and still detect a dead one',
   () => {
-    const world = createWorld({ seed: 1, nodes: 150, profile: lan(), vitals: 'never', loss: 0.3 })
+    const world = createWorld({ seed: 1, nodes: 150, profile: lan(), healthReport: 'never', loss: 0.3 })
     world.startTogether()
     world.run(15_000)
     const before = world.sent.statements

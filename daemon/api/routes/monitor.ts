@@ -14,7 +14,7 @@ export const monitorHandlers = ({ node, cluster }: Deps) =>
     async 'GET /v1/monitor'({ query }, update, signal) {
       const unsubscribers = [
         node.logTap.listen(query.level, line => void update({ type: 'log', ...line })),
-        cluster.eventBus.subscribe(notice => void update(toMonitored(notice))),
+        cluster.eventBus.subscribe(busEvent => void update(toMonitored(busEvent))),
       ]
       if (!signal.aborted) await new Promise(done => signal.addEventListener('abort', done, { once: true }))
       for (const unsubscribe of unsubscribers) unsubscribe()
@@ -22,13 +22,13 @@ export const monitorHandlers = ({ node, cluster }: Deps) =>
     },
   }) satisfies Partial<ApiHandlers>
 
-function toMonitored(notice: BusEvent): MonitorItem {
-  switch (notice.type) {
+function toMonitored(busEvent: BusEvent): MonitorItem {
+  switch (busEvent.type) {
     case 'members':
       return {
         type: 'members',
-        event: notice.event,
-        members: notice.members.map(({ id, name, addresses, status, group, zone, tags }) => ({
+        event: busEvent.event,
+        members: busEvent.members.map(({ id, name, addresses, status, group, zone, tags }) => ({
           id,
           name,
           addrs: addresses,
@@ -39,14 +39,14 @@ function toMonitored(notice: BusEvent): MonitorItem {
         })),
       }
     case 'event': {
-      const { event } = notice
+      const { event } = busEvent
       return { type: 'event', ...event, payload: toDocument(event.payload) }
     }
     case 'query': {
-      const { id, ltime, asker, name, payload, deadline } = notice.query
+      const { id, ltime, asker, name, payload, deadline } = busEvent.query
       return { type: 'query', id, ltime, asker, name, payload: toDocument(payload), deadline }
     }
     default:
-      return notice satisfies never
+      return busEvent satisfies never
   }
 }

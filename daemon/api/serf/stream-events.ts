@@ -29,42 +29,42 @@ export function parseFilters(text: string): readonly EventFilter[] | undefined {
 export const INTERNAL_PREFIX = '_serf_'
 
 /** True if a stream with these filters should send the event. */
-export function matchesFilters(filters: readonly EventFilter[], notice: BusEvent): boolean {
-  const [type, name] = nameOf(notice)
+export function matchesFilters(filters: readonly EventFilter[], busEvent: BusEvent): boolean {
+  const [type, name] = nameOf(busEvent)
   if (type === 'query' && name?.startsWith(INTERNAL_PREFIX)) return false
   return filters.some(filter => filter.type === '*' || (filter.type === type && (filter.name ?? name) === name))
 }
 
-function nameOf(notice: BusEvent): [type: string, name: string | undefined] {
-  switch (notice.type) {
+function nameOf(busEvent: BusEvent): [type: string, name: string | undefined] {
+  switch (busEvent.type) {
     case 'members':
-      return [`member-${notice.event}`, undefined]
+      return [`member-${busEvent.event}`, undefined]
     case 'event':
-      return ['user', notice.event.name]
+      return ['user', busEvent.event.name]
     case 'query':
-      return ['query', notice.query.name]
+      return ['query', busEvent.query.name]
     default:
-      return notice satisfies never
+      return busEvent satisfies never
   }
 }
 
 /** Builds the stream record for an event. `idOf` assigns an id to a query, so that the client can respond to it. */
 export function recordOf(
-  notice: BusEvent,
+  busEvent: BusEvent,
   idOf: (query: Extract<BusEvent, { type: 'query' }>['query']) => number,
 ): unknown {
-  switch (notice.type) {
+  switch (busEvent.type) {
     case 'members':
-      return { Event: `member-${notice.event}`, Members: notice.members.map(memberRecord) }
+      return { Event: `member-${busEvent.event}`, Members: busEvent.members.map(memberRecord) }
     case 'event': {
-      const { ltime, name, payload, coalesce } = notice.event
+      const { ltime, name, payload, coalesce } = busEvent.event
       return { Event: 'user', LTime: ltime, Name: name, Payload: payload, Coalesce: coalesce }
     }
     case 'query': {
-      const { ltime, name, payload } = notice.query
-      return { Event: 'query', ID: idOf(notice.query), LTime: ltime, Name: name, Payload: payload }
+      const { ltime, name, payload } = busEvent.query
+      return { Event: 'query', ID: idOf(busEvent.query), LTime: ltime, Name: name, Payload: payload }
     }
     default:
-      return notice satisfies never
+      return busEvent satisfies never
   }
 }

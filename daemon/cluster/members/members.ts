@@ -8,7 +8,7 @@ import {
   type Membership,
   type Profile,
   type SelfRecord,
-  type SelfVitals,
+  type SelfReport,
   type VerifiedStatement,
 } from '../../../membership/index.ts'
 import {
@@ -66,7 +66,7 @@ export interface MemberReader {
 export interface LocalMember {
   record(): SelfRecord
   changeRecord(change: Partial<SelfRecord>): void
-  setVitals(vitals: SelfVitals): void
+  setHealthReport(healthReport: SelfReport): void
   /** Null unless a duplicate of this node's identity was detected in this run. */
   duplicate(): DuplicateIdentity | null
   join(addresses: readonly Address[], peer?: NodeId): void
@@ -256,7 +256,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     join: (addresses, peer) => input({ type: 'join', addresses, peer }),
     changeRecord,
     record: () => own,
-    setVitals: vitals => input({ type: 'vitals', vitals }),
+    setHealthReport: healthReport => input({ type: 'health-report', healthReport }),
     async addDocument(document) {
       if (!machine.hasRoomFor(document))
         throw new FleetError(

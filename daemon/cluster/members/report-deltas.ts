@@ -7,10 +7,10 @@ import {
   encode,
   encodeDelta,
   fields,
+  type HealthReport,
   LIMITS,
   type NodeId,
   type Statement,
-  type Vitals,
 } from '../../../protocol/index.ts'
 import { encodeDeltaMessage } from '../../network/gossip/deltas-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
@@ -19,7 +19,7 @@ import { messageParser, verdictOf } from '../incoming.ts'
 // Gossips each health report as a delta against the previous one. Receivers rebuild the signed report and verify it, so
 // a delta needs no signature of its own. The message also carries the head of the sender's audit log.
 
-const delta = fields.bytes(2 * LIMITS.vitals)
+const delta = fields.bytes(2 * LIMITS.healthReport)
 /**
  * A delta message holds the author, the report's epoch and seq, the previous report's id, the report's delta, and the
  * audit log head's delta.
@@ -32,7 +32,7 @@ const schema = z.tuple([
   delta,
   delta.nullable(),
 ])
-const parse = messageParser('health report delta', 4 * LIMITS.vitals)
+const parse = messageParser('health report delta', 4 * LIMITS.healthReport)
 
 /**
  * How long to wait for a report's gossiped delta if the report arrived by anti-entropy first. If no delta arrives, this
@@ -49,7 +49,7 @@ export interface HeadCarrier {
 
 export interface ReportDeltasInit {
   readonly network: Pick<Network, 'self' | 'publish'>
-  readonly machine: Pick<Membership, 'vitals' | 'stats'>
+  readonly machine: Pick<Membership, 'healthReport' | 'stats'>
   /** Whether every member supports delta-encoded gossip. */
   takesDeltas(): boolean
   readonly heads: HeadCarrier | undefined
@@ -73,7 +73,7 @@ export interface ReportDeltas {
 export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
   const { network, machine, heads } = init
   const awaitingDelta = new Map<NodeId, NodeJS.Timeout>()
-  let published: Statement<Vitals> | undefined
+  let published: Statement<HealthReport> | undefined
 
   function cancelWhole(node: NodeId): void {
     clearTimeout(awaitingDelta.get(node))
@@ -92,7 +92,7 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
 
   function deltaOf(message: Uint8Array): Uint8Array | undefined {
     const [kind, bytes] = decodeGossip(message)
-    const own = machine.vitals(network.self)
+    const own = machine.healthReport(network.self)
     if (kind !== 'vitals' || own === undefined || Buffer.compare(own.bytes, bytes) !== 0) return undefined
     const base = published
     published = own
@@ -107,7 +107,7 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
 
   function receive(message: Uint8Array, from: NodeId): GossipVerdict {
     const [node, epoch, seq, baseId, reportDelta, headDelta] = parse(schema, message)
-    const held = machine.vitals(node)
+    const held = machine.healthReport(node)
     const ahead = held === undefined ? 1 : epoch - held.body.epoch || seq - held.body.seq
     if (ahead < 0) return 'ignore'
     // Anti-entropy may already have delivered this health report. If so, use the stored copy: the attached audit log
@@ -141,9 +141,13 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
   }
 }
 
-const rebuild = (base: Statement<Vitals> | undefined, id: Uint8Array, delta: Uint8Array): Uint8Array | undefined =>
+const rebuild = (
+  base: Statement<HealthReport> | undefined,
+  id: Uint8Array,
+  delta: Uint8Array,
+): Uint8Array | undefined =>
   base !== undefined && Buffer.compare(baseIdOf(base.bytes), id) === 0
-    ? applyDelta(base.bytes, delta, LIMITS.vitals)
+    ? applyDelta(base.bytes, delta, LIMITS.healthReport)
     : undefined
 
 const worseOf = (report: GossipVerdict, head: GossipVerdict): GossipVerdict => (head === 'reject' ? head : report)

@@ -6,9 +6,9 @@ import {
   NeedsUpgradeError,
   nodeSigner,
   openDismissal,
+  openHealthReport,
   openRecord,
   openSuspicion,
-  openVitals,
   type Plan,
   type Statement,
   toFleetError,
@@ -70,7 +70,7 @@ export function createVerifier(
       case 'record':
         return { kind, statement: openRecord(authority, bytes, now()) }
       case 'vitals':
-        return { kind, statement: openVitals(authority, bytes) }
+        return { kind, statement: openHealthReport(authority, bytes) }
       case 'suspicion': {
         const statement = openSuspicion(authority, bytes)
         return { kind, statement, observer: nodeSigner(statement) }

@@ -65,7 +65,7 @@ export interface RepliesInit {
 export function createReplies(init: RepliesInit): Replies {
   const { network, trust, inbox, now, stopping, log } = init
 
-  const handOver = async (to: NodeId, service: string, body: Uint8Array, deadline: Millis): Promise<boolean> => {
+  const forward = async (to: NodeId, service: string, body: Uint8Array, deadline: Millis): Promise<boolean> => {
     const left = deadline - now()
     if (left <= 0 || stopping.aborted) return false
     try {
@@ -91,7 +91,7 @@ export function createReplies(init: RepliesInit): Replies {
   const returnPath = createReturnPath({
     inbox,
     now,
-    handOver: (to, batch, deadline) => handOver(to, BATCHES, encodeBatch(batch), deadline),
+    forward: (to, batch, deadline) => forward(to, BATCHES, encodeBatch(batch), deadline),
     stranded({ answers }) {
       for (const bytes of answers) gossip(init.tryVerify(bytes))
     },
@@ -105,7 +105,7 @@ export function createReplies(init: RepliesInit): Replies {
       return returnPath.pass(network.self, { query: query.id, answers: [answer.bytes] })
     const delay = answerDelay(init.random, answering, network.links().includes(asker), timeoutMs)
     if (delay > 0) await sleep(delay, undefined, { signal: stopping, ref: false })
-    if (!(await handOver(asker, ANSWERS, answer.bytes, deadline))) gossip(answer)
+    if (!(await forward(asker, ANSWERS, answer.bytes, deadline))) gossip(answer)
   }
   /**
    * Sends an answer, and resolves once delivery has succeeded or been abandoned. Throws synchronously if the answer is

@@ -36,7 +36,7 @@ export interface ReturnPathInit {
   readonly inbox: Pick<Inbox, 'origin'>
   readonly now: () => Millis
   /** Sends a batch to the node `to`, and returns whether that node accepted it. Never rejects. */
-  handOver(to: NodeId, batch: Batch, deadline: Millis): Promise<boolean>
+  forward(to: NodeId, batch: Batch, deadline: Millis): Promise<boolean>
   /**
    * Called when a batch of answers was accepted neither by the neighbour that relayed the query nor by the node that
    * sent it.
@@ -44,7 +44,7 @@ export interface ReturnPathInit {
   stranded(batch: Batch): void
 }
 
-export function createReturnPath({ inbox, now, handOver, stranded }: ReturnPathInit): ReturnPath {
+export function createReturnPath({ inbox, now, forward, stranded }: ReturnPathInit): ReturnPath {
   const waiting = new Map<Digest, Queues>()
   let held = 0
   const hasRoom = (answers: readonly Uint8Array[]): boolean => held + weightOf(answers) <= MAX_QUEUED_BYTES
@@ -53,10 +53,10 @@ export function createReturnPath({ inbox, now, handOver, stranded }: ReturnPathI
   const drain = async (query: Digest, queues: Queues, { via, asker, deadline }: QueryOrigin): Promise<void> => {
     let isViaGood = via !== asker
     const deliver = async (batch: Batch): Promise<void> => {
-      isViaGood &&= await handOver(via, batch, deadline)
-      if (isViaGood || (await handOver(asker, batch, deadline))) return
+      isViaGood &&= await forward(via, batch, deadline)
+      if (isViaGood || (await forward(asker, batch, deadline))) return
       await sleep(RETRY_MS, undefined, { ref: false })
-      if (!(await handOver(asker, batch, deadline))) stranded(batch)
+      if (!(await forward(asker, batch, deadline))) stranded(batch)
     }
     while (queues.size > 0) {
       await nextTurn()

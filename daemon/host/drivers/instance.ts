@@ -7,11 +7,11 @@ import { createChecks } from './checks/checks.ts'
 import type { InstanceConfig } from './config.ts'
 import type { Driver, HookAnswer } from './driver.ts'
 import { fixedSettings, notRemovable } from './driver.ts'
-import { createHandover } from './handover.ts'
 import { runLayerHook } from './hooks.ts'
 import { type InstanceFile, openInstanceFile } from './instance-record.ts'
 import { createSlots } from './slots/slots.ts'
 import { createStepQueues } from './step-queues.ts'
+import { createSuccessorHost } from './successor-host.ts'
 
 const FETCH_RETRY_MS = 5_000
 /** How long a new host tries to fetch the previous image. The time is limited, as all copies may be gone. */
@@ -55,7 +55,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
     signal: AbortSignal,
   ): Promise<HookAnswer> => runLayerHook(name, config.hooks, { cwd: directory, env: environment(image), signal }, log)
 
-  const handover = createHandover(config, init, {
+  const successorHost = createSuccessorHost(config, init, {
     image: hostImage,
     file: () => file,
     environment,
@@ -72,7 +72,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
         await slots.sweep()
         checks.reset({ cwd: directory, env: environment(hostImage) })
         if (hostImage !== undefined) void copy(hostImage)
-        handover.watch()
+        successorHost.watch()
       }),
 
     stop: () => queues.stop(async () => checks.stop()),
@@ -101,7 +101,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
           const { answer, reason } = await hook('undrain', image, signal)
           if (answer !== 'ok') throw new FleetError('unavailable', reason)
         }
-        if (launch !== null) await handover.abandon(launch.host)
+        if (launch !== null) await successorHost.abandon(launch.host)
       }),
 
     drainHost: signal => hook('drain', hostImage, signal),
@@ -121,7 +121,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
             'not-found',
             `cannot launch a replacement host for layer ${layer}: image ${image.slice(0, 12)} is not unpacked in any of the layer's slots`,
           )
-        await handover.launch(image, cwd)
+        await successorHost.launch(image, cwd)
       }),
     remove: () => Promise.reject(notRemovable(layer)),
     settle: async () => undefined,
@@ -153,7 +153,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       listener = next
       next()
     },
-    surge: { successor: handover.status, retire: signal => inTurn(signal, handover.retire) },
+    surge: { successor: successorHost.status, retire: signal => inTurn(signal, successorHost.retire) },
   }
 }
 

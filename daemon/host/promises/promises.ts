@@ -6,7 +6,7 @@ import {
   FleetError,
   LIMITS,
   type Millis,
-  type PromiseVitals,
+  type PromiseReport,
   serviceName,
   toFleetError,
 } from '../../../protocol/index.ts'
@@ -33,7 +33,7 @@ export interface HostPromises {
    * Returns the state of each host promise (a condition that fleetd checks and repairs) for the health report.
    * Undefined if none is configured.
    */
-  states(): readonly PromiseVitals[] | undefined
+  states(): readonly PromiseReport[] | undefined
   /**
    * Records an externally reported result for a host promise with a `ttl`. A null `problem` means healthy. Throws
    * `not-found` for an unknown promise, or `refused` if the promise has its own check.
@@ -228,7 +228,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
 
   return {
     states: () =>
-      promises.length === 0 ? undefined : promises.map(({ name, machine }) => ({ name, ...machine.vitals() })),
+      promises.length === 0 ? undefined : promises.map(({ name, machine }) => ({ name, ...machine.status() })),
     report(name, problem) {
       const promise = promises.find(each => each.name === name)
       if (promise === undefined) {

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { type Health, type LayerStatus, LIMITS, type Service, type ServiceVitals } from '../../../protocol/index.ts'
+import { type Health, type LayerStatus, LIMITS, type Service, type ServiceReport } from '../../../protocol/index.ts'
 import { GOING_DOWN } from '../../../rollout/index.ts'
 import { type Checks, createChecks } from '../drivers/checks/checks.ts'
 import type { ActiveSettings } from '../drivers/index.ts'
@@ -23,7 +23,7 @@ export interface Services {
   /** Sets the services that the release in a layer declares. */
   release(layer: string, services: ReleasedServices): void
   /** The current health and weight of each service. */
-  states(): readonly ServiceVitals[] | undefined
+  states(): readonly ServiceReport[] | undefined
   /**
    * Gives clients time to move away, by waiting for the longest `drain` time among a layer's services. If `layer` is
    * null, all of the host's services count.

@@ -5,12 +5,12 @@ export interface LedgerStats {
   /** The number of request rounds, by type. A round sends one request to every voter of a group. */
   readonly rounds: Map<VoterRequest['type'], number>
   /** The number of signed ledger values that this node has gossiped, and the size of the largest. */
-  notices: number
-  largestNoticeBytes: number
+  gossiped: number
+  largestGossipBytes: number
 }
 
 export const createLedgerStats = (): LedgerStats => ({
   rounds: new Map((['read', 'prepare', 'accept', 'install'] as const).map(type => [type, 0])),
-  notices: 0,
-  largestNoticeBytes: 0,
+  gossiped: 0,
+  largestGossipBytes: 0,
 })

@@ -9,35 +9,29 @@ import {
   FleetError,
   fields,
   MAX_ANNOUNCED_DELTA_BYTES,
-  NOTICE,
   type NodeId,
+  SIGNED_VALUE,
 } from '../../../protocol/index.ts'
 import { isNewer, type Position } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { messageParser } from '../../cluster/incoming.ts'
 import type { Network } from '../../network/index.ts'
-import type { SignedValue } from './notices.ts'
+import type { SignedValue } from './signed-values.ts'
 
 /**
- * The RPC that fetches a ledger notice (a signed ledger value). The request holds the group, the notice's id, and
- * whether the caller has the delta base. The response is a delta against that base, or against empty input if the base
- * is not available.
+ * The RPC that fetches a signed value. The request holds the group, the value's id, and whether the caller has the
+ * delta base. The response is a delta against that base, or against empty input if the base is not available.
  */
 const SERVICE = 'ledger-notice'
 const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
-const parse = messageParser('request for a ledger notice', 1_024)
+const parse = messageParser('request for a signed ledger value', 1_024)
 /**
- * The timeout for fetching a notice (a signed ledger value) from a neighbour. It is long because the neighbour may
- * still be fetching the notice too, and because giving up would also fail the peers that are fetching it from this
- * node.
+ * Long, because the neighbour may still be fetching the value too, and giving up would also fail the peers that are
+ * fetching it from this node.
  */
 const REQUEST_TIMEOUT_MS = 20_000
-// A notice is a signed copy of a ledger value. The next two limits apply separately to notices from voters and from
-// non-voters, so that non-voters cannot displace a voter's notice.
-/**
- * The number of notices (signed ledger values) cached per group, to serve as delta bases and to answer lagging
- * neighbours. It leaves room for notices from several voters.
- */
+// The next two limits apply separately to voters and non-voters, so that non-voters cannot displace a voter's value.
+/** The number of signed values cached per group, as delta bases and to answer lagging neighbours. */
 const MAX_KEPT = 6
 /**
  * The maximum number of gossiped ledger values that may be waiting to be fetched. If this node does not poll the
@@ -50,19 +44,14 @@ export interface AnnouncementsDeps {
   readonly network: Pick<Network, 'request'>
 }
 
-/**
- * A notice (a signed message with a ledger value) against which later notices can be delta-encoded. `id` is
- * `baseIdOf(bytes)`.
- */
+/** A signed value against which later ones can be delta-encoded. `id` is `baseIdOf(bytes)`. */
 export interface Base {
   readonly id: Uint8Array
   readonly bytes: Uint8Array
 }
 
 interface Resolved {
-  /**
-   * The signed ledger value (a NOTICE statement). Its id matches the gossiped id, but nothing else has been verified.
-   */
+  /** The signed value. Its id matches the gossiped id, but nothing else has been verified. */
   readonly bytes: Uint8Array
   /**
    * The delta from which `bytes` was rebuilt. Undefined unless the delta applies to the base that the gossip message
@@ -92,10 +81,7 @@ export function serveAnnouncements(network: Network, of: (group: string) => Anno
   })
 }
 
-/**
- * Caches a group's recent notices (signed ledger values). Converts them to and from announcements, the gossip messages
- * that carry a notice as a delta against an earlier one.
- */
+/** Caches a group's recent signed values, and converts them to and from announcements. */
 export class Announcements {
   readonly #group: string
   readonly #deps: AnnouncementsDeps
@@ -119,10 +105,13 @@ export class Announcements {
   add({ value: { epoch, version }, bytes }: SignedValue): Announcement {
     const base = this.newest()
     const delta = encodeDelta(base?.bytes ?? NOTHING, bytes)
-    const notice = baseIdOf(bytes)
-    this.#keep({ id: notice, epoch, version, isFromVoter: true, bytes, resolved: Promise.resolve({ bytes, delta }) })
+    const id = baseIdOf(bytes)
+    this.#keep({ id, epoch, version, isFromVoter: true, bytes, resolved: Promise.resolve({ bytes, delta }) })
     return {
-      ...{ group: this.#group, epoch, version, notice },
+      group: this.#group,
+      epoch,
+      version,
+      notice: id,
       base: base?.id ?? null,
       delta: delta.byteLength > MAX_ANNOUNCED_DELTA_BYTES ? null : delta,
     }
@@ -134,14 +123,14 @@ export class Announcements {
    * which yields undefined if both methods fail.
    */
   take(announcement: Announcement, from: NodeId, isFromVoter: boolean): Promise<Uint8Array | undefined> | undefined {
-    const { epoch, version, notice } = announcement
-    const known = this.#kept.get(keyOf(notice))
+    const { epoch, version, notice: id } = announcement
+    const known = this.#kept.get(keyOf(id))
     const isRepeated = known !== undefined && (known.isFromVoter || !isFromVoter)
     if (isRepeated || !isNewer(announcement, this.#floor)) return undefined
     const signers = isFromVoter ? 'voters' : 'others'
     if (this.#unresolved[signers] >= MAX_UNRESOLVED) return undefined
     this.#unresolved[signers] += 1
-    const entry: Entry = { id: notice, epoch, version, isFromVoter, resolved: this.#resolve(announcement, from) }
+    const entry: Entry = { id, epoch, version, isFromVoter, resolved: this.#resolve(announcement, from) }
     this.#keep(entry)
     return entry.resolved.then(resolved => {
       this.#unresolved[signers] -= 1
@@ -151,19 +140,19 @@ export class Announcements {
   }
 
   /**
-   * Looks up a signed ledger value (a notice), and waits if this node is still fetching it. The wait lets each node
-   * fetch the value from the peer that gossiped its id, even before that peer has the value.
+   * Waits if this node is still fetching the value. That lets each node fetch it from the peer that gossiped its id,
+   * even before that peer has it.
    */
   async find(id: Uint8Array): Promise<Resolved | undefined> {
     return this.#kept.get(keyOf(id))?.resolved
   }
 
-  /** Returns the latest voter-signed ledger value (a notice) whose full bytes this node has. */
+  /** Returns the latest value that a voter signed, of those that this node has in full. */
   newest(): Base | undefined {
     return baseOf([...this.#kept.values()].findLast(entry => entry.isFromVoter && entry.bytes !== undefined))
   }
 
-  /** Returns the notice (a signed ledger value) with this id, if this node has its complete bytes. */
+  /** Returns the signed value with this id, if this node has it in full. */
   get(id: Uint8Array): Base | undefined {
     return baseOf(this.#kept.get(keyOf(id)))
   }
@@ -179,16 +168,19 @@ export class Announcements {
       this.#floor = { epoch: oldest.epoch, version: oldest.version }
   }
 
-  async #resolve({ notice, base: baseId, delta: given }: Announcement, from: NodeId): Promise<Resolved | undefined> {
+  async #resolve(
+    { notice: id, base: baseId, delta: given }: Announcement,
+    from: NodeId,
+  ): Promise<Resolved | undefined> {
     const base = baseId === null ? NOTHING : (await this.find(baseId))?.bytes
-    const request = encode([this.#group, notice, base !== undefined])
+    const request = encode([this.#group, id, base !== undefined])
     try {
       const delta =
         given !== null && base !== undefined
           ? given
           : await this.#deps.network.request(from, SERVICE, request, { signal: timeLimit(REQUEST_TIMEOUT_MS) })
-      const bytes = applyDelta(base ?? NOTHING, delta, NOTICE.maxBytes)
-      if (Buffer.compare(baseIdOf(bytes), notice) !== 0) return undefined
+      const bytes = applyDelta(base ?? NOTHING, delta, SIGNED_VALUE.maxBytes)
+      if (Buffer.compare(baseIdOf(bytes), id) !== 0) return undefined
       return { bytes, delta: base === undefined ? (given ?? undefined) : delta }
     } catch {
       return undefined

@@ -12,11 +12,11 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { alreadyRecoveredError } from '../client/refusal-error.ts'
 import type { GroupView } from '../group-view.ts'
-import { type NoticeDeps, openNotice, type SignedValue, signNotice } from './notices.ts'
+import { openSignedValue, type SignedValue, type SignerDeps, signValue } from './signed-values.ts'
 
 /**
  * The RPC that asks a peer for a newer ledger value. The request holds a group and the epoch and version that the
- * caller knows. The response is a signed notice of a newer value, or empty if the peer has none.
+ * caller knows. The response is a newer signed value, or empty if the peer has none.
  */
 const SERVICE = 'ledger-news'
 const requestSchema = z.tuple([fields.label, fields.counter, fields.counter])
@@ -27,7 +27,7 @@ const DISCOVERY_TIMEOUT_MS = 2_000
 const FANOUT = 5
 const NO_POSITION: Position = { epoch: 0, version: 0 }
 
-export interface NewsDeps extends NoticeDeps {
+export interface NewsDeps extends SignerDeps {
   /** Whether this node knew other members before it started. */
   readonly hasHadPeers: () => Promise<boolean>
   readonly random: Random
@@ -44,7 +44,7 @@ export function serveNews(network: Network, newsOf: (group: string) => GroupNews
     const question = check(requestSchema, decode(body, LIMITS.name * 2))
     if (!question.success) throw new FleetError('corrupt', 'malformed request for the latest state of a ledger')
     const [group, epoch, version] = question.data
-    return newsOf(group)?.noticeAfter({ epoch, version }) ?? new Uint8Array()
+    return newsOf(group)?.signedValueAfter({ epoch, version }) ?? new Uint8Array()
   })
 }
 
@@ -66,19 +66,19 @@ export class GroupNews {
   }
 
   /** Caches the newest voter-signed ledger value, so that it can be relayed with the voter's signature. */
-  keep(notice: SignedValue): void {
-    if (this.#kept === undefined || isNewer(notice.value, this.#kept.value)) this.#kept = notice
+  keep(signed: SignedValue): void {
+    if (this.#kept === undefined || isNewer(signed.value, this.#kept.value)) this.#kept = signed
   }
 
   /** Returns the newest verified ledger value as a signed message, if that value is newer than `position`. */
-  noticeAfter(position: Position): Uint8Array | undefined {
+  signedValueAfter(position: Position): Uint8Array | undefined {
     // Never sign an unverified value. The requesting peer may mistake this node for a voter, or count the signature as
     // a confirmation of the value.
     const value = this.#view.newest('verified')
     if (value === undefined || !isNewer(value, position)) return undefined
     const kept = this.#kept
     const canRelay = kept !== undefined && !isNewer(value, kept.value) && this.#deps.members.isMember(kept.signer)
-    return (canRelay ? kept : signNotice(this.#deps, value)).bytes
+    return (canRelay ? kept : signValue(this.#deps, value)).bytes
   }
 
   /** Asks one neighbour for a ledger value that is newer than `known`. */
@@ -113,12 +113,12 @@ export class GroupNews {
         peers.map(async peer => {
           if (asked.has(peer)) return
           asked.add(peer)
-          const notice = await this.#ask(peer, known, signal)
-          if (notice === undefined || !view.isKnownEra(notice.value)) return
-          claims.push(...claimsOf(peer, notice))
+          const signed = await this.#ask(peer, known, signal)
+          if (signed === undefined || !view.isKnownEra(signed.value)) return
+          claims.push(...claimsOf(peer, signed))
           follow(false)
-          const isOpen = asksNamed && notice.value.epoch > view.lastVoters().epoch
-          if (isOpen) await askAll(notice.value.voters.filter(members.isAlive), false)
+          const isOpen = asksNamed && signed.value.epoch > view.lastVoters().epoch
+          if (isOpen) await askAll(signed.value.voters.filter(members.isAlive), false)
         }),
       )
     const others =
@@ -137,9 +137,9 @@ export class GroupNews {
     const known = view.newest()
     const answers = await Promise.all(
       members.alive().map(async peer => {
-        const notice = await this.#ask(peer, known ?? NO_POSITION, signal).catch(() => undefined)
-        if (notice !== undefined && !view.isKnownEra(notice.value)) throw alreadyRecoveredError(view.group, peer)
-        return notice === undefined ? [] : claimsOf(peer, notice)
+        const signed = await this.#ask(peer, known ?? NO_POSITION, signal).catch(() => undefined)
+        if (signed !== undefined && !view.isKnownEra(signed.value)) throw alreadyRecoveredError(view.group, peer)
+        return signed === undefined ? [] : claimsOf(peer, signed)
       }),
     )
     // Use the most lenient rules for trusting what members report. The result is only shown to an operator, never used
@@ -176,7 +176,7 @@ export class GroupNews {
       signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
       addresses: members.addresses(peer),
     })
-    const notice = answer.byteLength > 0 ? openNotice(this.#deps, answer) : 'ignore'
-    return typeof notice === 'string' || notice.value.group !== group ? undefined : notice
+    const signed = answer.byteLength > 0 ? openSignedValue(this.#deps, answer) : 'ignore'
+    return typeof signed === 'string' || signed.value.group !== group ? undefined : signed
   }
 }

@@ -27,10 +27,7 @@ export const handoversSchema = z.array(fields.bytes(HANDOVER.maxBytes)).max(MAX_
 
 type Disk = Pick<DataDir, 'readFile' | 'writeDurably' | 'forbidDowngrade'>
 
-/**
- * Stores the chain of handovers: statements in which a leaving node names its successor as first voter of new groups
- * (rollout/ledger/voters/succession.ts). A handover is neither shared nor acted on until it is on disk.
- */
+/** Stores the chain of handovers. A handover is neither shared nor acted on until it is on disk. */
 export class HandoverStore {
   readonly #disk: Disk
   readonly #trust: Trust
@@ -45,8 +42,8 @@ export class HandoverStore {
   }
 
   /**
-   * Returns the signed handovers of the initial-voter role, once pending writes have finished. Throws `corrupt` if the
-   * file is damaged. Ignoring it would be unsafe, because it may record that this node gave up that role.
+   * Returns the chain, once pending writes have finished. Throws `corrupt` if the file is damaged. Ignoring it would be
+   * unsafe, because it may record that this node is no longer the first voter.
    */
   read(): Promise<Handovers> {
     return this.#enqueue(() => this.#load())
@@ -69,8 +66,8 @@ export class HandoverStore {
   }
 
   /**
-   * Appends handovers (signed transfers of the role of initial voter for new groups) received from a peer. `from` is
-   * the first one's position in the chain. Stops at the first invalid one, and returns the chain's new length.
+   * Appends handovers from a peer. `from` is the first one's position in the chain. Stops at the first invalid one, and
+   * returns the chain's new length.
    */
   add(
     from: number,
@@ -92,7 +89,7 @@ export class HandoverStore {
   }
 
   /**
-   * Irrevocably makes `heir` the initial voter for new groups. `begun` lists the groups to exclude, whose ledgers
+   * Irrevocably makes `heir` the first voter. `begun` lists the groups to exclude, whose ledgers
    * already exist. Any concurrent attempt to create a ledger blocks in `read` until this change is stored.
    */
   handTo(heir: NodeId, begun: () => Promise<readonly string[]>): Promise<void> {
@@ -107,8 +104,8 @@ export class HandoverStore {
           'refused',
           'cannot hand over the right to create ledgers for new groups: this node does not have that right, or the limit on handovers has been reached',
         )
-      // Forbid downgrades: an older daemon would not know that `heir` is now the initial voter for new groups, and
-      // would still create their ledgers itself.
+      // Forbid downgrades: an older daemon would not know that `heir` is now the first voter, and would still
+      // create the ledgers of new groups itself.
       await this.#disk.forbidDowngrade()
       await this.#save([...chain, next])
     })

@@ -10,8 +10,8 @@ import type { GroupLedgers } from '../group-ledgers.ts'
 import type { LedgerMembers } from '../members.ts'
 import { type AcceptedOffer, type AcceptedOffers, createAcceptedOffers } from './accepted-offers.ts'
 import { electorateOf, groupsOf } from './electorate.ts'
-import type { Succession } from './succession.ts'
-import { type HandOffInit, handOffVote } from './voter-handoff.ts'
+import type { FirstVoterRole } from './first-voter.ts'
+import { transferVote, type VoteTransferInit } from './vote-transfer.ts'
 import { CHANGE_TIMEOUT_MS, createVoterOffers, type Declined } from './voter-offers.ts'
 import { createVoterWithdrawals } from './voter-withdrawals.ts'
 
@@ -24,7 +24,7 @@ const TURN_MS = 4_000
 /** The delay before retrying a failed voter change. */
 const RETRY_MS = 6_000
 /** The time limit for handing over this node's voter role when it leaves, and for a search for new voters. */
-const HAND_OFF_TIMEOUT_MS = 30_000
+const TRANSFER_TIMEOUT_MS = 30_000
 
 /** Maintains enough live voters in each group in which this node is a voter. */
 export interface VoterUpkeep {
@@ -35,9 +35,9 @@ export interface VoterUpkeep {
    * Transfers this node's voter roles to other members before the node leaves. `successor` is this node's replacement
    * host. Throws `no-quorum`, or `refused` if no other member can vote. After an error, the node may stay in the fleet.
    */
-  handOff(successor: NodeId | undefined, signal: AbortSignal): Promise<void>
+  transferVotes(successor: NodeId | undefined, signal: AbortSignal): Promise<void>
   /**
-   * Like `handOff`, for a node that leaves even if the handover fails. Logs and returns the groups in which its voter
+   * Like `transferVotes`, for a node that leaves even if the transfer fails. Logs and returns the groups in which its voter
    * role could not be handed over. Repeated calls share one attempt.
    */
   leave(): Promise<readonly KeptVote[]>
@@ -47,11 +47,11 @@ export interface VoterUpkeepInit {
   readonly registers: Registers
   readonly groups: GroupLedgers
   readonly members: LedgerMembers
-  readonly succession: Pick<Succession, 'spread' | 'leave' | 'stay'>
+  readonly firstVoterRole: Pick<FirstVoterRole, 'spread' | 'leave' | 'stay'>
   readonly replaceAfterMs: number
 }
 
-interface Upkeep extends HandOffInit {
+interface Upkeep extends VoteTransferInit {
   readonly groups: GroupLedgers
   /** When this node will propose each group's pending voter change. Infinity while the proposal is in progress. */
   readonly dueAt: Map<string, number>
@@ -63,7 +63,7 @@ interface Upkeep extends HandOffInit {
 
 export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): VoterUpkeep {
   const { network, trust, directory, now, log } = node
-  const { registers, groups, members, succession, replaceAfterMs } = init
+  const { registers, groups, members, firstVoterRole, replaceAfterMs } = init
   const takesOffers = (id: NodeId): boolean => capabilitiesOf(directory.find(id)).takesVoterOffers
   const accepted = createAcceptedOffers(node.dataDir)
   const offers = createVoterOffers({ network, registers, members, accepted, takesOffers, now })
@@ -90,12 +90,12 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   let stopReviewing: (() => void) | undefined
   let left: Promise<readonly KeptVote[]> | undefined
 
-  async function handOffAll(successor: NodeId | undefined, signal: AbortSignal) {
+  async function transferAll(successor: NodeId | undefined, signal: AbortSignal) {
     offers.setLeaving(true)
     // First hand over the role of first voter of new ledgers. Otherwise a new ledger could be created on this node
     // after the code below has listed the groups in which it is a voter.
-    await succession.leave(successor)
-    const handOff = { ...upkeep, electorate: (value: LedgerValue) => electorate(value, successor) }
+    await firstVoterRole.leave(successor)
+    const transfer = { ...upkeep, electorate: (value: LedgerValue) => electorate(value, successor) }
     const offered = await accepted.all().catch(error => {
       log.warn({ err: error }, 'failed to read which groups this node agreed to vote in; checking all groups instead')
       return new Map<string, AcceptedOffer>(
@@ -104,7 +104,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
     })
     const affected = new Set([...registers.votedGroups(groupsOf(node)), ...offered.keys()])
     const failure = (group: string) =>
-      handOffVote(handOff, group, offered.get(group), timeLimit(HAND_OFF_TIMEOUT_MS, signal)).then(
+      transferVote(transfer, group, offered.get(group), timeLimit(TRANSFER_TIMEOUT_MS, signal)).then(
         () => [],
         (error: unknown) => [{ group, error: toFleetError(error) }],
       )
@@ -112,7 +112,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   }
 
   async function leave(): Promise<readonly KeptVote[]> {
-    const failures = await handOffAll(undefined, new AbortController().signal)
+    const failures = await transferAll(undefined, new AbortController().signal)
     for (const { group, error } of failures)
       log.warn(
         { group },
@@ -125,7 +125,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
     start() {
       stopReviewing = everySeconds(RECONCILE_SECONDS, async () => {
         await yieldIfBusy()
-        void succession.spread()
+        void firstVoterRole.spread()
         await yieldIfBusy()
         forgetSettledOffers(upkeep, accepted)
         mapInTurns(registers.votedGroups(groupsOf(node)), group => {
@@ -139,11 +139,11 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
       stopReviewing?.()
       stopping.abort()
     },
-    async handOff(successor, signal) {
-      const [failure] = await handOffAll(successor, signal)
+    async transferVotes(successor, signal) {
+      const [failure] = await transferAll(successor, signal)
       if (failure === undefined) return
       offers.setLeaving(left !== undefined)
-      if (left === undefined) succession.stay()
+      if (left === undefined) firstVoterRole.stay()
       throw failure.error
     },
     leave: () => (left ??= leave()),
@@ -231,10 +231,10 @@ async function change(
 ): Promise<void> {
   const { group, epoch } = value
   const { groups, registers, offers, nameOf, log } = upkeep
-  const signal = timeLimit(HAND_OFF_TIMEOUT_MS)
+  const signal = timeLimit(TRANSFER_TIMEOUT_MS)
   // Cancel the search for voters on shutdown. Otherwise each request would fail at once, and the search would go on to
   // try every member.
-  const searching = timeLimit(HAND_OFF_TIMEOUT_MS, upkeep.stopped)
+  const searching = timeLimit(TRANSFER_TIMEOUT_MS, upkeep.stopped)
   await yieldIfBusy()
   const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), searching)
   if (voters === undefined) return

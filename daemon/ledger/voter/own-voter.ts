@@ -61,7 +61,7 @@ export class OwnVoter {
     if (epoch <= (await store.lostUpTo(group)))
       throw abstentionError('lost-state', lossText(true, this.#view.lastVoters().voters.join() === network.self))
     // Calling `epoch()` marks the group as in use. Do this before reading the handovers: if this node later hands over
-    // its role as the initial voter of new ledgers, that handover will then exclude this group.
+    // its role as first voter, that handover will then exclude this group.
     if (request.type === 'install') this.#view.epoch()
     const inherited = await this.inherited()
     if (inherited !== undefined && epoch < inherited.epoch) return { type: 'moved', first: inherited }

@@ -101,7 +101,7 @@ export function createLayerMembers(
     },
     inheritedPosition: position.update,
     async leave(successor, signal) {
-      await voters.handOff(successor, signal)
+      await voters.transferVotes(successor, signal)
       await directory.members()?.leave()
     },
   }

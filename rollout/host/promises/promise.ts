@@ -5,8 +5,8 @@ import {
   type Health,
   type Millis,
   millis,
+  type PromiseReport,
   type PromiseState,
-  type PromiseVitals,
 } from '../../../protocol/index.ts'
 import { counted, hoursSchema, keptShare } from './uptime.ts'
 
@@ -78,7 +78,7 @@ export type PromiseEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }
   /** Persist `memory()` before running the following effects. */
   | { readonly type: 'save' }
-  /** `vitals()` has changed. */
+  /** `status()` has changed. */
   | { readonly type: 'changed' }
   | { readonly type: 'repair'; readonly attempt: number; readonly reason: string }
   /** Cancel the running repair. */
@@ -92,7 +92,7 @@ export type PromiseEffect =
 export interface PromiseMachine {
   /** Handles one input and returns the effects to run, in order. */
   step(now: Millis, input: PromiseInput): PromiseEffect[]
-  vitals(): Omit<PromiseVitals, 'name'>
+  status(): Omit<PromiseReport, 'name'>
   memory(): PromiseMemory
 }
 
@@ -124,7 +124,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
     if (seen.health === 'failing') return repairing ? 'repairing' : 'broken'
     return seen.health === 'passing' ? 'kept' : 'unknown'
   }
-  const describe = (reason: string): Omit<PromiseVitals, 'name'> => {
+  const describe = (reason: string): Omit<PromiseReport, 'name'> => {
     const kept = keptShare(hours)
     return {
       state: state(),
@@ -267,7 +267,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       effects.push({ type: 'wakeAt', at: next(at) })
       return effects
     },
-    vitals: () => published,
+    status: () => published,
     memory: () => ({ hours, outage, brokenAt, repairedAt, report }),
   }
 }

@@ -58,8 +58,8 @@ export const unshare = async (root: string): Promise<void> => void (await start(
 export const makeWritable = async (root: string): Promise<void> => void (await start({ action: 'open', root }))
 
 /** Chowns private files, such as keys, to the program's user. The daemon keeps ownership of all other files. */
-export const handOverPrivateFiles = async (root: string, { uid, gid }: { uid: number; gid: number }): Promise<void> =>
-  void (await start({ action: 'hand-over', root, uid, gid }))
+export const chownPrivateFiles = async (root: string, { uid, gid }: { uid: number; gid: number }): Promise<void> =>
+  void (await start({ action: 'chown', root, uid, gid }))
 
 /** Whether any sealed file was made writable, chowned while shared with another slot, or modified after `sinceMs`. */
 export const isEditedSince = (root: string, sinceMs: number): Promise<boolean> =>

@@ -14,7 +14,7 @@ import { SparseWriter } from './sparse.ts'
 /** An operation on a directory tree. Each action is documented in seal.ts. */
 export type Task = { readonly root: string } & (
   | { readonly action: 'seal' | 'unseal' | 'unshare' | 'open' }
-  | { readonly action: 'hand-over'; readonly uid: number; readonly gid: number }
+  | { readonly action: 'chown'; readonly uid: number; readonly gid: number }
   | { readonly action: 'find-edit'; readonly sinceMs: number }
 )
 
@@ -27,12 +27,12 @@ export async function runTask(task: Task, _daemon: object, signal: AbortSignal):
   signal.throwIfAborted()
   if (task.action === 'find-edit') return hasEdit(root, task.sinceMs)
   if (task.action === 'seal') return seal(root)
-  if (task.action === 'hand-over') handOver(root, task.uid, task.gid)
+  if (task.action === 'chown') chownFiles(root, task.uid, task.gid)
   else await { unseal, unshare, open }[task.action](root)
   return undefined
 }
 
-/** Makes a tree read-only and durable. Returns whether it has private files for `handOver` to chown. */
+/** Makes a tree read-only and durable. Returns whether it has private files for `chownFiles` to chown. */
 async function seal(root: string): Promise<boolean> {
   let count = 0
   let hasPrivateFiles = false
@@ -158,7 +158,7 @@ async function open(root: string): Promise<void> {
     if (info.isDirectory() || info.isFile()) fs.chmodSync(path, (info.mode & 0o7777) | (info.isFile() ? 0o200 : 0o700))
 }
 
-function handOver(root: string, uid: number, gid: number): void {
+function chownFiles(root: string, uid: number, gid: number): void {
   for (const [{ path, info }] of walkExclusive(PathHandle.open(root)))
     if (isUnreadable(info) && (info.uid !== uid || info.gid !== gid)) fs.chownSync(path, uid, gid)
 }

@@ -54,7 +54,7 @@ const namesSameVoters = (a: LedgerValue, b: LedgerValue): boolean =>
 /** The maximum number of versions by which a gossiped value can plausibly be ahead of the cached value. */
 export const MAX_VERSION_JUMP = 10_000
 
-export interface NoticeContext extends Pick<ClaimContext, 'voters' | 'epoch'> {
+export interface TrustContext extends Pick<ClaimContext, 'voters' | 'epoch'> {
   readonly cached: LedgerValue | undefined
   isOldRelease(node: NodeId): boolean
 }
@@ -64,7 +64,7 @@ export interface NoticeContext extends Pick<ClaimContext, 'voters' | 'epoch'> {
  * sender must normally be a voter. While any voter runs fleetd 0.1, every member may write to the ledger, so a value
  * from any member is accepted if it is for the known epoch.
  */
-export function isTrustedNotice({ from, value }: Claim, context: NoticeContext): boolean {
+export function isTrustedValue({ from, value }: Claim, context: TrustContext): boolean {
   const { voters, epoch, cached = value, isOldRelease } = context
   if (voters.includes(from)) return true
   const isSameEpoch = value.epoch === epoch && value.voters.join() === voters.join()

@@ -269,7 +269,7 @@ export interface Proposal {
   readonly group: string
   readonly action: LedgerAction | null
   /**
-   * The id of a gossiped ledger value (a notice) that the host already has, so that the reply can be a delta against
+   * The id of a gossiped ledger value that the host already has, so that the reply can be a delta against
    * that value. fleetd 0.1 and 0.2 ignore this field.
    */
   readonly base?: Uint8Array | undefined

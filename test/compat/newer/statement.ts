@@ -1,4 +1,4 @@
-import type { Vitals } from '../../../protocol/statements/member.ts'
+import type { HealthReport } from '../../../protocol/statements/member.ts'
 import { sign as signAsToday } from '../../../protocol/statements/statement.ts'
 
 export * from '../../../protocol/statements/statement.ts'
@@ -10,7 +10,7 @@ function newerBody(domain: string, body: object): object {
   return {
     ...body,
     load: 0.5,
-    layers: (body as Vitals).layers.map(layer => ({
+    layers: (body as HealthReport).layers.map(layer => ({
       ...layer,
       ...(layer.state === 'running' ? { state: 'serving', health: 'thriving' } : {}),
     })),

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { NoticePublisher } from '../../../daemon/ledger/gossip/notice-publisher.ts'
+import { ValuePublisher } from '../../../daemon/ledger/gossip/publisher.ts'
 import { GroupLedger } from '../../../daemon/ledger/group-ledger.ts'
 import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
@@ -7,7 +7,7 @@ import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
 test('a proposer gossips its committed value even if a refused proposal returned that value first', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
-  const publish = vi.spyOn(NoticePublisher.prototype, 'publish').mockReturnValue()
+  const publish = vi.spyOn(ValuePublisher.prototype, 'publish').mockReturnValue()
   const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
   const ledger = new GroupLedger('web', deps as never)
   let known = { ...value, version: 4 }

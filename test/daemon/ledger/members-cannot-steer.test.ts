@@ -1,6 +1,6 @@
 import { afterEach, expect, test } from 'vitest'
-import { signNotice } from '../../../daemon/ledger/gossip/notices.ts'
-import { ANNOUNCEMENT, encode, type Millis, NOTICE, ORDER, type Order, sign } from '../../../protocol/index.ts'
+import { signValue } from '../../../daemon/ledger/gossip/signed-values.ts'
+import { ANNOUNCEMENT, encode, type Millis, ORDER, type Order, SIGNED_VALUE, sign } from '../../../protocol/index.ts'
 import {
   apply,
   decodeReply,
@@ -132,18 +132,18 @@ test.each([
 
 test('neither existing nor new hosts trust a ledger value signed by a non-voter', async () => {
   const { rogue, holder } = await startFleet()
-  const notice = (value: LedgerValue) => {
-    rogue.news.keep(signNotice({ trust: rogue.trust, network: rogue.network } as never, value))
+  const bodyOf = (value: LedgerValue) => {
+    rogue.news.keep(signValue({ trust: rogue.trust, network: rogue.network } as never, value))
     return { group: 'web', epoch: value.epoch, version: value.version, value: encodeValue(value) }
   }
   const forged = { ...running, version: 99, targets: { app: update.body.image } }
   const usurped = { ...forged, epoch: 9, voters: [ROGUE] }
   for (const value of [forged, usurped]) {
-    const { bytes } = sign(NOTICE, peers.fleet.id, now(), notice(value), [rogue.key])
+    const { bytes } = sign(SIGNED_VALUE, peers.fleet.id, now(), bodyOf(value), [rogue.key])
     expect(holder.groups.gossip(bytes)).not.toBe('reject')
     expect(holder.groups.known('web') ?? running).toEqual(running)
   }
-  const { bytes } = sign(NOTICE, peers.fleet.id, now(), notice(usurped), [rogue.key])
+  const { bytes } = sign(SIGNED_VALUE, peers.fleet.id, now(), bodyOf(usurped), [rogue.key])
   rogue.network.serve('ledger-news', () => bytes)
   await holder.stop()
   expect(await (await peers.start(4)).groups.read('web', soon())).toEqual(running)
@@ -153,8 +153,8 @@ test('a host neither caches nor forwards a ledger announcement from a non-voter'
   const { rogue, holder } = await startFleet()
   await holder.groups.read('web', soon())
   holder.groups.follow('web')
-  const notice = signNotice({ trust: rogue.trust, network: rogue.network } as never, { ...running, version: 99 })
-  const { bytes } = sign(ANNOUNCEMENT, peers.fleet.id, now(), rogue.groups.of('web').announcements.add(notice), [
+  const signed = signValue({ trust: rogue.trust, network: rogue.network } as never, { ...running, version: 99 })
+  const { bytes } = sign(ANNOUNCEMENT, peers.fleet.id, now(), rogue.groups.of('web').announcements.add(signed), [
     rogue.key,
   ])
   expect(holder.groups.hear(bytes, ROGUE)).toBe('ignore')
@@ -174,7 +174,9 @@ test("a member's write with a backdated timestamp does not move the rollout's la
 test("a host that cannot reach a quorum ignores a member's claim to be the new voter", async () => {
   const { voters, rogue, holder } = await startFleet()
   const value = encodeValue({ ...running, version: 99, epoch: 9, voters: [ROGUE] })
-  const { bytes } = sign(NOTICE, peers.fleet.id, now(), { group: 'web', epoch: 9, version: 99, value }, [rogue.key])
+  const { bytes } = sign(SIGNED_VALUE, peers.fleet.id, now(), { group: 'web', epoch: 9, version: 99, value }, [
+    rogue.key,
+  ])
   rogue.network.serve('ledger-news', () => bytes)
   for (const voter of voters.slice(1)) await voter.stop()
   for (const peer of [holder, voters[0]!]) {

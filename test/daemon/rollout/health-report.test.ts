@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createHealthReporter, type HealthSources } from '../../../daemon/rollout/health-report.ts'
-import type { SelfVitals } from '../../../membership/index.ts'
+import type { SelfReport } from '../../../membership/index.ts'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
@@ -33,10 +33,10 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
   const reports: string[] = []
   const hinted = new Set<string>()
   let now = RUNNING
-  const setVitals = ({ layers: [layer] }: SelfVitals) =>
+  const setHealthReport = ({ layers: [layer] }: SelfReport) =>
     reports.push(`${layer?.state} ${layer?.digest} ${layer?.health}`)
   const reporter = createHealthReporter({
-    members: () => ({ stats: () => ({ alive }), record: () => ({ replaces: now.replaces }), setVitals }),
+    members: () => ({ stats: () => ({ alive }), record: () => ({ replaces: now.replaces }), setHealthReport }),
     find: () => ({ status: 'alive' }),
   } as never)
   const status = () => ({

@@ -18,7 +18,7 @@ import { STATEMENTS } from './statement.ts'
 const key = (claims: number[]): Key => ({
   node: NODE,
   record: [1, 0, 2, 3],
-  vitals: [1, 1, 4, 0xffff_ffff],
+  healthReport: [1, 1, 4, 0xffff_ffff],
   claims,
 })
 
@@ -101,14 +101,14 @@ const DELTA_BASE = Uint8Array.from({ length: 4_000 }, (_, at) => at % 251)
 /** Fuzzes the delta encoding used to gossip health reports and ledger values. */
 export const byteDelta: Target = {
   name: 'byte-delta',
-  maxBytes: 2 * LIMITS.vitals + 64,
+  maxBytes: 2 * LIMITS.healthReport + 64,
   refusals: ['corrupt', 'too-large'],
   seeds: () => [
     ...HOSTILE,
     encode([0, 100, Uint8Array.of(1, 2), 200, 3_800]),
     encode(new Array(4_000).fill([0, 4_000]).flat()),
   ],
-  run: input => applyDelta(DELTA_BASE, input, LIMITS.vitals),
+  run: input => applyDelta(DELTA_BASE, input, LIMITS.healthReport),
   verify: (bytes: Uint8Array) =>
-    assertSame('a delta', bytes, applyDelta(DELTA_BASE, encodeDelta(DELTA_BASE, bytes), LIMITS.vitals)),
+    assertSame('a delta', bytes, applyDelta(DELTA_BASE, encodeDelta(DELTA_BASE, bytes), LIMITS.healthReport)),
 }

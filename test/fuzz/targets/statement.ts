@@ -12,6 +12,7 @@ import {
   openCopiesOrder,
   openDismissal,
   openEvent,
+  openHealthReport,
   openMarkOrder,
   openOrder,
   openPlan,
@@ -20,7 +21,6 @@ import {
   openRecord,
   openRecovery,
   openSuspicion,
-  openVitals,
   type Statement,
   type StatementKind,
   sign,
@@ -32,13 +32,13 @@ import { COPIES_ORDER } from '../../../protocol/statements/copies.ts'
 import { EVENT } from '../../../protocol/statements/event.ts'
 import { HANDOVER } from '../../../protocol/statements/handover.ts'
 import { MARK_ORDER } from '../../../protocol/statements/mark.ts'
-import { DISMISSAL, RECORD, SUSPICION, VITALS } from '../../../protocol/statements/member.ts'
-import { ANNOUNCEMENT, NOTICE } from '../../../protocol/statements/notice.ts'
+import { DISMISSAL, HEALTH_REPORT, RECORD, SUSPICION } from '../../../protocol/statements/member.ts'
 import { POLICY } from '../../../protocol/statements/policy.ts'
 import { PUSH } from '../../../protocol/statements/push.ts'
 import { ANSWER, QUERY } from '../../../protocol/statements/query.ts'
 import { RECOVERY } from '../../../protocol/statements/recovery.ts'
 import { ORDER, PLAN } from '../../../protocol/statements/rollout.ts'
+import { ANNOUNCEMENT, SIGNED_VALUE } from '../../../protocol/statements/signed-value.ts'
 import { encodeValue, genesis } from '../../../rollout/index.ts'
 import { image, plan } from '../../rollout/ledger/fixtures.ts'
 import { assertSame, HOSTILE, nils, type Target } from '../target.ts'
@@ -62,7 +62,7 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: INVITE, by: OPERATOR, open: bytes => open(INVITE, AUTHORITY.fleet, bytes) },
   { kind: CERTIFICATE, by: INVITED, open: bytes => checkCertificate(AUTHORITY, bytes, NOW) },
   { kind: RECORD, by: NODE_KEY, open: bytes => openRecord(AUTHORITY, bytes, NOW) },
-  { kind: VITALS, by: NODE_KEY, open: bytes => openVitals(AUTHORITY, bytes) },
+  { kind: HEALTH_REPORT, by: NODE_KEY, open: bytes => openHealthReport(AUTHORITY, bytes) },
   { kind: SUSPICION, by: NODE_KEY, open: bytes => openSuspicion(AUTHORITY, bytes) },
   { kind: PLAN, by: OPERATOR, open: bytes => openPlan(AUTHORITY, bytes) },
   { kind: ORDER, by: OPERATOR, open: bytes => openOrder(AUTHORITY, bytes) },
@@ -78,7 +78,7 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: AUDIT_HEAD, by: NODE_KEY, open: bytes => openAuditHead(AUTHORITY, bytes, NOW) },
   { kind: MARK_ORDER, by: OPERATOR, open: bytes => openMarkOrder(AUTHORITY, bytes, NOW) },
   { kind: ANNOUNCEMENT, by: NODE_KEY, open: bytes => open(ANNOUNCEMENT, AUTHORITY.fleet, bytes) },
-  { kind: NOTICE, by: NODE_KEY, open: bytes => open(NOTICE, AUTHORITY.fleet, bytes) },
+  { kind: SIGNED_VALUE, by: NODE_KEY, open: bytes => open(SIGNED_VALUE, AUTHORITY.fleet, bytes) },
   { kind: HANDOVER, by: NODE_KEY, open: bytes => open(HANDOVER, AUTHORITY.fleet, bytes) },
 ]
 
@@ -137,8 +137,8 @@ const record = signed(
   },
   NODE_KEY,
 )
-const vitals = signed(
-  VITALS,
+const healthReport = signed(
+  HEALTH_REPORT,
   {
     node: NODE,
     epoch: 3,
@@ -158,7 +158,7 @@ export const STATEMENTS: readonly Statement<unknown>[] = [
   signed(INVITE, { ...INVITE_OF_NODE.body, class: 'cloud', group: 'web', zone: 'a', tags: { a: 'b' } }, OPERATOR),
   CERTIFICATE_OF_NODE,
   record,
-  vitals,
+  healthReport,
   signed(SUSPICION, { subject: PEER, epoch: 1, seq: 1, evidence: 'refused', since: NOW }, NODE_KEY),
   sign(PLAN, AUTHORITY.fleet, NOW, plan().body, [OPERATOR]),
   sign(PLAN, AUTHORITY.fleet, NOW, plan({ canary: 1, previous: image('v1'), generation: 7 }).body, [OPERATOR]),
@@ -216,7 +216,7 @@ export const STATEMENTS: readonly Statement<unknown>[] = [
     { group: 'web', epoch: 1, version: 1, notice: new Uint8Array(16), base: null, delta: Uint8Array.of(0x90) },
     NODE_KEY,
   ),
-  signed(NOTICE, { group: 'web', epoch: 1, version: 0, value: encodeValue(genesis('web', [NODE])) }, NODE_KEY),
+  signed(SIGNED_VALUE, { group: 'web', epoch: 1, version: 0, value: encodeValue(genesis('web', [NODE])) }, NODE_KEY),
   signed(HANDOVER, { previous: null, heir: NODE, except: ['web'] }, NODE_KEY),
 ]
 
@@ -240,7 +240,7 @@ export const statement: Target = {
     heavy(POLICY, { ...policy(2).body, groups: crowded(5_000, { genesisVoters: [NODE] }) }),
     heavy(POLICY, { ...policy(2).body, groups: crowded(8_000, null) }),
     heavy(RECORD, { ...record.body, tags: crowded(1_000, '') }),
-    heavy(VITALS, { ...vitals.body, layers: nils(6_000) }),
+    heavy(HEALTH_REPORT, { ...healthReport.body, layers: nils(6_000) }),
   ],
   run: input => kindOf(input).open(input),
   verify(_: never, input) {

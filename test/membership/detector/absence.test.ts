@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { MembershipEffect, MembershipInit, VerifiedStatement } from '../../../membership/index.ts'
 import { DISMISSAL, type NodeId } from '../../../protocol/index.ts'
-import { bench, dismissal, eventsOf, nodeNumber, record, suspicion, T0, unsigned, vitals } from '../support.ts'
+import { bench, dismissal, eventsOf, healthReport, nodeNumber, record, suspicion, T0, unsigned } from '../support.ts'
 
 // Tests the handling of members that are absent for hours or days.
 
@@ -44,7 +44,7 @@ test('a new member record restores a pruned intermittent member, but a stale hea
   at.hear({ kind: 'record', statement: record(a, intermittent) })
   at.pass(700_000)
   at.give({ type: 'dismiss', node: a, prune: true })
-  expect(eventsOf([...at.hear({ kind: 'vitals', statement: vitals(a) }), ...at.pass(60_000)], a)).toEqual([])
+  expect(eventsOf([...at.hear({ kind: 'vitals', statement: healthReport(a) }), ...at.pass(60_000)], a)).toEqual([])
   expect(at.status(a)).toBeUndefined()
   expect(eventsOf(at.hear({ kind: 'record', statement: record(a, { ...intermittent, seq: 2 }) }), a)).toEqual(['join'])
 })

@@ -46,11 +46,11 @@ beforeEach(() => {
     entry: {
       node,
       record: record(node),
-      vitals: undefined,
+      healthReport: undefined,
       suspicions: new Map(),
       dismissals: [],
       suspected: true,
-      key: { node, record: [1, 0, 1, 0], vitals: null, claims: [] },
+      key: { node, record: [1, 0, 1, 0], healthReport: null, claims: [] },
       high: 0,
       low: 0,
     },

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { decodeGossip, type VerifiedStatement } from '../../../membership/index.ts'
-import { VITALS } from '../../../protocol/index.ts'
-import { bench, dismissal, nodeNumber, record, T0, unsigned, vitals } from '../support.ts'
+import { HEALTH_REPORT } from '../../../protocol/index.ts'
+import { bench, dismissal, healthReport, nodeNumber, record, T0, unsigned } from '../support.ts'
 
 const HOUR = 3_600_000
 const DAY = 24 * HOUR
@@ -9,7 +9,7 @@ const [device, server] = [nodeNumber(1), nodeNumber(2)]
 const serverRecord: VerifiedStatement = { kind: 'record', statement: record(server) }
 const signedAgo = (age: number, seq = 1): VerifiedStatement[] => [
   { kind: 'record', statement: record(device, { class: 'intermittent', seq }, T0 - age) },
-  { kind: 'vitals', statement: unsigned(VITALS, vitals(device, { seq }).body, T0 - age) },
+  { kind: 'vitals', statement: unsigned(HEALTH_REPORT, healthReport(device, { seq }).body, T0 - age) },
 ]
 
 test.each([

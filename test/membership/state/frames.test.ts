@@ -14,7 +14,7 @@ const rank = fc.tuple(fc.maxSafeNat(), fc.constantFrom(0 as const, 1 as const), 
 const key = fc.record({
   node,
   record: rank,
-  vitals: fc.option(rank),
+  healthReport: fc.option(rank),
   claims: fc.array(word, { maxLength: 3 }),
 })
 const kind = fc.constantFrom(

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { createNodeIndex } from '../../../membership/state/node-index.ts'
 import { createTable, type MembershipTable } from '../../../membership/state/table.ts'
 import type { NodeId } from '../../../protocol/index.ts'
-import { dismissal, nodeNumber, record, suspicion, vitals } from '../support.ts'
+import { dismissal, healthReport, nodeNumber, record, suspicion } from '../support.ts'
 
 type Op = (table: MembershipTable) => void
 
@@ -18,8 +18,8 @@ const anyRecord = fc
 const anyVitals = fc
   .record({ node, epoch: small, seq: small, reason: fc.constantFrom('', 'x') })
   .map(({ node: id, ...rest }): Op => {
-    const statement = vitals(id, rest)
-    return table => table.mergeVitals(statement)
+    const statement = healthReport(id, rest)
+    return table => table.mergeHealthReport(statement)
   })
 const anySuspicion = fc
   .record({ node, observer: fc.integer({ min: 4, max: 6 }), epoch: small, seq: small, refused: fc.boolean() })
@@ -46,7 +46,7 @@ const held = (table: MembershipTable): unknown => ({
     .map(entry => [
       entry.node,
       entry.record.id,
-      entry.vitals?.id,
+      entry.healthReport?.id,
       [...entry.suspicions].map(([observer, { id }]) => [observer, id]).sort(),
       entry.dismissals.map(({ id }) => id),
     ])
@@ -77,7 +77,7 @@ test('incremental digests match the digests of a rebuilt table', () => {
       for (const [id, bytes] of table.documents) again.addDocument(id, bytes)
       for (const entry of table.entries.values()) {
         again.mergeRecord(entry.record)
-        if (entry.vitals !== undefined) again.mergeVitals(entry.vitals)
+        if (entry.healthReport !== undefined) again.mergeHealthReport(entry.healthReport)
         for (const [observer, each] of entry.suspicions) again.mergeSuspicion(each, observer)
         for (const each of entry.dismissals) again.mergeDismissal(each)
       }

@@ -7,7 +7,7 @@ const records = [record(peer), record(other)]
 const keys = {
   type: 'keys',
   buckets: [],
-  members: [peer, other].map(node => ({ node, record: [1, 1, 0, 0], vitals: null, claims: [] })),
+  members: [peer, other].map(node => ({ node, record: [1, 1, 0, 0], healthReport: null, claims: [] })),
   documents: [],
 } as const
 

@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
 import { decodeGossip } from '../../../membership/state/frames.ts'
-import type { SelfVitals } from '../../../membership/state/types.ts'
+import type { SelfReport } from '../../../membership/state/types.ts'
 import { createLocalNode } from '../../../membership/sync/local-node.ts'
 import { bench } from '../support.ts'
 
-const well: SelfVitals = { health: 'passing', reason: '', layers: [], images: [], taint: [] }
+const well: SelfReport = { health: 'passing', reason: '', layers: [], images: [], taint: [] }
 
 test('publishes a health report only when it changes', () => {
   const one = bench()
-  const told = (vitals: SelfVitals): number =>
-    [...one.give({ type: 'vitals', vitals }), ...one.pass(5_000)].filter(
+  const told = (healthReport: SelfReport): number =>
+    [...one.give({ type: 'health-report', healthReport }), ...one.pass(5_000)].filter(
       effect => effect.type === 'publish' && decodeGossip(effect.message)[0] === 'vitals',
     ).length
   // The first report is always published.
@@ -25,11 +25,11 @@ test.each([
   ['intermittent', 'v1', 2_000],
   ['cloud', 'v2', 2_000],
 ])('only an intermittent device reports an image change immediately (%s, from v1 to %s)', (kind, digest, dueAt) => {
-  const profile = { vitalsInterval: 2_000, announceInterval: 60_000 }
+  const profile = { reportInterval: 2_000, announceInterval: 60_000 }
   const node = createLocalNode({ record: { class: kind }, now: 0, profile, sign: () => undefined } as never)
-  node.setVitals(0 as never, { layers: [{ digest: 'v1', state: 'fetching' }] } as never)
+  node.setHealthReport(0 as never, { layers: [{ digest: 'v1', state: 'fetching' }] } as never)
   node.signDue(0 as never)
-  node.setVitals(500 as never, { layers: [{ digest, state: 'running' }] } as never)
+  node.setHealthReport(500 as never, { layers: [{ digest, state: 'running' }] } as never)
   expect(node.nextAt()).toBe(dueAt)
 })
 
@@ -37,19 +37,19 @@ test.each([
   { change: 'is withdrawn', service: { weight: 0, health: 'passing' }, dueAt: 500 },
   { change: 'only changes its health', service: { weight: 1, health: 'failing' }, dueAt: 2_000 },
 ])('the next health report is due at $dueAt ms if a service $change', ({ service, dueAt }) => {
-  const profile = { vitalsInterval: 2_000 }
+  const profile = { reportInterval: 2_000 }
   const node = createLocalNode({ record: { class: 'cloud' }, now: 0, profile, sign: () => undefined } as never)
-  node.setVitals(0 as never, { ...well, services: [{ name: 'web', weight: 1, health: 'passing' }] })
+  node.setHealthReport(0 as never, { ...well, services: [{ name: 'web', weight: 1, health: 'passing' }] })
   node.signDue(0 as never)
-  node.setVitals(500 as never, { ...well, services: [{ name: 'web', ...service }] } as never)
+  node.setHealthReport(500 as never, { ...well, services: [{ name: 'web', ...service }] } as never)
   expect(node.nextAt()).toBe(dueAt)
 })
 
 test('reports without delay that a drained service is available again', () => {
-  const profile = { vitalsInterval: 2_000 }
+  const profile = { reportInterval: 2_000 }
   const node = createLocalNode({ record: { class: 'cloud' }, now: 0, profile, sign: () => undefined } as never)
   const dueAfter = (now: number, weight: number, health: string): number => {
-    node.setVitals(now as never, { ...well, services: [{ name: 'web', weight, health }] } as never)
+    node.setHealthReport(now as never, { ...well, services: [{ name: 'web', weight, health }] } as never)
     const due = node.nextAt()
     node.signDue(now as never)
     return due

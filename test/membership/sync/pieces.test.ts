@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { bench, nodeNumber, record, vitals } from '../support.ts'
+import { bench, healthReport, nodeNumber, record } from '../support.ts'
 
 test.each([
   [16, 16],
@@ -26,11 +26,11 @@ test.each([
   [{ epoch: 2, seq: 2 }, false],
 ])('detects whether a synced health report is the next in sequence: %o', (change, isNext) => {
   const peer = nodeNumber(1)
-  const statement = vitals(peer, change)
+  const statement = healthReport(peer, change)
   const node = bench({ open: () => ({ kind: 'vitals', statement }) })
   node.give({ type: 'linkUp', peer })
   node.give({ type: 'gossip', heard: { kind: 'record', statement: record(peer) } })
-  node.give({ type: 'gossip', heard: { kind: 'vitals', statement: vitals(peer) } })
+  node.give({ type: 'gossip', heard: { kind: 'vitals', statement: healthReport(peer) } })
   const effects = node.give({
     type: 'frame',
     peer,

@@ -8,19 +8,19 @@ import {
   type Digest,
   ENDORSEMENT,
   generateKeyPair,
+  HEALTH_REPORT,
   INVITE,
   isPublisher,
   type KeyPair,
   type NodeId,
   nodeIdOf,
+  openHealthReport,
   openRecord,
   openSuspicion,
-  openVitals,
   POLICY,
   REVOCATION,
   SUSPICION,
   sign,
-  VITALS,
   withPolicy,
   withRevocation,
   withStoredRevocation,
@@ -223,7 +223,7 @@ describe('a revocation', () => {
       images: [],
       taint: [],
     }
-    const vitals = sign(VITALS, home.id, NOW, body, [member.key]).bytes
+    const healthReport = sign(HEALTH_REPORT, home.id, NOW, body, [member.key]).bytes
     const suspicion = sign(
       SUSPICION,
       home.id,
@@ -231,13 +231,13 @@ describe('a revocation', () => {
       { subject: other.id, epoch: 1, seq: 1, evidence: 'silence', since: NOW },
       [member.key],
     ).bytes
-    expect(openVitals(home.authority, vitals).body.node).toBe(member.id)
+    expect(openHealthReport(home.authority, healthReport).body.node).toBe(member.id)
     expect(openSuspicion(home.authority, suspicion).body.subject).toBe(other.id)
     expect(thrown(() => checkCertificate(after, member.certificate, NOW))).toEqual(
       refusal('refused', /revoked: stolen/),
     )
     expect(thrown(() => openRecord(after, signedRecord(home, member), NOW))).toEqual(refusal('refused', /revoked/))
-    expect(thrown(() => openVitals(after, vitals))).toEqual(refusal('refused', /revoked/))
+    expect(thrown(() => openHealthReport(after, healthReport))).toEqual(refusal('refused', /revoked/))
     expect(thrown(() => openSuspicion(after, suspicion))).toEqual(refusal('refused', /revoked/))
     expect(checkCertificate(after, other.certificate, NOW).node).toBe(other.id)
     // A new invite does not readmit a revoked key.

@@ -2,18 +2,18 @@ import { describe, expect, it } from 'vitest'
 import {
   assertWithinInvite,
   EVENT,
+  HEALTH_REPORT,
   type KeyPair,
   LIMITS,
   type NodeId,
   openEvent,
+  openHealthReport,
   openRecord,
   openSuspicion,
-  openVitals,
   RECORD,
   REVOCATION,
   SUSPICION,
   sign,
-  VITALS,
   withRevocation,
 } from '../../../protocol/index.ts'
 import { at, fleet, HOUR, NOW, node, record, refusal, signedRecord, thrown } from '../fleet.ts'
@@ -108,9 +108,9 @@ describe('health reports and suspicions', () => {
       images: [],
       taint: [],
     }
-    expect(thrown(() => openVitals(home.authority, sign(VITALS, home.id, NOW, body, [other.key]).bytes))).toEqual(
-      unauthorized(/signed only by the node that it describes/),
-    )
+    expect(
+      thrown(() => openHealthReport(home.authority, sign(HEALTH_REPORT, home.id, NOW, body, [other.key]).bytes)),
+    ).toEqual(unauthorized(/signed only by the node that it describes/))
     const doubt = { subject: other.id, epoch: 1, seq: 1, evidence: 'silence' as const, since: NOW }
     const choir = sign(SUSPICION, home.id, NOW, doubt, [member.key, other.key]).bytes
     expect(thrown(() => openSuspicion(home.authority, choir))).toEqual(unauthorized(/one signature, found 2/))

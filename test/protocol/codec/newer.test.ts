@@ -3,6 +3,7 @@ import {
   encode,
   formatToken,
   generateKeyPair,
+  HEALTH_REPORT,
   INVITE,
   type Invite,
   MARK_ORDER,
@@ -18,7 +19,6 @@ import {
   SUSPICION,
   sha256,
   sign,
-  VITALS,
 } from '../../../protocol/index.ts'
 import { plan } from '../../rollout/ledger/fixtures.ts'
 import { manifestOf } from '../../support/manifest.ts'
@@ -128,7 +128,7 @@ describe('unknown enum values from a newer member', () => {
       services: [{ name: 'feed', health, weight: 1 }],
       promises: [{ name: 'backup', state, reason: '' }],
     })
-    expect(reopened(VITALS, report('degraded', 'overdue'))).toEqual(report('unknown', 'unknown'))
+    expect(reopened(HEALTH_REPORT, report('degraded', 'overdue'))).toEqual(report('unknown', 'unknown'))
   })
 
   test('treats an unknown evidence type in a suspicion as "silence" (no reply to probes)', () => {

@@ -10,6 +10,7 @@ import {
   FleetError,
   type FleetId,
   generateKeyPair,
+  HEALTH_REPORT,
   INVITE,
   type KeyPair,
   nodeIdOf,
@@ -22,7 +23,6 @@ import {
   SUSPICION,
   sha256,
   sign,
-  VITALS,
 } from '../../../protocol/index.ts'
 import { fleet, keys, NOW, node, record, refusal, thrown } from '../fleet.ts'
 
@@ -138,7 +138,7 @@ describe('a signed statement', () => {
     expect(thrown(() => open(NOTE, '', bytes))).toEqual(refusal('unauthorized', /another fleet/))
     const unbound = sign(NOTE, '', NOW, note(), keys(1))
     expect(thrown(() => open(NOTE, FLEET, unbound.bytes))).toEqual(refusal('unauthorized', /another fleet/))
-    const domains = [INVITE, CERTIFICATE, RECORD, VITALS, SUSPICION, REVOCATION, PLAN].map(kind => kind.domain)
+    const domains = [INVITE, CERTIFICATE, RECORD, HEALTH_REPORT, SUSPICION, REVOCATION, PLAN].map(kind => kind.domain)
     expect(new Set(domains).size).toBe(domains.length)
   })
 

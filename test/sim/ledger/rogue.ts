@@ -1,4 +1,4 @@
-import { apply, isRefusal, isTrustedNotice, type VoterRequest } from '../../../rollout/index.ts'
+import { apply, isRefusal, isTrustedValue, type VoterRequest } from '../../../rollout/index.ts'
 import { forge, rogueAction } from './forgeries.ts'
 import { hear } from './hosts.ts'
 import { proposeFor, serve } from './proposals.ts'
@@ -88,7 +88,7 @@ function notice(world: World): void {
   for (const host of world.all)
     world.deliver(world.rogue!, host, () => {
       const { voters, epoch } = believedBy(host)
-      const isTrusted = isTrustedNotice({ from: node, value }, { voters, epoch, cached: host.heard, isOldRelease })
+      const isTrusted = isTrustedValue({ from: node, value }, { voters, epoch, cached: host.heard, isOldRelease })
       if (isTrusted || world.broken === 'notices-trusted') hear(world, host, value)
     })
 }

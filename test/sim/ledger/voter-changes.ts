@@ -17,7 +17,7 @@ import type { Host, World } from './types.ts'
 import { happens, pauseFor, useVotersOf } from './world.ts'
 
 // Simulates voter changes with the real selection rules, as in
-// daemon/ledger/{voters,voter-offers,voter-handoff,voter-withdrawals}.ts.
+// daemon/ledger/reconfiguration.
 
 /** How long a host remembers that it agreed to become a voter, under the injected bug `offers-expire`. */
 const OFFER_EXPIRY_MS = 7_000

@@ -18,7 +18,7 @@ interface Plan {
   /** One in this many schedules starts with the nodes joining each other. The rest start with a converged fleet. */
   readonly assembles: number
   /** One in this many schedules also gossips the health reports of non-intermittent members. */
-  readonly vitals: number
+  readonly healthReport: number
   /** One in this many schedules encodes and decodes frames. The rest skip this, as it takes a third of the run time. */
   readonly coded: number
   readonly steps: number
@@ -30,7 +30,7 @@ interface Plan {
 const SMALL_PLAN: Plan = {
   losses: [0, 0, 0.3],
   assembles: 1,
-  vitals: 1,
+  healthReport: 1,
   coded: 1,
   steps: 12,
   waits: { brief: 3_000, seldom: 4, long: 60_000 },
@@ -43,7 +43,7 @@ const SMALL_PLAN: Plan = {
 const LARGE_PLAN: Plan = {
   losses: [0, 0, 0, 0, 0, 0, 0, 0, 0.01, 0.05, 0.1, 0.3],
   assembles: 12,
-  vitals: 4,
+  healthReport: 4,
   coded: 20,
   steps: 6,
   waits: { brief: 2_500, seldom: 8, long: 20_000 },
@@ -79,9 +79,9 @@ export function runSchedule(options: Partial<WorldOptions> & { seed: number }): 
   const plan = nodes < LARGE ? SMALL_PLAN : LARGE_PLAN
   const loss = random.pick(plan.losses)!
   const intermittent = random.int(3)
-  const vitals = random.int(plan.vitals) > 0 ? 'synced' : 'gossiped'
+  const healthReport = random.int(plan.healthReport) > 0 ? 'synced' : 'gossiped'
   const frames = options.seed % plan.coded === 0 ? 'coded' : 'handed'
-  const world = createWorld({ profile: local(), loss, intermittent, vitals, frames, ...options, nodes })
+  const world = createWorld({ profile: local(), loss, intermittent, healthReport, frames, ...options, nodes })
   const log: string[] = loss === 0 ? [] : [`loss ${loss}`]
   try {
     if (random.int(plan.assembles) === 0) assemble(world)

@@ -4,13 +4,13 @@ import {
   type Dismissal,
   encode,
   type FleetId,
+  HEALTH_REPORT,
   millis,
   type NodeId,
   type NodeRecord,
   type Statement,
   type StatementKind,
   sha256,
-  VITALS,
 } from '../../../protocol/index.ts'
 import type { Host, WorldOptions } from './types.ts'
 
@@ -26,7 +26,7 @@ export interface Statements {
 }
 
 export function createStatements(
-  options: Pick<WorldOptions, 'vitals' | 'fault'>,
+  options: Pick<WorldOptions, 'healthReport' | 'fault'>,
   byId: ReadonlyMap<NodeId, Host>,
 ): Statements {
   /** All statements so far. Each statement's bytes start with its index in this array instead of a signature. */
@@ -37,7 +37,8 @@ export function createStatements(
     (host: Host, clock: () => number) =>
     <T>(kind: StatementKind<T>, content: T): Statement<T> => {
       // To suppress a health report, blank its node ID, so that even the host's own member table ignores it.
-      const unsaid = options.vitals === 'never' && kind.domain === VITALS.domain && host.class !== 'intermittent'
+      const unsaid =
+        options.healthReport === 'never' && kind.domain === HEALTH_REPORT.domain && host.class !== 'intermittent'
       // Copy field by field, as a decoder does. Object spread would give each copy its own V8 shape and slow down
       // reads.
       const body = Object.fromEntries(Object.entries(unsaid ? { ...content, node: '' } : (content as object))) as T

@@ -29,7 +29,7 @@ export interface WorldOptions {
    * How the health reports of non-intermittent members spread. These reports do not affect liveness.
    * `synced`: by anti-entropy only. `never`: they are not published.
    */
-  readonly vitals?: 'gossiped' | 'synced' | 'never'
+  readonly healthReport?: 'gossiped' | 'synced' | 'never'
   /**
    * `coded` (default): frames are encoded and decoded. `counted`: they are passed as objects and their bytes are
    * counted. `handed`: they are passed as objects without counting.

@@ -123,7 +123,7 @@ export function createWorld(options: WorldOptions): World {
         sent.frames += 1
         return links.deliver(process, effect.peer, { type: 'heard', peer: host.id })
       case 'publish':
-        if (options.vitals === 'synced' && host.class !== 'intermittent' && isVitals(effect.message)) return
+        if (options.healthReport === 'synced' && host.class !== 'intermittent' && isHealthReport(effect.message)) return
         return floods.begin(process, effect.message)
       case 'connect':
         return links.dial(process, effect)
@@ -360,7 +360,7 @@ export function createWorld(options: WorldOptions): World {
 
 /** Interns an ID by using it as a property name, so that V8 compares it by address instead of by character. */
 const interned = (id: NodeId): NodeId => Object.keys({ [id]: 0 })[0] as NodeId
-const isVitals = (message: Uint8Array): boolean => decodeGossip(message)[0] === 'vitals'
+const isHealthReport = (message: Uint8Array): boolean => decodeGossip(message)[0] === 'vitals'
 
 /** Starts all hosts 20 ms apart. Returns the time from the last start until their views agree. */
 export function assemble(world: World): number {

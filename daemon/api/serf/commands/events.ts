@@ -24,11 +24,11 @@ export const stream: Command = command(z.object({ Type: text }), ({ Type }, clie
   client.streams.set(seq, () => undefined) // Reserves the sequence number until the reply is written.
   return {
     after() {
-      const end = backend.listen(notice => {
-        if (matchesFilters(filters, notice))
+      const end = backend.listen(busEvent => {
+        if (matchesFilters(filters, busEvent))
           client.send(
             seq,
-            recordOf(notice, query => pending.add(query, backend.now())),
+            recordOf(busEvent, query => pending.add(query, backend.now())),
           )
       })
       client.streams.set(seq, end)

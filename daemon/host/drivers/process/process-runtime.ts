@@ -1,6 +1,6 @@
 import { dirname } from 'node:path'
 import { FleetError, type RunSettings } from '../../../../protocol/index.ts'
-import { handOverPrivateFiles } from '../../../../rollout/index.ts'
+import { chownPrivateFiles } from '../../../../rollout/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { diskError, isUnwritable } from '../../../base/state/index.ts'
 import type { OneOff, ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
@@ -82,8 +82,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
     load: async () => undefined,
     async activate(instance, slot) {
       const account = await accountOf(instance)
-      if (account !== undefined && slot?.mayHavePrivateFiles !== false)
-        await handOverPrivateFiles(instance.slot, account)
+      if (account !== undefined && slot?.mayHavePrivateFiles !== false) await chownPrivateFiles(instance.slot, account)
     },
     async invocation(instance) {
       const { command, writable, drift } = instance.run
@@ -91,7 +90,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       const { account } = context
       // The user can change without a rollout, as when an unprivileged daemon becomes root.
       if (account !== undefined && (await belongsToAnother(data, account)))
-        await handOverPrivateFiles(instance.slot, account).catch(unlessUnwritable)
+        await chownPrivateFiles(instance.slot, account).catch(unlessUnwritable)
       await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
       await prepareData(data, account).catch(unlessUnwritable)
       return { ...context, command: argumentsOf(command), lowPorts: instance.fromRelease }

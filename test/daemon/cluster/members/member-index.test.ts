@@ -4,7 +4,15 @@ import { createMemberDirectory } from '../../../../daemon/cluster/members/direct
 import { followMembers, MemberIndex } from '../../../../daemon/cluster/members/member-index.ts'
 import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { type LayerStatus, type NodeId, seededRandom } from '../../../../protocol/index.ts'
-import { type Bench, bench, dismissal, nodeNumber, record, suspicion, vitals } from '../../../membership/support.ts'
+import {
+  type Bench,
+  bench,
+  dismissal,
+  healthReport,
+  nodeNumber,
+  record,
+  suspicion,
+} from '../../../membership/support.ts'
 
 const HOUR_MS = 3_600_000
 const SYSTEM: LayerStatus = { layer: 'os', digest: null, version: null, state: 'running', progress: 1, wholeHost: true }
@@ -28,7 +36,7 @@ test('a health update from one member refreshes its index entry without scanning
   directory.attach({ members, find: (node: NodeId) => index().find(node) } as never, index)
   expect(directory.sizeOf('g')).toBe(300)
   find.mockClear()
-  one.hear({ kind: 'vitals', statement: vitals(nodeNumber(7), { drained: 'disk' }) })
+  one.hear({ kind: 'vitals', statement: healthReport(nodeNumber(7), { drained: 'disk' }) })
   expect(directory.notServing('g', one.self)).toEqual([{ node: nodeNumber(7), zone: 'z' }])
   expect([directory.hasGroup('g'), directory.sizeOf('g'), directory.isSystem('g', 'os')]).toEqual([true, 300, false])
   expect(find.mock.calls).toEqual([[nodeNumber(7)]])
@@ -41,7 +49,7 @@ test('returns the same cached member array until a member changes', () => {
   const before = index().all()
   one.give({ type: 'heard', peer: nodeNumber(1) })
   expect(index().all()).toBe(before)
-  one.hear({ kind: 'vitals', statement: vitals(nodeNumber(1)) })
+  one.hear({ kind: 'vitals', statement: healthReport(nodeNumber(1)) })
   expect(index().all()).not.toBe(before)
 })
 
@@ -69,8 +77,8 @@ const STEPS: readonly ((one: Bench, node: NodeId, seq: number) => unknown)[] = [
     one.hear({ kind: 'record', statement: record(node, { ...change, epoch }, one.now) })
   }),
   (one, node, seq) =>
-    one.hear({ kind: 'vitals', statement: vitals(node, { seq, layers: [SYSTEM], health: 'failing' }) }),
-  (one, node, seq) => one.hear({ kind: 'vitals', statement: vitals(node, { seq }) }),
+    one.hear({ kind: 'vitals', statement: healthReport(node, { seq, layers: [SYSTEM], health: 'failing' }) }),
+  (one, node, seq) => one.hear({ kind: 'vitals', statement: healthReport(node, { seq }) }),
   (one, node) => {
     const statement = suspicion(
       node,
@@ -85,7 +93,8 @@ const STEPS: readonly ((one: Bench, node: NodeId, seq: number) => unknown)[] = [
   },
   (one, node) => one.give({ type: 'heard', peer: node }),
   (one, node) => one.give({ type: 'revoked', node }),
-  (one, _node, seq) => one.give({ type: 'vitals', vitals: { ...vitals(one.self).body, reason: `${seq}` } }),
+  (one, _node, seq) =>
+    one.give({ type: 'health-report', healthReport: { ...healthReport(one.self).body, reason: `${seq}` } }),
   one => one.pass(5_000),
   one => {
     one.now += 25 * HOUR_MS

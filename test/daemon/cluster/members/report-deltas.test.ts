@@ -3,7 +3,14 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { takeDeltas } from '../../../../daemon/cluster/legacy/whole-messages.ts'
 import { createReportDeltas } from '../../../../daemon/cluster/members/report-deltas.ts'
 import { decodeGossip, encodeGossip } from '../../../../membership/index.ts'
-import { type Digest, open, type Statement, sign, VITALS, type Vitals } from '../../../../protocol/index.ts'
+import {
+  type Digest,
+  HEALTH_REPORT,
+  type HealthReport,
+  open,
+  type Statement,
+  sign,
+} from '../../../../protocol/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 import { fleet, NOW, node } from '../../../protocol/fleet.ts'
 
@@ -14,23 +21,27 @@ const images = Array.from({ length: 63 }, () => randomBytes(32).toString('hex') 
 
 function pair(features = ['deltas']) {
   const published: { topic: string; message: Uint8Array }[] = []
-  const seen = { held: undefined as Statement<Vitals> | undefined, heads: [] as Uint8Array[], fetched: [] as string[] }
+  const seen = {
+    held: undefined as Statement<HealthReport> | undefined,
+    heads: [] as Uint8Array[],
+    fetched: [] as string[],
+  }
   const relayed: string[] = []
-  let own: Statement<Vitals> | undefined
+  let own: Statement<HealthReport> | undefined
   let head: Uint8Array | undefined
   const sender = createReportDeltas({
     network: { self: author.id, publish: (topic: string, message: Uint8Array) => published.push({ topic, message }) },
-    machine: { vitals: () => own },
+    machine: { healthReport: () => own },
     takesDeltas: () => takeDeltas([{ status: 'alive', features }]),
     heads: { takeOwn: () => head },
   } as never)
   const gossip = (message: Uint8Array) => {
-    seen.held = open(VITALS, of.id, decodeGossip(message)[1])
+    seen.held = open(HEALTH_REPORT, of.id, decodeGossip(message)[1])
     return 'accept'
   }
   const receiver = createReportDeltas({
     network: { publish: (topic: string) => relayed.push(topic) },
-    machine: { vitals: () => seen.held, stats: () => ({ alive: 20 }) },
+    machine: { healthReport: () => seen.held, stats: () => ({ alive: 20 }) },
     takesDeltas: () => true,
     heads: { gossip: (bytes: Uint8Array) => seen.heads.push(bytes) && 'accept' },
     fetch: (_peer: string, member: string) => seen.fetched.push(member),
@@ -40,7 +51,7 @@ function pair(features = ['deltas']) {
     const seq = (own?.body.seq ?? 0) + 1
     const newest = randomBytes(32).toString('hex') as Digest
     const body = { node: author.id, epoch: 1, seq, health: 'passing' as const, reason: '', layers: [], taint: [] }
-    own = sign(VITALS, of.id, NOW, { ...body, images: [newest, ...images] }, [author.key])
+    own = sign(HEALTH_REPORT, of.id, NOW, { ...body, images: [newest, ...images] }, [author.key])
     head = auditHead
     sender.publish(encodeGossip('vitals', own.bytes))
     const { topic, message } = published.at(-1)!

@@ -14,7 +14,7 @@ function returnPath(...reachable: NodeId[]) {
   const { pass } = createReturnPath({
     inbox: { origin: (_now, id) => (id === query ? { via, asker, deadline: millis(1) } : undefined) },
     now: () => millis(0),
-    async handOver(to, { answers }) {
+    async forward(to, { answers }) {
       tried.push([to, answers.length])
       sizes.push(...answers.map(({ byteLength }) => byteLength))
       return reachable.includes(to)

@@ -6,7 +6,7 @@ import { directoryOf } from '../../../support/members.ts'
 import { quiet } from '../../network/support.ts'
 import { ids, now } from '../peers.ts'
 
-const succession = { spread() {}, leave() {} }
+const firstVoterRole = { spread() {}, leave() {} }
 
 test('a voter that lost its ledger state keeps trying to restore it until it succeeds', async () => {
   vi.useFakeTimers()
@@ -35,7 +35,7 @@ test('a voter that lost its ledger state keeps trying to restore it until it suc
   const groups = { follow() {}, known: () => value }
   const upkeep = createVoterUpkeep(
     node as never,
-    { registers, succession, groups, members: {}, replaceAfterMs: 120_000 } as never,
+    { registers, firstVoterRole, groups, members: {}, replaceAfterMs: 120_000 } as never,
   )
   upkeep.start()
   await vi.advanceTimersByTimeAsync(20_000)
@@ -68,7 +68,7 @@ test.each([
   const groups = { follow() {}, known: () => value, propose: vi.fn(async () => ({ type: 'no-quorum' })) }
   const upkeep = createVoterUpkeep(
     node as never,
-    { registers, succession, groups, members: {}, replaceAfterMs: 1_000 } as never,
+    { registers, firstVoterRole, groups, members: {}, replaceAfterMs: 1_000 } as never,
   )
   upkeep.start()
   await vi.advanceTimersByTimeAsync(20_000)

@@ -46,7 +46,7 @@ function host({ rules = RULES, memory, begin = BEGIN, repair = { takes: 1_000, h
     step({ type: 'seen', health, reason })
   step({ type: 'wake' })
   return {
-    vitals: machine.vitals,
+    status: machine.status,
     done,
     step,
     seen,
@@ -80,18 +80,18 @@ test('runs a repair as soon as a host check fails, then retries with backoff up 
   const it = host()
   it.seen('passing')
   it.pass(MINUTE)
-  expect(it.vitals()).toMatchObject({ state: 'kept', kept: 1000, reason: '' })
+  expect(it.status()).toMatchObject({ state: 'kept', kept: 1000, reason: '' })
   it.seen('failing')
-  expect(it.vitals()).toMatchObject({ state: 'repairing', reason: 'it answered 503', brokenAt: BEGIN + MINUTE })
+  expect(it.status()).toMatchObject({ state: 'repairing', reason: 'it answered 503', brokenAt: BEGIN + MINUTE })
   it.pass(5_000)
-  expect(it.vitals().state).toBe('broken')
+  expect(it.status().state).toBe('broken')
   it.pass(24 * HOUR)
   // Each repair takes 1 s, followed by backoffs of 10, 20 and 40 s.
   expect(it.when('repair')).toEqual([60, 71, 92])
   expect(it.done.filter(({ type }) => type === 'exhausted')).toMatchObject([
     { attempts: 3, replace: false, at: BEGIN + 133_000 },
   ])
-  expect(it.vitals()).toMatchObject({ state: 'broken', kept: 0, repairedAt: BEGIN + 92_000 })
+  expect(it.status()).toMatchObject({ state: 'broken', kept: 0, repairedAt: BEGIN + 92_000 })
 })
 
 test('stops repairing once a repair succeeds, and resets the attempt count when the check keeps passing', () => {
@@ -154,11 +154,11 @@ test('cancels repairs and stops counting uptime while a layer is being replaced'
   it.step({ type: 'suspended', reason: 'layer app is being replaced' })
   expect(it.when('cancel')).toEqual([60])
   it.pass(10 * HOUR)
-  expect(it.vitals()).toMatchObject({ state: 'suspended', reason: 'layer app is being replaced', kept: 1000 })
+  expect(it.status()).toMatchObject({ state: 'suspended', reason: 'layer app is being replaced', kept: 1000 })
   expect(it.when('repair')).toEqual([60])
   it.step({ type: 'suspended', reason: null })
   // The state is unknown again, because the earlier check results were for the replaced program.
-  expect(it.vitals().state).toBe('unknown')
+  expect(it.status().state).toBe('unknown')
   expect(it.when('repair')).toHaveLength(1)
   it.seen('failing')
   expect(it.when('repair')).toHaveLength(2)
@@ -185,7 +185,7 @@ test('repairs and TTL expiry are not delayed if the clock is set back across a r
   said.step({ type: 'reported', problem: null })
   const late = host({ rules, memory: said.saved() })
   late.pass(HOUR)
-  expect(late.vitals().state).toBe('broken')
+  expect(late.status().state).toBe('broken')
 })
 
 test('publishes each new reported problem once, even if the promise is already broken', () => {
@@ -195,7 +195,7 @@ test('publishes each new reported problem once, even if the promise is already b
   const before = it.when('changed').length
   for (const problem of ['diskfull', 'diskfull', 'no tape']) {
     it.step({ type: 'reported', problem })
-    expect(it.vitals()).toMatchObject({ state: 'broken', reason: problem })
+    expect(it.status()).toMatchObject({ state: 'broken', reason: problem })
   }
   expect(it.when('changed')).toHaveLength(before + 2)
 })
@@ -203,30 +203,30 @@ test('publishes each new reported problem once, even if the promise is already b
 test('a TTL check fails when the TTL expires or a failure is reported', () => {
   const rules = { ttl: HOUR, repair: undefined, replace: false }
   const it = host({ rules })
-  expect(it.vitals().state).toBe('unknown')
+  expect(it.status().state).toBe('unknown')
   it.pass(HOUR)
-  expect(it.vitals()).toMatchObject({ state: 'broken', reason: 'no report received yet', brokenAt: BEGIN + HOUR })
+  expect(it.status()).toMatchObject({ state: 'broken', reason: 'no report received yet', brokenAt: BEGIN + HOUR })
   it.step({ type: 'reported', problem: null })
   it.pass(HOUR - 1)
-  expect(it.vitals().state).toBe('kept')
+  expect(it.status().state).toBe('kept')
   it.pass(1)
-  expect(it.vitals()).toMatchObject({
+  expect(it.status()).toMatchObject({
     state: 'broken',
     reason: expect.stringMatching(/^no report received since 20/),
   })
   it.step({ type: 'reported', problem: null })
   it.step({ type: 'reported', problem: 'the disk is full' })
-  expect(it.vitals()).toMatchObject({ state: 'broken', reason: 'the disk is full' })
+  expect(it.status()).toMatchObject({ state: 'broken', reason: 'the disk is full' })
 
   // The last report survives a restart. If the report's TTL expired while the daemon was down, the promise gets a
   // one-minute grace period.
   const memory = it.saved()
-  expect(host({ rules, memory, begin: it.now() + MINUTE }).vitals()).toMatchObject({ state: 'broken' })
+  expect(host({ rules, memory, begin: it.now() + MINUTE }).status()).toMatchObject({ state: 'broken' })
   it.step({ type: 'reported', problem: null })
   const late = host({ rules, memory: it.saved(), begin: it.now() + 5 * HOUR })
-  expect(late.vitals().state).toBe('kept')
+  expect(late.status().state).toBe('kept')
   late.pass(MINUTE)
-  expect(late.vitals().state).toBe('broken')
+  expect(late.status().state).toBe('broken')
 })
 
 test("a promise's 24-hour uptime excludes time when the host was asleep, and never rounds up to 100%", () => {
@@ -237,18 +237,18 @@ test("a promise's 24-hour uptime excludes time when the host was asleep, and nev
   it.pass(1_000)
   it.seen('passing')
   it.pass(10 * MINUTE)
-  expect(it.vitals().kept).toBe(999)
+  expect(it.status().kept).toBe(999)
   it.seen('failing')
   it.pass(HOUR)
-  expect(it.vitals().kept).toBeGreaterThanOrEqual(900)
-  expect(it.vitals().kept).toBeLessThanOrEqual(910)
+  expect(it.status().kept).toBeGreaterThanOrEqual(900)
+  expect(it.status().kept).toBeLessThanOrEqual(910)
   // The host is suspended while the promise is broken. Time spent suspended must not lower the promise's uptime.
   it.sleep(8 * HOUR)
   it.seen('passing')
   it.pass(10 * MINUTE)
-  expect(it.vitals().kept).toBeGreaterThanOrEqual(900)
+  expect(it.status().kept).toBeGreaterThanOrEqual(900)
   it.pass(25 * HOUR)
-  expect(it.vitals().kept).toBe(1000)
+  expect(it.status().kept).toBe(1000)
 })
 
 test('throttles change notifications while a check keeps failing', () => {
@@ -263,7 +263,7 @@ test('throttles change notifications while a check keeps failing', () => {
     it.pass(1_000)
   }
   expect(it.when('changed').length - before).toBeLessThanOrEqual(1 + HOUR / PROMISE_TIMES_MS.share)
-  expect(it.vitals().reason).toBe('it answered 503')
+  expect(it.status().reason).toBe('it answered 503')
 })
 
 const event = fc.oneof(
@@ -309,7 +309,7 @@ test('enforces the limits on repair attempts across daemon crashes', () => {
           expect(attempts).toBeLessThanOrEqual(3)
           expect(replaced).toBeLessThanOrEqual(1)
         }
-        const { kept = 0 } = it.vitals()
+        const { kept = 0 } = it.status()
         expect(kept).toBeGreaterThanOrEqual(0)
         expect(kept).toBeLessThanOrEqual(1000)
       }

@@ -7,13 +7,13 @@ import {
   encodeReply,
   encodeRequest,
   encodeValue,
+  gossipDelayMs,
   installedIn,
   KnownEpoch,
   type LedgerAction,
   type LedgerValue,
   lingerMs,
   nextWrite,
-  noticeDelayMs,
   type VoterRequest,
   vote,
 } from '../../../../rollout/index.ts'
@@ -211,9 +211,9 @@ test('a batch fits in one message when every request lists 400 hosts that are do
 test('delays announcing a ledger change while several hosts hold permits, unless the phase changes', () => {
   const one = applied(started(), grant(0))
   const three = applied(one, grant(1), grant(2))
-  expect(noticeDelayMs(ledgerWith({}, 'per-app'), started())).toBe(0)
-  expect(noticeDelayMs(one, three)).toBeGreaterThan(0)
-  expect(noticeDelayMs(one, applied(three, { type: 'pause', reason: '', now: NOW }))).toBe(0)
+  expect(gossipDelayMs(ledgerWith({}, 'per-app'), started())).toBe(0)
+  expect(gossipDelayMs(one, three)).toBeGreaterThan(0)
+  expect(gossipDelayMs(one, applied(three, { type: 'pause', reason: '', now: NOW }))).toBe(0)
 })
 
 const withPermits = (count: number) => {
@@ -222,13 +222,13 @@ const withPermits = (count: number) => {
 }
 
 test('announces a ledger change immediately once a quarter of the permits are released', () => {
-  expect(noticeDelayMs(withPermits(12), withPermits(10))).toBeGreaterThan(0)
-  expect(noticeDelayMs(withPermits(12), withPermits(9))).toBe(0)
+  expect(gossipDelayMs(withPermits(12), withPermits(10))).toBeGreaterThan(0)
+  expect(gossipDelayMs(withPermits(12), withPermits(9))).toBe(0)
 })
 
 test('the more permits a ledger change releases, the sooner it is announced', () => {
-  expect(noticeDelayMs(withPermits(1_000), withPermits(990))).toBe(8_000)
-  expect(noticeDelayMs(withPermits(1_000), withPermits(950))).toBe(8_000 / 3)
+  expect(gossipDelayMs(withPermits(1_000), withPermits(990))).toBe(8_000)
+  expect(gossipDelayMs(withPermits(1_000), withPermits(950))).toBe(8_000 / 3)
 })
 
 const withBudget = (permits: number, app: object = {}) => {
@@ -237,26 +237,26 @@ const withBudget = (permits: number, app: object = {}) => {
 }
 
 test('delays announcing ledger changes while most of a large disruption budget is unused', () => {
-  expect(noticeDelayMs(withBudget(0), withBudget(1))).toBe(5_700)
-  expect(noticeDelayMs(withBudget(2), withBudget(1))).toBe(5_700)
+  expect(gossipDelayMs(withBudget(0), withBudget(1))).toBe(5_700)
+  expect(gossipDelayMs(withBudget(2), withBudget(1))).toBe(5_700)
 })
 
 test('the start and the end of a pre-deploy command are announced at once', () => {
   const withRun = (end: object | null) => withBudget(0, { jobs: [{ name: 'preDeploy', runs: [{ due: 1, end }] }] })
-  expect(noticeDelayMs(withBudget(0), withRun(null))).toBe(0)
-  expect(noticeDelayMs(withRun(null), withRun({ at: NOW }))).toBe(0)
+  expect(gossipDelayMs(withBudget(0), withRun(null))).toBe(0)
+  expect(gossipDelayMs(withRun(null), withRun({ at: NOW }))).toBe(0)
 })
 
 test('announces each permit immediately when a rollout updates one host at a time', () => {
   const app = { budget: { hosts: 1, perZone: null } }
-  expect(noticeDelayMs(withBudget(0, app), withBudget(1, app))).toBe(0)
+  expect(gossipDelayMs(withBudget(0, app), withBudget(1, app))).toBe(0)
 })
 
 test.each([
   ['the per-zone limit is 1', { budget: { hosts: 20, perZone: 1 } }],
   ['the rollout is over', { phase: 'done' }],
 ])('a released permit is announced at once if %s', (_, app) => {
-  expect(noticeDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
+  expect(gossipDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
 })
 
 test('waits for a larger batch of ledger requests when more hosts hold permits', () => {
@@ -273,7 +273,7 @@ test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])(
     const [during, after] = [permits, permits.slice(1)].map(held => ({ ...all, permits: held }) as LedgerValue)
     expect(lingerMs([{ action: grant(0) }], 1, after)).toBe(0)
     expect(lingerMs([{ action: release(0, 0) }], 1, during)).toBe(0)
-    expect(noticeDelayMs(during!, after!)).toBe(0)
+    expect(gossipDelayMs(during!, after!)).toBe(0)
   },
 )
 

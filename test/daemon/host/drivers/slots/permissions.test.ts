@@ -4,7 +4,7 @@ import { chmodSync, linkSync, lstatSync, mkdirSync, readdirSync, statSync, symli
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { openPaths, prepareData } from '../../../../../daemon/host/drivers/slots/permissions.ts'
-import { handOverPrivateFiles, makeWritable } from '../../../../../rollout/index.ts'
+import { chownPrivateFiles, makeWritable } from '../../../../../rollout/index.ts'
 import { lacks } from '../../../../support/needs.ts'
 import { type Lab, lab } from '../support.ts'
 
@@ -50,7 +50,7 @@ describe.skipIf(lacks('root'))("ownership and permission changes in an app's dir
   const changes = {
     'granting write access': (round: number) => openPaths(slot, { writable: ['own'], ignored: [] }, owner(round)),
     'chowning FLEET_DATA': (round: number) => prepareData(slot, owner(round)),
-    'chowning private files': (round: number) => handOverPrivateFiles(slot, owner(round)),
+    'chowning private files': (round: number) => chownPrivateFiles(slot, owner(round)),
     'opening a slot for a hotfix': () => makeWritable(slot),
   }
 

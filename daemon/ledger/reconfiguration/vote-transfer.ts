@@ -14,7 +14,7 @@ const RETRY_MS = 200
 /** How many times unresponsive but live members are invited to vote, before a smaller voter set is tried. */
 const MAX_OFFERS = 3
 
-export interface HandOffInit {
+export interface VoteTransferInit {
   readonly self: NodeId
   readonly groups: Pick<GroupLedgers, 'read' | 'propose'>
   readonly registers: Pick<Registers, 'install' | 'isMajorityAlive'>
@@ -30,8 +30,8 @@ export interface HandOffInit {
  * Hands this node's role as a voter to another member. Resolves once this node is not a voter and cannot become one,
  * and the remaining voters have the ledger. Throws `no-quorum`, or `refused` if no other member can vote.
  */
-export async function handOffVote(
-  init: HandOffInit,
+export async function transferVote(
+  init: VoteTransferInit,
   group: string,
   offer: AcceptedOffer | undefined,
   signal: AbortSignal,
@@ -60,7 +60,11 @@ export async function handOffVote(
 }
 
 /** Proposes a voter set without this node. Returns the newest known value, which on failure still lists this node. */
-async function proposeWithoutSelf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<LedgerValue> {
+async function proposeWithoutSelf(
+  init: VoteTransferInit,
+  value: LedgerValue,
+  signal: AbortSignal,
+): Promise<LedgerValue> {
   const { group, epoch } = value
   const voters = await heirsOf(init, value, signal)
   init.log.info({ group, voters }, `changing the voters of group ${group}, because this host is leaving`)
@@ -69,7 +73,7 @@ async function proposeWithoutSelf(init: HandOffInit, value: LedgerValue, signal:
   return outcome.type === 'no-quorum' ? value : outcome.value
 }
 
-async function heirsOf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<readonly NodeId[]> {
+async function heirsOf(init: VoteTransferInit, value: LedgerValue, signal: AbortSignal): Promise<readonly NodeId[]> {
   for (let attempt = 1; ; attempt++) {
     const declined = new Map<NodeId, Declined>()
     // On the last attempt, exclude unresponsive members. Shrinking the voter set is better than keeping this node in it

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { Succession } from '../../../../daemon/ledger/reconfiguration/succession.ts'
+import { FirstVoterRole } from '../../../../daemon/ledger/reconfiguration/first-voter.ts'
 import {
   encode,
   HANDOVER,
@@ -13,7 +13,7 @@ import {
 import { quiet, soon } from '../../network/support.ts'
 import { ledgerPeers, now, type Peer } from '../peers.ts'
 
-type Member = Peer & { readonly succession: Succession }
+type Member = Peer & { readonly firstVoterRole: FirstVoterRole }
 
 async function fleetOfTwo() {
   const peers = ledgerPeers()
@@ -30,7 +30,7 @@ async function fleetOfTwo() {
     const node = { network, directory, trust, random: seededRandom(at), now: () => millis(time), log: quiet }
     const neighbours = () => peers.up.map(({ self }) => self).filter(id => id !== peer.id)
     const members = { addresses: () => [], neighbours }
-    return { ...peer, succession: new Succession(node as never, { handovers, members, begun: groups.begun }) }
+    return { ...peer, firstVoterRole: new FirstVoterRole(node as never, { handovers, members, begun: groups.begun }) }
   }
   async function revoke(member: Member): Promise<void> {
     const { bytes } = sign(REVOCATION, fleet.id, now(), { node: member.id, reason: 'retired' }, [fleet.operator])
@@ -38,11 +38,11 @@ async function fleetOfTwo() {
     await member.stop()
   }
   async function retire(member: Member): Promise<void> {
-    await member.succession.leave(undefined)
+    await member.firstVoterRole.leave(undefined)
     await revoke(member)
   }
   async function passMinute(...members: Member[]): Promise<void> {
-    for (const { succession } of members) await succession.spread()
+    for (const { firstVoterRole } of members) await firstVoterRole.spread()
     time += 60_000
   }
   const [founder, second] = [await join(0), await join(1)]
@@ -60,7 +60,7 @@ test("new hosts trust the successor of the fleet's revoked first node if the oth
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const fresh = [await join(2), await join(3)]
-  await second.succession.spread()
+  await second.firstVoterRole.spread()
   for (const { handovers } of fresh) expect(await handovers.firstVoter()).toBe(second.id)
 })
 
@@ -78,11 +78,11 @@ test('a member with a stolen, revoked key cannot mislead a new host about the vo
   const { founder, second, join, joinAsThief, retire } = await fleetOfTwo()
   await retire(founder)
   const other = await join(2)
-  await second.succession.spread()
+  await second.firstVoterRole.spread()
   const [thief, fresh] = [await joinAsThief(3), await join(4)]
-  await thief.succession.spread()
+  await thief.firstVoterRole.spread()
   expect(await fresh.handovers.read()).toEqual([])
-  await other.succession.spread()
+  await other.firstVoterRole.spread()
   expect(await fresh.handovers.firstVoter()).toBe(second.id)
 })
 
@@ -91,7 +91,7 @@ test("the revoked key of the fleet's first node cannot be used to appoint the vo
   await passMinute(second)
   await revoke(founder)
   const [thief, fresh] = [await joinAsThief(2), await join(3)]
-  await thief.succession.spread()
+  await thief.firstVoterRole.spread()
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
@@ -100,9 +100,9 @@ test("a new host learns who succeeded the fleet's first node once a peer with in
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]
   for (const service of ['handovers', 'handover-witness']) broken.network.serve(service, () => encode('nonsense'))
-  await second.succession.spread()
+  await second.firstVoterRole.spread()
   expect(await fresh.handovers.read()).toEqual([])
   await broken.stop()
-  await second.succession.spread()
+  await second.firstVoterRole.spread()
   expect(await fresh.handovers.firstVoter()).toBe(second.id)
 })

@@ -20,7 +20,7 @@ const FREED_SHARE = 1 / 4
 const MANY_CHANGES = 48
 
 /** Returns the longest delay before a write is gossiped, given the number of permits held. */
-export const noticeSpacingMs = (permits: number): number =>
+export const gossipSpacingMs = (permits: number): number =>
   Math.min(SPACING_MS.most, SPACING_MS.perPermit * Math.max(0, permits - 1))
 
 /**
@@ -39,10 +39,10 @@ const budgetsIn = (value: LedgerValue): Map<string, number> =>
  * disruption budget of any app.
  */
 export const spacingOf = (value: LedgerValue): number =>
-  noticeSpacingMs(Math.max(0, ...permitsByApp(value.permits).values(), ...budgetsIn(value).values()))
+  gossipSpacingMs(Math.max(0, ...permitsByApp(value.permits).values(), ...budgetsIn(value).values()))
 
 /** Returns how long after gossiping `last` a voter waits to gossip `value`, which covers all writes in between. */
-export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
+export function gossipDelayMs(last: LedgerValue, value: LedgerValue): number {
   if (!takesBatches(value) || stagesIn(last) !== stagesIn(value)) return 0
   const tokens = new Set(value.permits.map(({ token }) => token))
   const [held, freed] = [permitsByApp(value.permits), last.permits.filter(({ token }) => !tokens.has(token))]

@@ -8,7 +8,7 @@ import type { StatementKind } from './statement.ts'
  * A gossiped copy of a ledger value that a node has read or written. Other nodes use it to show status and to wake up
  * if they are waiting for a ledger change. The value may be stale, so it never authorizes anything.
  */
-export const noticeSchema = z.object({
+export const signedValueSchema = z.object({
   group: label,
   /** Of two values of a group's ledger, the newer one has the higher `epoch`, or else the higher `version`. */
   epoch: counter,
@@ -16,10 +16,10 @@ export const noticeSchema = z.object({
   /** The encoded ledger value. */
   value: bytes(LIMITS.ledgerValue),
 })
-export type Notice = z.infer<typeof noticeSchema>
-export const NOTICE: StatementKind<Notice> = {
+export type SignedValueBody = z.infer<typeof signedValueSchema>
+export const SIGNED_VALUE: StatementKind<SignedValueBody> = {
   domain: 'fleetd/notice/1',
-  schema: noticeSchema,
+  schema: signedValueSchema,
   maxBytes: LIMITS.ledgerValue + 1024,
 }
 
@@ -28,19 +28,14 @@ export const NOTICE: StatementKind<Notice> = {
  */
 export const MAX_ANNOUNCED_DELTA_BYTES = 1_400
 
-/**
- * A gossip message that carries a signed ledger value (a notice) as a delta against an earlier one. The same node signs
- * both the message and the new notice.
- */
+/** A gossip message that carries a signed value as a delta against an earlier one. The same node signs both. */
 export const announcementSchema = z.object({
   group: label,
   epoch: counter,
   version: counter,
-  /**
-   * The ids (`baseIdOf`) of two signed ledger values: applying `delta` to `base` gives `notice`. If `base` is null, the
-   * delta applies to an empty message.
-   */
+  /** The id (`baseIdOf`) of the new signed value. */
   notice: bytes(BASE_ID_BYTES),
+  /** The id of the signed value that `delta` applies to. If null, it applies to an empty message. */
   base: bytes(BASE_ID_BYTES).nullable(),
   /**
    * The new signed ledger value, encoded as changes to `base`. Null if too large, in which case the receiver fetches

@@ -11,7 +11,7 @@ const POLL_INTERVAL_MS = 500
 type SuccessorStatus = { node: NodeId | undefined; health: Health; reason: string }
 
 /** Launches and watches this host's successor, then terminates either host. The caller must serialize the steps. */
-export interface Handover {
+export interface SuccessorHost {
   /** Launches a successor from the image unpacked in `cwd`. A repeated call uses the same host name. */
   launch(image: Digest, cwd: string): Promise<void>
   status(): SuccessorStatus | undefined
@@ -31,7 +31,7 @@ interface OldHost {
   onChange(): void
 }
 
-export function createHandover(config: InstanceConfig, init: DriverInit, old: OldHost): Handover {
+export function createSuccessorHost(config: InstanceConfig, init: DriverInit, old: OldHost): SuccessorHost {
   const { directory, layer, log } = init
   const { image: hostImage, file, environment, stopping, onChange } = old
   const succession = init.succession as Succession

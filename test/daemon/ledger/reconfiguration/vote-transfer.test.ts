@@ -10,7 +10,7 @@ import { quiet } from '../../network/support.ts'
 const [A, B, C] = NODES as unknown as [NodeId, NodeId, NodeId]
 const MINUTE_MS = 60_000
 
-const succession = { spread() {}, leave() {} }
+const firstVoterRole = { spread() {}, leave() {} }
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
@@ -61,7 +61,7 @@ async function delayedChange(features: readonly string[] = FEATURES) {
     const node = { network, dataDir, directory, trust: { authority() {} }, now: Date.now, log: quiet }
     const upkeep = createVoterUpkeep(
       node as never,
-      { registers, succession, groups, members, replaceAfterMs: MINUTE_MS } as never,
+      { registers, firstVoterRole, groups, members, replaceAfterMs: MINUTE_MS } as never,
     )
     upkeep.start()
     return upkeep

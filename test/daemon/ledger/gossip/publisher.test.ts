@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { NoticePublisher } from '../../../../daemon/ledger/gossip/notice-publisher.ts'
+import { ValuePublisher } from '../../../../daemon/ledger/gossip/publisher.ts'
 import { NOW, plan } from '../../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../../rollout/ledger/formats.ts'
 
@@ -18,7 +18,7 @@ function voter() {
     stats: {},
     takesDeltas: () => false,
   }
-  return { gossiped, publisher: new NoticePublisher(news as never, undefined as never, deps as never) }
+  return { gossiped, publisher: new ValuePublisher(news as never, undefined as never, deps as never) }
 }
 
 test('a voter does not gossip a value that the proposer already gossiped', () => {

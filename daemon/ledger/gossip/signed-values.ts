@@ -3,11 +3,11 @@ import {
   type Announcement,
   type Millis,
   NeedsUpgradeError,
-  NOTICE,
   type NodeId,
-  type Notice,
   nodeIdOf,
   open,
+  SIGNED_VALUE,
+  type SignedValueBody,
   type Statement,
 } from '../../../protocol/index.ts'
 import { decodeValue, encodeValue, type LedgerValue } from '../../../rollout/index.ts'
@@ -22,14 +22,14 @@ export interface SignedValue {
   readonly bytes: Uint8Array
 }
 
-export interface NoticeDeps extends Peers {
+export interface SignerDeps extends Peers {
   readonly trust: Trust
   readonly now: () => Millis
 }
 
-export function signNotice({ trust, network }: NoticeDeps, value: LedgerValue): SignedValue {
+export function signValue({ trust, network }: SignerDeps, value: LedgerValue): SignedValue {
   const { group, epoch, version } = value
-  const { bytes } = trust.sign(NOTICE, { group, epoch, version, value: encodeValue(value) })
+  const { bytes } = trust.sign(SIGNED_VALUE, { group, epoch, version, value: encodeValue(value) })
   return { value, signer: network.self, bytes }
 }
 
@@ -37,28 +37,32 @@ export function signNotice({ trust, network }: NoticeDeps, value: LedgerValue): 
  * Verifies and decodes a signed ledger value from a peer. If it is unusable, returns `ignore`, or `reject` to penalize
  * the sender.
  */
-export function openNotice({ trust, members }: NoticeDeps, message: Uint8Array): SignedValue | GossipVerdict {
-  let notice: Statement<Notice>
+export function openSignedValue({ trust, members }: SignerDeps, message: Uint8Array): SignedValue | GossipVerdict {
+  let statement: Statement<SignedValueBody>
   let value: LedgerValue
   try {
-    notice = open(NOTICE, trust.demand().fleet, message)
+    statement = open(SIGNED_VALUE, trust.demand().fleet, message)
   } catch (error) {
     return error instanceof NeedsUpgradeError ? 'ignore' : 'reject'
   }
   try {
-    value = decodeValue(notice.body.value)
+    value = decodeValue(statement.body.value)
   } catch {
     // A newer fleetd version may have encoded the value, so do not penalize the sender.
     return 'ignore'
   }
-  const signer = nodeIdOf(notice.signers[0]!)
-  // Do not penalize the sender: an unknown signer may have just joined. The notice still spreads through the nodes that
+  const signer = nodeIdOf(statement.signers[0]!)
+  // Do not penalize the sender: an unknown signer may have just joined. The value still spreads through the nodes that
   // know the signer.
   if (!members.isMember(signer)) return 'ignore'
-  if (value.group !== notice.body.group || value.epoch !== notice.body.epoch || value.version !== notice.body.version)
+  if (
+    value.group !== statement.body.group ||
+    value.epoch !== statement.body.epoch ||
+    value.version !== statement.body.version
+  )
     return 'reject'
   // Values are ordered by their version, so the signer's clock does not matter.
-  return { value, signer, bytes: notice.bytes }
+  return { value, signer, bytes: statement.bytes }
 }
 
 export interface SignedAnnouncement {
@@ -71,7 +75,7 @@ export interface SignedAnnouncement {
  * verdict `ignore` or `reject` instead.
  */
 export function openAnnouncement(
-  { trust, members }: NoticeDeps,
+  { trust, members }: SignerDeps,
   message: Uint8Array,
 ): SignedAnnouncement | GossipVerdict {
   try {

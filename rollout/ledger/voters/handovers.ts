@@ -10,15 +10,12 @@ import {
 import { genesis } from '../rules/apply.ts'
 import type { LedgerValue } from '../state/value.ts'
 
-// The fleet's first node is the only initial voter of every ledger that has not started yet, and so can pass that role
-// on without a vote. One signed "handover" names the successor for all such ledgers.
+// The first voter, at first the fleet's founder, is the only voter of every ledger that has not begun. So it can pass
+// that role on without a vote, by signing a handover.
 
 export type Handovers = readonly Statement<Handover>[]
 
-/**
- * Limits on the number and total size of the statements that pass on the initial-voter role, so that they all fit in
- * one request.
- */
+/** Limits on the number and total size of handovers, so that they all fit in one request. */
 export const MAX_HANDOVERS = 2_000
 const MAX_TOTAL_BYTES = 900 * 1024
 
@@ -34,15 +31,12 @@ function onlyGenesisVoter(authority: Authority, group: string): NodeId | undefin
 export const firstVoter = (authority: Authority, chain: Handovers): NodeId | undefined =>
   chain.at(-1)?.body.heir ?? onlyGenesisVoter(authority, '*')
 
-/**
- * For each member, the id that it reports for the Nth handover of the initial voter role. Null if the member knows no
- * such handover or did not answer.
- */
+/** The id that each member reports for the Nth handover. Null if it knows no such handover or did not answer. */
 type Witnesses = ReadonlyMap<NodeId, Digest | null>
 
 /**
- * Whether other members confirm a handover of the initial voter role. At least two must report it, and more than report
- * any competing handover. If only one member was asked, that member's report is enough.
+ * Whether other members confirm a handover. At least two must report it, and more than report any competing handover.
+ * If only one member was asked, that member's report is enough.
  */
 function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses): boolean {
   const answers = [...witnesses].filter(([node]) => !revoked.has(node)).map(([, answer]) => answer)
@@ -52,9 +46,8 @@ function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses):
 }
 
 /**
- * Whether `next` validly extends the chain of handovers, which pass on the role of initial voter for new groups. A
- * handover signed with a revoked key counts only if other members confirm it, because a thief could backdate the
- * signature.
+ * Whether `next` validly extends the chain. A handover signed with a revoked key counts only if other members confirm
+ * it, because a thief could backdate the signature.
  */
 export function mayExtend(
   authority: Authority,

@@ -18,35 +18,28 @@ import type { LedgerMembers } from '../members.ts'
 import { type HandoverStore, handoversSchema } from './handover-store.ts'
 
 /**
- * The RPC that sends a peer the chain of handovers from a given position on. Each handover passes on the role of
- * initial voter for new groups. The response is the length of the peer's chain.
+ * The RPC that sends a peer the chain of handovers from a given position on. It returns the length of the peer's chain.
  */
 const SYNC_SERVICE = 'handovers'
 const syncSchema = z.tuple([fields.counter, handoversSchema])
-/** The RPC that offers a peer the role of initial voter for new groups. The response says whether the peer accepts. */
+/** The RPC that offers a peer the first voter's role. The response says whether the peer accepts. */
 const OFFER_SERVICE = 'handover-offer'
-/**
- * The RPC that asks a peer which handover of the initial-voter role it has at a given position in the chain of
- * handovers. The response is a `Testimony`.
- */
+/** The RPC that asks a peer which handover it has at a given position in the chain. */
 const WITNESS_SERVICE = 'handover-witness'
 /**
- * A member's answer when asked which handover of the initial-voter role it has at a given position in the chain: the
- * handover's id, null if it has none, or false if it has not been connected long enough to be sure.
+ * A witness's answer: the handover's id, null if it has none, or false if it has not been connected long enough to be
+ * sure.
  */
 const testimonySchema = z.union([fields.digest, z.null(), z.literal(false)])
 type Testimony = z.infer<typeof testimonySchema>
 const MAX_WITNESSES = 16
-/**
- * The timeout for asking peers to confirm a transfer of the initial voter role. They are asked while this node serves a
- * sync request, so this must be shorter than that request's timeout.
- */
+/** Witnesses are asked while this node serves a sync request, so this must be shorter than that request's timeout. */
 const WITNESS_TIMEOUT_MS = 2_000
-/** How long a member must have had neighbours before it is assumed to know every transfer of the initial voter role. */
+/** How long a member must have had neighbours before it is assumed to know every handover. */
 const UP_TO_DATE_MS = 60_000
 const REQUEST_TIMEOUT_MS = 3_000
 /**
- * The time limit for each step of a handover: finding the next initial voter, and sending the handover to that node. A
+ * The time limit for each step of a handover: finding the next first voter, and sending the handover to that node. A
  * node that accepts the role and then starts to leave also waits this long for the handover to arrive.
  */
 const STEP_TIMEOUT_MS = 10_000
@@ -54,7 +47,7 @@ const RETRY_MS = 200
 
 type Node = Pick<NodeContext, 'network' | 'directory' | 'trust' | 'random' | 'now' | 'log'>
 
-export interface SuccessionInit {
+export interface FirstVoterRoleInit {
   readonly handovers: HandoverStore
   readonly members: Pick<LedgerMembers, 'addresses' | 'neighbours'>
   /** Lists every group whose ledger this node may have created. */
@@ -62,20 +55,20 @@ export interface SuccessionInit {
 }
 
 /**
- * When the node that is the initial voter for new groups leaves, hands that role to another member and tells all
- * members.
+ * The first voter is the only voter of every ledger that has not begun. When it leaves, it signs a handover of that
+ * role to another member, and tells all members.
  */
-export class Succession {
+export class FirstVoterRole {
   readonly #node: Node
-  readonly #init: SuccessionInit
-  /** For each neighbour, how many handovers of the initial voter role this node has sent to it. */
+  readonly #init: FirstVoterRoleInit
+  /** How many handovers this node has sent to each neighbour. */
   #sent = new Map<NodeId, number>()
   #accepted: { readonly from: NodeId; readonly until: number } | undefined
   #isLeaving = false
-  /** Since when this node has had a neighbour whose fleetd supports handing over the role of initial voter. */
+  /** Since when this node has had a neighbour whose fleetd supports handovers. */
   #linkedSince: Millis | undefined
 
-  constructor(node: Node, init: SuccessionInit) {
+  constructor(node: Node, init: FirstVoterRoleInit) {
     this.#node = node
     this.#init = init
     node.network.serve(SYNC_SERVICE, async (from, body) => {
@@ -103,7 +96,7 @@ export class Succession {
     })
   }
 
-  /** Sends all handovers of the initial-voter role to the neighbours that may lack some. Never throws. */
+  /** Sends all handovers to the neighbours that may lack some. Never throws. */
   async spread(): Promise<void> {
     const { directory, now, log } = this.#node
     const { handovers, members } = this.#init
@@ -130,8 +123,8 @@ export class Succession {
   }
 
   /**
-   * If this node is the initial voter for new groups, passes that role to another member. Refuses to take the role
-   * until `stay` is called. A failure is logged, not thrown.
+   * If this node is the first voter, hands that role over. Refuses to take the role until `stay` is called. A failure
+   * is logged, not thrown.
    */
   async leave(successor: NodeId | undefined): Promise<void> {
     const { network, trust, log } = this.#node
@@ -152,8 +145,8 @@ export class Succession {
   }
 
   /**
-   * Stores a peer's handovers (signed transfers of the initial voter role), and returns how many this node now has. A
-   * handover signed by a revoked node is stored only if other members confirm it.
+   * Stores a peer's handovers, and returns how many this node now has. One signed by a revoked node is stored only if
+   * other members confirm it.
    */
   async #receive(sender: NodeId, from: number, statements: readonly Uint8Array[]): Promise<number> {
     const { handovers } = this.#init

@@ -1,13 +1,13 @@
 import { ANNOUNCEMENT } from '../../../protocol/index.ts'
-import { isNewer, type LedgerValue, noticeDelayMs, spacingOf, takesBatches } from '../../../rollout/index.ts'
+import { gossipDelayMs, isNewer, type LedgerValue, spacingOf, takesBatches } from '../../../rollout/index.ts'
 import { whenNotBusy } from '../../base/round-budget.ts'
 import { encodeDeltaMessage } from '../../network/gossip/deltas-topic.ts'
 import type { LedgerStats } from '../client/stats.ts'
 import type { Announcements } from './announcements.ts'
 import type { GroupNews } from './news.ts'
-import { type NoticeDeps, signNotice } from './notices.ts'
+import { type SignerDeps, signValue } from './signed-values.ts'
 
-export interface NoticePublisherDeps extends NoticeDeps {
+export interface ValuePublisherDeps extends SignerDeps {
   /** Whether every member understands a ledger value that is gossiped as a delta against an earlier value. */
   readonly takesDeltas: () => boolean
   readonly stats: LedgerStats
@@ -26,15 +26,15 @@ const BACKUP_MS = 1_500
 const BACKUP_SPACINGS = 3
 
 /** Gossips the values that this node writes to one ledger. Under load, one message covers several writes. */
-export class NoticePublisher {
+export class ValuePublisher {
   readonly #news: GroupNews
   readonly #announcements: Announcements
-  readonly #deps: NoticePublisherDeps
+  readonly #deps: ValuePublisherDeps
   #last: { readonly value: LedgerValue; readonly at: number } | undefined
   #pending: { readonly value: LedgerValue; readonly at: number } | undefined
   #timer: NodeJS.Timeout | undefined
 
-  constructor(news: GroupNews, announcements: Announcements, deps: NoticePublisherDeps) {
+  constructor(news: GroupNews, announcements: Announcements, deps: ValuePublisherDeps) {
     this.#news = news
     this.#announcements = announcements
     this.#deps = deps
@@ -66,7 +66,7 @@ export class NoticePublisher {
 
   #schedule(value: LedgerValue, graceMs: number): void {
     const [last, pending, now] = [this.#last, this.#pending, performance.now()]
-    const dueAt = last === undefined ? now : Math.max(now, last.at + noticeDelayMs(last.value, value))
+    const dueAt = last === undefined ? now : Math.max(now, last.at + gossipDelayMs(last.value, value))
     const at = Math.min(dueAt + graceMs, graceMs > 0 && pending !== undefined ? pending.at : Number.POSITIVE_INFINITY)
     this.#pending = { value, at }
     clearTimeout(this.#timer)
@@ -83,14 +83,14 @@ export class NoticePublisher {
     if (value === undefined) return
     this.#pending = undefined
     this.#last = { value, at: performance.now() }
-    const notice = signNotice(this.#deps, value)
-    this.#news.keep(notice)
+    const signed = signValue(this.#deps, value)
+    this.#news.keep(signed)
     const isWhole = !takesDeltas()
     const message = isWhole
-      ? notice.bytes
-      : encodeDeltaMessage('notice', trust.sign(ANNOUNCEMENT, this.#announcements.add(notice)).bytes)
+      ? signed.bytes
+      : encodeDeltaMessage('notice', trust.sign(ANNOUNCEMENT, this.#announcements.add(signed)).bytes)
     network.publish(isWhole ? 'rollouts' : 'deltas', message)
-    stats.notices += 1
-    stats.largestNoticeBytes = Math.max(stats.largestNoticeBytes, message.byteLength)
+    stats.gossiped += 1
+    stats.largestGossipBytes = Math.max(stats.largestGossipBytes, message.byteLength)
   }
 }
