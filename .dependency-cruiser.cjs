@@ -25,6 +25,34 @@ const daemonOrder = DAEMON.map((folder, at) => ({
   to: { path: '^daemon/', pathNot: `^daemon/(${DAEMON.slice(0, at + 1).join('|')})/` },
 }))
 
+// The ledger's two formats; see rollout/ledger/single-rollout/value.ts.
+const ledger = paths => `^rollout/ledger/(${paths.join('|')})`
+const FROZEN = ['rules/', 'single-rollout/(?!convert)', 'state/(bits|roster|seat)']
+const ledgerFormats = [
+  {
+    name: 'frozen-ledger-rules-call-no-live-rule',
+    comment: 'every release must compute the same single-rollout values; put a new or changed rule in apps/',
+    severity: 'error',
+    from: { path: ledger(FROZEN) },
+    to: { path: '^rollout/', pathNot: ledger([...FROZEN, 'state/(state|value)\\.ts']) },
+  },
+  {
+    name: 'single-rollout-only-through-formats',
+    comment:
+      'ask formatOf or capabilitiesOfLedger in rollout/ledger/formats.ts; only local ledgers have a fixed format',
+    severity: 'error',
+    from: { path: '^rollout/', pathNot: ledger(['single-rollout/', 'formats\\.ts', 'local/ledger\\.ts']) },
+    to: { path: ledger(['single-rollout/(?!value)']) },
+  },
+  {
+    name: 'no-reducer-in-legacy',
+    comment: 'legacy/ only adapts messages and files of fleetd 0.1 and 0.2, so no reducer may depend on it',
+    severity: 'error',
+    from: { path: ledger(['apps/', 'reducer/', 'state/', 'single-rollout/', 'formats\\.ts']) },
+    to: { path: ledger(['legacy/']) },
+  },
+]
+
 module.exports = {
   forbidden: [
     arrow('protocol', []),
@@ -33,6 +61,7 @@ module.exports = {
     arrow('daemon', ['protocol', 'membership', 'rollout']),
     arrow('cli', ['protocol']),
     ...daemonOrder,
+    ...ledgerFormats,
     surface('membership'),
     surface('rollout'),
     surface('protocol/tree'),

@@ -1,7 +1,7 @@
 import { type Address, budgetOf, isKnownToLack, type NodeId } from '../../protocol/index.ts'
 import type { GroupRules } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import { mayConvert } from './legacy/format.ts'
+import { mayConvert } from './plans/conversion.ts'
 import type { Plans } from './plans/plans.ts'
 import type { HandoverStore } from './reconfiguration/handover-store.ts'
 

@@ -1,5 +1,5 @@
 import type { NodeId } from '../../protocol/index.ts'
-import { isHostPermit, isLocalToken, isPerApp, type LedgerValue, type Permit } from '../../rollout/index.ts'
+import { capabilitiesOfLedger, isHostPermit, isLocalToken, type LedgerValue, type Permit } from '../../rollout/index.ts'
 
 /** The name under which a drain of the whole host holds the lock. No layer can have this name. */
 export const HOST = ''
@@ -76,7 +76,7 @@ export function createHostLock(): HostLock {
  */
 export const lockModeFor = (value: LedgerValue | undefined, node: NodeId): LockMode =>
   value !== undefined &&
-  (isPerApp(value) || isLocalToken(value.nextToken)) &&
+  (capabilitiesOfLedger(value).perAppRollouts || isLocalToken(value.nextToken)) &&
   !value.permits.some(permit => permit.node === node && permit.app === undefined)
     ? 'shared'
     : 'exclusive'

@@ -2,7 +2,7 @@
 // those come from other hosts' wall clocks, so a soak could end at once or last a year, and a rollout would count as
 // stalled after a night in which all hosts were off.
 import { budgetOf, capabilitiesOfVoters, type Millis, millis, type Plan } from '../../protocol/index.ts'
-import { isSoaking } from '../ledger/rules/soak.ts'
+import { isSoaking } from '../ledger/apps/soak.ts'
 import { isOver } from '../ledger/rules/stages.ts'
 import { rolloutsIn } from '../ledger/state/read.ts'
 import type { AppState } from '../ledger/state/value.ts'

@@ -1,6 +1,6 @@
 import { isReachable, type NodeId, reclaimAfterOf } from '../../protocol/index.ts'
+import { capabilitiesOfLedger } from '../ledger/formats.ts'
 import { isActive } from '../ledger/state/read.ts'
-import { isPerApp } from '../ledger/state/value.ts'
 import type { Duty, DutyView, Finding } from './duty.ts'
 import { isVoter, reachesMajority } from './voters.ts'
 
@@ -51,6 +51,6 @@ function absentHosts(view: DutyView): NodeId[] {
 function reclaimOf({ value, now }: DutyView, node: NodeId): Finding[] {
   const tokens = value.permits.filter(permit => permit.node === node).map(({ token }) => token)
   // A ledger in the legacy format cannot record a loss that frees a permit or affects a rollout.
-  if (!isPerApp(value) && (tokens.length > 0 || isActive(value))) return []
+  if (!capabilitiesOfLedger(value).reclaimsPermits && (tokens.length > 0 || isActive(value))) return []
   return [{ type: 'due', key: node, action: { type: 'reclaim', node, tokens, now: now.wall } }]
 }

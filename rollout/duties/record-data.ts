@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { capabilitiesOfVoters } from '../../protocol/index.ts'
+import { capabilitiesOfLedger } from '../ledger/formats.ts'
 import { appsOf } from '../ledger/state/read.ts'
-import { type ActionOf, type App, isPerApp } from '../ledger/state/value.ts'
+import type { ActionOf, App } from '../ledger/state/value.ts'
 import { shouldPin } from '../placement/data.ts'
 import { dataOf, type RolloutsView } from '../placement/data-hosts.ts'
 import type { Duty, DutyView, Finding } from './duty.ts'
@@ -13,7 +14,7 @@ const INTERVAL_MS = 1_000
 export const recordData: Duty = {
   name: 'record-data',
   pacing: { everyMs: INTERVAL_MS, takesTurns: true, timeoutMs: 5_000, retryMs: INTERVAL_MS },
-  applies: view => isVoter(view) && isPerApp(view.value),
+  applies: view => isVoter(view) && capabilitiesOfLedger(view.value).perAppRollouts,
   needs({ value, isCompiled }) {
     const selectors = appsOf(value).flatMap(({ placement }) => (placement === null ? [] : [placement.tags]))
     return selectors.every(isCompiled) ? undefined : { selectors, memory: false }

@@ -1,5 +1,5 @@
 import { isReachable } from '../../protocol/index.ts'
-import { isSoaking, soakBlockers, soakStallsAt } from '../ledger/rules/soak.ts'
+import { isSoaking, soakBlockers, soakStallsAt } from '../ledger/apps/soak.ts'
 import { soakOf } from '../ledger/rules/stages.ts'
 import { hasBit } from '../ledger/state/bits.ts'
 import { rolloutsIn } from '../ledger/state/read.ts'

@@ -1,6 +1,6 @@
 import { millis } from '../../protocol/index.ts'
-import { isSoaking } from '../ledger/rules/soak.ts'
-import { stalled } from '../ledger/rules/stall.ts'
+import { isSoaking } from '../ledger/apps/soak.ts'
+import { stalled } from '../ledger/apps/stall.ts'
 import type { Duty, DutyView, Finding } from './duty.ts'
 import { ProgressTimes, TIMER_PACING, type TimedRollout, timesRollouts } from './progress.ts'
 

@@ -1,12 +1,16 @@
 // A group's ledger: a CASPaxos register that holds the rollout state and the permits. paxos/ is the register, state/ is
-// what it holds, and voters/ decides who stores it. rules/apply.ts is the reducer, and apps/ holds its rules for one app.
+// what it holds, and voters/ decides who stores it. reducer/ applies an action through formats.ts, which chooses between
+// apps/ and single-rollout/. New rules go into apps/. single-rollout/ is frozen, and so are the rules/ that both share.
 
+export { disrupts, overAppBudget } from './apps/budget.ts'
 export { endOf, isGone } from './apps/history.ts'
 export { placementAfter } from './apps/progress.ts'
 export { awaitsPreDeploy, jobOf, preDeployOf } from './apps/runs.ts'
+export { isSoaking, soakBlockers, soakStallsAt } from './apps/soak.ts'
+export { stalled } from './apps/stall.ts'
 export { settled } from './apps/target.ts'
+export { capabilitiesOfLedger } from './formats.ts'
 export { isForwardableToAll } from './legacy/actions.ts'
-export { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
 export { agreesWith, installedIn, type VoterContext, type VoterState, vote } from './paxos/acceptor.ts'
 export {
   type Batch,
@@ -15,7 +19,6 @@ export {
   isRoutine,
   lingerMs,
   nextWrite,
-  takesBatches,
 } from './paxos/batch.ts'
 export { type CatchUp, type CatchUpInput, catchUp, lossText } from './paxos/catch-up.ts'
 export { type Claim, credibleClaim, isTrustedValue, MAX_VERSION_JUMP } from './paxos/claims.ts'
@@ -49,15 +52,13 @@ export {
 } from './paxos/proposer.ts'
 export type { Prepared } from './paxos/proposer-phases.ts'
 export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './paxos/voter.ts'
-export { apply, type GroupRules, genesis, plansNeeded, successor, withRules } from './rules/apply.ts'
-export { type Asker, admit, forbidden, type Sender } from './rules/authorize.ts'
-export { budgetOutsideRollout, disrupts, overAppBudget, overBudget, zoneIn } from './rules/budget.ts'
+export { apply, type GroupRules, plansNeeded, successor, withRules } from './reducer/apply.ts'
+export { type Asker, admit, forbidden, type Sender } from './reducer/authorize.ts'
+export { budgetOutsideRollout, overBudget, zoneIn } from './rules/budget.ts'
 export { type Presence, skippable, vacantSeat } from './rules/departures.ts'
 export { countOverflow, isDenied, isFenced, withExclusionsOf } from './rules/exclusions.ts'
-export { leftoversOf } from './rules/leftovers.ts'
 export { WRITTEN_OFF } from './rules/readmit.ts'
 export { isRefusal, refuse } from './rules/refusal.ts'
-export { isSoaking, soakBlockers, soakStallsAt } from './rules/soak.ts'
 export {
   activePhase,
   countSettled,
@@ -69,8 +70,10 @@ export {
   stageStart,
   stagesOf,
 } from './rules/stages.ts'
-export { awaited, stalled } from './rules/stall.ts'
+export { awaited } from './rules/stall.ts'
+export { genesis } from './single-rollout/value.ts'
 export { countBits, hasBit } from './state/bits.ts'
+export { leftoversOf } from './state/leftovers.ts'
 export * from './state/read.ts'
 export { causeOf, describePhase, describeReason } from './state/reasons.ts'
 export { rosterIndex } from './state/roster.ts'
@@ -84,7 +87,6 @@ export {
   type DataRecord,
   type HistoryEntry,
   isHostPermit,
-  isPerApp,
   type JobRun,
   type LedgerAction,
   type LedgerValue,

@@ -1,5 +1,5 @@
 import { type Digest, INSTALLED_SYSTEM, type Millis, millis } from '../../protocol/index.ts'
-import { takesBatches } from '../ledger/paxos/batch.ts'
+import { capabilitiesOfLedger } from '../ledger/formats.ts'
 import { gossipSpacingMs } from '../ledger/paxos/gossip-pacing.ts'
 import { activePhase, countSettled, isForward } from '../ledger/rules/stages.ts'
 import type { AppState, Permit, Refusal } from '../ledger/state/value.ts'
@@ -214,7 +214,7 @@ function unmetRequirement({ conditions, beside }: ReplacementState): string | un
 const outOfTurn = ({ plan, random }: ReplacementState): number =>
   OUT_OF_TURN_MS + random.int(OUT_OF_TURN_SPACING_MS * (plan?.body.roster.length ?? 1))
 
-const isBatched = ({ value }: ReplacementState): boolean => takesBatches(value ?? undefined)
+const isBatched = ({ value }: ReplacementState): boolean => capabilitiesOfLedger(value).batches
 
 /** Returns how many queue positions this node is behind the nodes that may ask for a permit immediately. */
 const placesLate = (m: ReplacementState, { before, behind }: ReplacementTarget): number =>

@@ -1,6 +1,7 @@
 import { type Digest, type Millis, type NodeId, type Plan, type Statement, windowsAt } from '../../protocol/index.ts'
+import { disrupts } from '../ledger/apps/budget.ts'
 import { awaitsPreDeploy } from '../ledger/apps/runs.ts'
-import { disrupts, zoneIn } from '../ledger/rules/budget.ts'
+import { zoneIn } from '../ledger/rules/budget.ts'
 import { activePhase, isForward, stageEnd, stagesOf } from '../ledger/rules/stages.ts'
 import { hasBit } from '../ledger/state/bits.ts'
 import { describePhase } from '../ledger/state/reasons.ts'

@@ -40,7 +40,7 @@ test('preserves unknown fields from a newer fleetd, but rejects a plan or policy
   const replaced = {
     'protocol/statements/statement.ts': 'test/compat/newer/statement.ts',
     'protocol/codec/newer.ts': 'test/compat/newer/newer.ts',
-    'rollout/ledger/rules/apply.ts': 'test/compat/newer/apply.ts',
+    'rollout/ledger/reducer/apply.ts': 'test/compat/newer/apply.ts',
   }
   await bundleDaemon(program, replaced, '9.0.0')
   const hosts = await box.fleet(3, at => ({

@@ -7,8 +7,8 @@ import {
   type Random,
   RUN_OUTCOMES,
 } from '../../protocol/index.ts'
-import { type AppState, appState, isOver, isPerApp, type LedgerAction, type LedgerValue } from '../../rollout/index.ts'
-import type { LegacyValue } from '../../rollout/ledger/legacy/value.ts'
+import { type AppState, appState, isOver, type LedgerAction, type LedgerValue } from '../../rollout/index.ts'
+import type { SingleRolloutValue } from '../../rollout/ledger/single-rollout/value.ts'
 import { image, knownPlans, later, NODES, plan } from '../rollout/ledger/fixtures.ts'
 
 // Generates the ledger actions of each release. Do not add an action or a field that the release did not have.
@@ -47,7 +47,7 @@ function randomTerms(random: Random, layer: string, generation: number, previous
   }
 }
 
-export function actionOf02(random: Random, value: LegacyValue, now: Millis): LedgerAction {
+export function actionOf02(random: Random, value: SingleRolloutValue, now: Millis): LedgerAction {
   const pick = picker(random)
   const member = () => randomMember(random)
   const { node, zone } = member()
@@ -94,7 +94,7 @@ export function actionOf02(random: Random, value: LegacyValue, now: Millis): Led
 }
 
 export function actionOf03(random: Random, value: LedgerValue, now: Millis): LedgerAction {
-  if (!isPerApp(value)) return actionOf02(random, value, now)
+  if (value.format !== 3) return actionOf02(random, value, now)
   const pick = picker(random)
   const app = appState(value, pick(...LAYERS), knownPlans)
   const { node } = randomMember(random)

@@ -4,16 +4,8 @@ import { build } from 'esbuild'
 import { beforeAll, expect, test } from 'vitest'
 import { PHASES, type Plan, seededRandom } from '../../protocol/index.ts'
 import * as current from '../../rollout/index.ts'
-import {
-  apply,
-  genesis,
-  isPerApp,
-  isRefusal,
-  type LedgerAction,
-  type LedgerValue,
-  type Refusal,
-} from '../../rollout/index.ts'
-import type { LegacyValue } from '../../rollout/ledger/legacy/value.ts'
+import { apply, genesis, isRefusal, type LedgerAction, type LedgerValue, type Refusal } from '../../rollout/index.ts'
+import type { SingleRolloutValue } from '../../rollout/ledger/single-rollout/value.ts'
 import { knownPlans, later, NODES } from '../rollout/ledger/fixtures.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, type OldRelease, V0_2, V0_3 } from './old-build.ts'
 import { actionOf02, actionOf03 } from './random-actions.ts'
@@ -26,7 +18,7 @@ const STEPS = 800
 
 interface Reducer02 {
   genesis: typeof genesis
-  apply(value: LegacyValue, action: LedgerAction, plan: Plan | undefined): LegacyValue | Refusal
+  apply(value: SingleRolloutValue, action: LedgerAction, plan: Plan | undefined): SingleRolloutValue | Refusal
 }
 
 beforeAll(async () => void (await Promise.all([V0_2, V0_3].map(buildRelease))), BUILD_TIMEOUT_MS)
@@ -111,7 +103,7 @@ test("random actions that fleetd 0.3 knows give the same results as in 0.3, and 
         expectSame(current.decodeValue(released.encodeValue(value)), stored, where)
         expectSame(released.decodeValue(current.encodeValue(value)), stored, where)
       }
-      if (!isPerApp(value)) continue
+      if (value.format !== 3) continue
       if (step % 20 === 0) value = withDataRecorded(value)
       for (const { phase } of value.apps) phases.add(phase)
       accepted.add('job' in action ? `${action.type}-${action.job}` : action.type)

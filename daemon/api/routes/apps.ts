@@ -15,7 +15,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
-import { type AppState, appState, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
+import { type AppState, appState, capabilitiesOfLedger, isFenced, newestRollout } from '../../../rollout/index.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { OWN_USER } from '../../host/drivers/index.ts'
@@ -193,7 +193,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       const involved = await filterInTurns(present(), member => isEligible(member) && isInvolved(member), signal)
       const limit = pLimit(CONCURRENCY)
       const placement = query.placement === undefined ? value && appState(value, layer).placement : query.placement
-      const app = { perApp: value !== undefined && isPerApp(value), hasReplicas: placement?.replicas != null }
+      const app = { perApp: capabilitiesOfLedger(value).perAppRollouts, hasReplicas: placement?.replicas != null }
       const deployer = query.deployer ?? null
       const grants = deployer === null ? undefined : grantsOf(cluster.trust.demand().policy, [deployer])
       const lookup = { members: () => members().members(), ledger: groups.known, manifest: appPeers.manifest }

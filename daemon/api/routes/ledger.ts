@@ -1,5 +1,5 @@
 import { FleetError, NO_NODE, type NodeId, openRecovery, toDocument } from '../../../protocol/index.ts'
-import { countOverflow, isPerApp, targetsOf } from '../../../rollout/index.ts'
+import { capabilitiesOfLedger, countOverflow, targetsOf } from '../../../rollout/index.ts'
 import { permitView } from '../../rollout/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
@@ -25,7 +25,7 @@ export function ledgerHandlers({ cluster, rollouts }: Deps) {
       const { phase, reason } = rollouts.rollouts.statusIn(value)
       return {
         group,
-        perApp: isPerApp(value),
+        perApp: capabilitiesOfLedger(value).perAppRollouts,
         version: value.version,
         epoch: value.epoch,
         voters: value.voters.map(named),

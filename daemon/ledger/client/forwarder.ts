@@ -1,5 +1,6 @@
 import { type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import {
+  capabilitiesOfLedger,
   encodeProposal,
   isForwardableToAll,
   isRoutine,
@@ -7,7 +8,6 @@ import {
   type LedgerValue,
   type Proposal,
   type ProposerOutcome,
-  takesBatches,
 } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
@@ -64,7 +64,7 @@ export function createForwarder(init: {
    */
   function candidates({ group, voters }: LedgerValue, action: LedgerAction | null): NodeId[] {
     const own = voters.indexOf(network.self)
-    const joinsBatch = action !== null && isRoutine(action) && takesBatches(init.known?.(group))
+    const joinsBatch = action !== null && isRoutine(action) && capabilitiesOfLedger(init.known?.(group)).batches
     // One voter judges the times of all jobs, so that two clocks that disagree do not both start them.
     if (own >= 0 && !joinsBatch && action?.type !== 'claim' && !isForwardableToAll(action)) return []
     const able = (own < 0 ? voters : voters.slice(0, own)).filter(

@@ -1,6 +1,7 @@
 import pLimit from 'p-limit'
 import { FleetError, LIMITS, type Millis, type NodeId } from '../../../protocol/index.ts'
 import {
+  capabilitiesOfLedger,
   fastReject,
   isNewer,
   type LedgerAction,
@@ -8,7 +9,6 @@ import {
   type PlanLookup,
   type Proposal,
   type ProposerOutcome,
-  takesBatches,
 } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { CheckAsker } from '../voter/askers.ts'
@@ -103,7 +103,7 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
     // Queue only the actions that a whole group sends at once. Permit releases and operators' orders skip the queue.
     const isFrequent = action?.type === 'grant' || action?.type === 'already' || action?.type === 'unwell'
     if (!isFrequent) return propose(proposal, since, signal)
-    const enqueue = takesBatches(init.cached(group)) ? inBatches : oneByOne
+    const enqueue = capabilitiesOfLedger(init.cached(group)).batches ? inBatches : oneByOne
     return enqueue.pendingCount >= MAX_QUEUED ? BUSY : enqueue(() => propose(proposal, since, signal))
   }
 

@@ -1,6 +1,7 @@
 import type { Logger } from 'pino'
 import type { Millis, NodeId, Random } from '../../../protocol/index.ts'
 import {
+  capabilitiesOfLedger,
   createLedgerClient,
   type GroupRules,
   isNewer,
@@ -9,7 +10,6 @@ import {
   type LedgerValue,
   majorityOf,
   type ProposerOutcome,
-  takesBatches,
   type VoterReply,
   type VoterRequest,
 } from '../../../rollout/index.ts'
@@ -79,7 +79,8 @@ export class Quorum {
     const { network, members, forward } = this.#deps
     const { first } = this.#view.epoch()
     const needsDial = first.voters.some(voter => members.isAlive(voter) && network.routeTo(voter) === undefined)
-    if (first.voters.includes(network.self) || !needsDial || !takesBatches(this.#view.value)) return this.read(signal)
+    if (first.voters.includes(network.self) || !needsDial || !capabilitiesOfLedger(this.#view.value).batches)
+      return this.read(signal)
     const forwarded = forward(first, null, signal).then(({ outcome }) =>
       outcome?.type === 'committed' && this.#view.isKnownEra(outcome.value) ? outcome.value : null,
     )
@@ -122,7 +123,7 @@ export class Quorum {
 
   /** Like `runHere`, on behalf of another member. A read is batched with the next write, if there is one. */
   runFor(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
-    return takesBatches(this.#view.value) ? this.#propose(action, signal) : this.runHere(action, signal)
+    return capabilitiesOfLedger(this.#view.value).batches ? this.#propose(action, signal) : this.runHere(action, signal)
   }
 
   /** Whether this value came from a proposal that was made here, and not forwarded. */

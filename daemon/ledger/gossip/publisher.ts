@@ -1,5 +1,5 @@
 import { ANNOUNCEMENT } from '../../../protocol/index.ts'
-import { gossipDelayMs, isNewer, type LedgerValue, spacingOf, takesBatches } from '../../../rollout/index.ts'
+import { capabilitiesOfLedger, gossipDelayMs, isNewer, type LedgerValue, spacingOf } from '../../../rollout/index.ts'
 import { whenNotBusy } from '../../base/round-budget.ts'
 import { encodeDeltaMessage } from '../../network/gossip/deltas-topic.ts'
 import type { LedgerStats } from '../client/stats.ts'
@@ -50,7 +50,10 @@ export class ValuePublisher {
 
   /** Gossips another voter's write if that voter does not, which happens if it has crashed or runs fleetd 0.1. */
   backUp(value: LedgerValue): void {
-    this.#schedule(value, takesBatches(value) ? Math.max(BACKUP_MS, BACKUP_SPACINGS * spacingOf(value)) : 0)
+    this.#schedule(
+      value,
+      capabilitiesOfLedger(value).batches ? Math.max(BACKUP_MS, BACKUP_SPACINGS * spacingOf(value)) : 0,
+    )
   }
 
   /**

@@ -1,6 +1,11 @@
-import { capabilitiesOf, type Millis, type NodeId } from '../../../protocol/index.ts'
-import type { Electorate, LedgerValue, VoterCandidate } from '../../../rollout/index.ts'
-import { isFenced } from '../../../rollout/index.ts'
+import type { Millis, NodeId } from '../../../protocol/index.ts'
+import {
+  capabilitiesOfLedger,
+  type Electorate,
+  isFenced,
+  type LedgerValue,
+  type VoterCandidate,
+} from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 
 /** How long a member must have been alive before it may become a voter. */
@@ -21,14 +26,11 @@ export interface ElectorateInit extends Pick<NodeContext, 'now'> {
  */
 export function electorateOf(
   { directory, isRevoked, startedAt, replaceAfterMs, now }: ElectorateInit,
-  {
-    group,
-    voters,
-    ...value
-  }: Pick<LedgerValue, 'group' | 'voters' | 'fenced' | 'overflow'> & { readonly format?: number },
+  value: LedgerValue,
   successor?: NodeId,
 ): Electorate {
-  const all = directory.all().filter(member => value.format === undefined || capabilitiesOf(member).readsPerAppLedger)
+  const { group, voters } = value
+  const all = directory.all().filter(capabilitiesOfLedger(value).isReadableBy)
   const replaced = new Set(all.filter(directory.isSpare).map(member => member.replaces!.node))
   const steadySince = now() - MIN_ALIVE_MS
   const candidates = all.map(
@@ -46,7 +48,10 @@ export function electorateOf(
     }),
   )
   return {
-    ...{ group, voters, candidates, replaceAfterMs },
+    group,
+    voters,
+    candidates,
+    replaceAfterMs,
     isGone: node => isFenced(value, node) || isRevoked(node) || directory.find(node)?.status === 'left',
     absentMs: node => now() - Math.max(directory.find(node)?.since ?? 0, startedAt),
   }

@@ -1,5 +1,4 @@
 import {
-  capabilitiesOf,
   type Digest,
   encode,
   FleetError,
@@ -11,14 +10,13 @@ import {
   type RecoveryDraft,
 } from '../../../protocol/index.ts'
 import {
+  capabilitiesOfLedger,
   draftRecovery,
   encodeValue,
   fillVoters,
   isFenced,
   isLocalToken,
-  isPerApp,
   type LedgerValue,
-  MAX_LEGACY_BYTES,
   RECOVERY_CHANCES,
   recovered,
   withExclusionsOf,
@@ -66,13 +64,9 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   // must then confirm all of them as lost, along with the lost voters.
   const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !isFenced(survey.newest, node))
   const known = withDisputed(survey.newest, input.disputed)
-  const base: LedgerValue = {
-    ...known,
-    fenced: [...known.fenced, ...peers],
-    ...(rebuilt && !isPerApp(known) ? { targets: { ...known.targets, ...runningImages(input.all, group) } } : {}),
-  }
+  const base: LedgerValue = { ...known, fenced: [...known.fenced, ...peers] }
   const isOut = (node: NodeId): boolean => lost.includes(node) || isFenced(base, node)
-  const recovery = draftRecovery(base, {
+  const drafted = draftRecovery(base, {
     voters: [...newVoters(base, input.all, isOut)],
     lost,
     members: membersOf(base, input.mayBeOut, isOut),
@@ -80,12 +74,14 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
     now: input.now,
     chance: input.random.int(RECOVERY_CHANCES),
   })
+  const running = rebuilt && drafted.apps === undefined ? runningImages(input.all, group) : {}
+  const recovery = { ...drafted, targets: { ...drafted.targets, ...running } }
   if (isLocalToken(recovery.nextToken * 2))
     throw cannotRecover(
       group,
       'repeated recoveries have used up its permit sequence numbers; move its hosts to a new group',
     )
-  const maxBytes = (isPerApp(base) ? LIMITS.recovery : MAX_LEGACY_BYTES) - SIGNING_BYTES
+  const maxBytes = capabilitiesOfLedger(base).maxRecoveryBytes - SIGNING_BYTES
   if (Math.max(encode(recovery).byteLength, encodeValue(recovered(recovery)).byteLength) > maxBytes)
     throw cannotRecover(
       group,
@@ -110,9 +106,11 @@ const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValu
 
 function newVoters(base: LedgerValue, all: DraftInput['all'], isOut: (node: NodeId) => boolean): readonly NodeId[] {
   const candidates = all
-    .filter(member => !isPerApp(base) || capabilitiesOf(member).readsPerAppLedger)
+    .filter(capabilitiesOfLedger(base).isReadableBy)
     .map(({ id, zone, group, status, class: of }) => ({
-      ...{ node: id, zone, group },
+      node: id,
+      zone,
+      group,
       here: status === 'alive',
       steady: status === 'alive' && of !== 'intermittent',
     }))

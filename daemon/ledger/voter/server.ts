@@ -55,7 +55,7 @@ export interface VoterServerInit {
   readonly log: Logger
 }
 
-/** Serves peers' requests to this node as a voter, subject to the authorization in rollout/ledger/rules/authorize.ts. */
+/** Serves peers' requests to this node as a voter, subject to the authorization in rollout/ledger/reducer/authorize.ts. */
 export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
   const { network, trust, members, plans, validator, checkAsker, now, fleetClock, log } = init
   const verifying = new Map<string, Promise<unknown>>()

@@ -15,10 +15,10 @@ import { compileFilter, filterInTurns, tagConditions } from '../../../protocol/p
 import {
   type AppState,
   appState,
+  capabilitiesOfLedger,
   failingLayers,
   isDenied,
   isFenced,
-  isPerApp,
   rolloutBefore,
   settled,
 } from '../../../rollout/index.ts'
@@ -93,7 +93,7 @@ export async function draftOf(
   images: PastImages,
 ): Promise<Draft> {
   const value = settled(appState(ledger, layer, plans))
-  const perApp = isPerApp(ledger) || mayConvert(ledger, layer, members)
+  const perApp = capabilitiesOfLedger(ledger).perAppRollouts || mayConvert(ledger, layer, members)
   const active = rolloutBefore(ledger, layer, perApp, plans)
   const hasLayer = (member: Member): boolean =>
     member.group === group && member.layers.some(each => each.layer === layer)

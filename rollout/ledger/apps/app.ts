@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 import type { Millis } from '../../../protocol/index.ts'
-import { disrupts } from '../rules/budget.ts'
 import { emptyBits } from '../state/bits.ts'
 import type { App, AppLedger, AppState, Permit, Reason } from '../state/state.ts'
+import { disrupts } from './budget.ts'
 
 export const operatorReason = (detail: string): Reason => ({ code: 'operator', detail })
 

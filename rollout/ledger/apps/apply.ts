@@ -11,9 +11,7 @@ import {
 import { fence, isFenced } from '../rules/exclusions.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../rules/replay.ts'
-import { isSoakStalled } from '../rules/soak.ts'
 import { isOver } from '../rules/stages.ts'
-import { stalled } from '../rules/stall.ts'
 import { coversHost } from '../state/state.ts'
 import type {
   ActionOf,
@@ -42,6 +40,8 @@ import {
   writtenOff,
 } from './progress.ts'
 import { encodedBytes } from './size.ts'
+import { isSoakStalled } from './soak.ts'
+import { stalled } from './stall.ts'
 import { APPS_BYTES, start } from './start.ts'
 
 // The reducer of the per-app ledger format. It stores reason codes instead of sentences, so messages can be reworded

@@ -10,9 +10,9 @@ import {
   limitReached,
   rollbackImage,
 } from '../rules/stages.ts'
-import { isPausedByStall } from '../rules/stall.ts'
 import type { AppState, Reason, Refusal } from '../state/value.ts'
 import { advance, nextStage, withoutFenced, wrongPhase } from './progress.ts'
+import { isPausedByStall } from './stall.ts'
 import { held } from './target.ts'
 
 // Applies operator orders to a rollout: pause, resume, promote, abort and undo.

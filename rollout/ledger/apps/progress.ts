@@ -14,13 +14,13 @@ import {
   rollbackImage,
   soakAfterStage,
 } from '../rules/stages.ts'
-import { isPausedByStall } from '../rules/stall.ts'
 import { clearBit, hasBit, setBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
 import { seatOf } from '../state/seat.ts'
 import { type ActionOf, type AppState, isHostPermit, type Permit, type Reason, type Refusal } from '../state/value.ts'
 import { fingerprintOf, operatorReason } from './app.ts'
 import { awaitsPreDeploy, isPreDeploying } from './runs.ts'
+import { isPausedByStall } from './stall.ts'
 import { completed, held, rolledBack } from './target.ts'
 
 // Advances a rollout as hosts report results. In this file, `progressAt` is the time of the action being applied.

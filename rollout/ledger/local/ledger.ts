@@ -1,19 +1,19 @@
 import type { Millis, NodeId, Plan, Statement } from '../../../protocol/index.ts'
-import { applyLegacy, genesis } from '../legacy/apply.ts'
-import type { LegacyValue } from '../legacy/value.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { activePhase, isForward, isOver } from '../rules/stages.ts'
+import { applyToSingleRollout } from '../single-rollout/apply.ts'
+import { genesis, type SingleRolloutValue } from '../single-rollout/value.ts'
 import { hasBit } from '../state/bits.ts'
 import type { LedgerAction, LedgerValue, Refusal } from '../state/value.ts'
 import { singleNodePlan } from './single-node-plan.ts'
 
 /**
  * A node's local ledger for one app. The node is the only voter and proposer, so a change is committed once it is on
- * the node's disk. The ledger holds one rollout and one permit at a time, so the format and the reducer of fleetd 0.1
- * are sufficient.
+ * the node's disk. The ledger holds one rollout and one permit at a time, so it stays in the single-rollout
+ * format.
  */
 export interface LocalLedger {
-  readonly value: LegacyValue
+  readonly value: SingleRolloutValue
   /** The signed plan whose digest is `value.plan`. */
   readonly plan: Statement<Plan> | null
   /** How many times the plan was retried because the host lost its network during an attempt, and when it last was. */
@@ -44,9 +44,9 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
     return refuse('phase', 'this action does not apply with local coordination, where each host updates on its own')
   // A local ledger covers only this node, so other members that are down must not block a permit.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
-  const result = applyLegacy(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)
+  const result = applyToSingleRollout(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)
   if (isRefusal(result)) return result
-  // Scope the permit to its app. The legacy reducer grants whole-host permits, which would block the other apps.
+  // Scope the permit to its app. The reducer grants whole-host permits, which would block the other apps.
   const app = action.type === 'grant' ? action.app : undefined
   const permits = app === undefined ? result.permits : result.permits.map(permit => ({ ...permit, app }))
   return { ...ledger, value: { ...result, permits } }
@@ -58,7 +58,8 @@ const CUT_OFF = 'it became unhealthy while it was cut off from its peers, and wi
  * Whether the node rolled back after an update that it could not verify. The node retries once it is online, unless the
  * group has undone the plan.
  */
-export const isPostponed = ({ phase, failed }: LegacyValue): boolean => phase === 'rolled-back' && !hasBit(failed, 0)
+export const isPostponed = ({ phase, failed }: SingleRolloutValue): boolean =>
+  phase === 'rolled-back' && !hasBit(failed, 0)
 
 /**
  * Handles an update whose result says nothing about the image, because the host lost its network. Releases the permit,
@@ -105,7 +106,7 @@ function begin(
   const over =
     isOver(value.phase) || value.plan === plan.id || generation <= value.generation
       ? value
-      : applyLegacy(
+      : applyToSingleRollout(
           value,
           { type: 'abort', reason, now },
           before === null ? undefined : singleNodePlan(before, node).body,
@@ -115,6 +116,6 @@ function begin(
   const { [layer]: _, ...others } = over.targets
   const targets = previous === null ? others : { ...others, [layer]: previous }
   const part = singleNodePlan(plan, node)
-  const result = applyLegacy({ ...over, targets }, { type: 'start', plan: part, now }, part.body)
+  const result = applyToSingleRollout({ ...over, targets }, { type: 'start', plan: part, now }, part.body)
   return isRefusal(result) ? result : { value: result, plan }
 }

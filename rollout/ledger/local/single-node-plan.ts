@@ -14,7 +14,11 @@ export function singleNodePlan(plan: Statement<Plan>, node: NodeId): Statement<P
   const { select: _, ...rosterOnly } = plan.body
   const body: Plan = {
     ...rosterOnly,
-    ...{ coordination: 'group', strategy: 'rolling', roster: [node], maxUnavailable: 1, maxFailed: 1 },
+    coordination: 'group',
+    strategy: 'rolling',
+    roster: [node],
+    maxUnavailable: 1,
+    maxFailed: 1,
     progressDeadline: NEVER_MS,
   }
   return { ...plan, body }

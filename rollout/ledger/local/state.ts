@@ -10,7 +10,7 @@ import {
 import { initialAfter } from '../legacy/shared-local-ledger.ts'
 import { decodeValue, encodeValue } from '../paxos/messages.ts'
 import { withExclusionsOf } from '../rules/exclusions.ts'
-import { isPerApp, type LedgerValue } from '../state/value.ts'
+import type { LedgerValue } from '../state/value.ts'
 import { type LocalLedger, localGenesis } from './ledger.ts'
 
 /**
@@ -82,7 +82,7 @@ export function decodeLocal(bytes: Uint8Array, open: (plan: Uint8Array) => State
     const [value, plan, rest] = decode(bytes, bytes.byteLength) as Stored
     const unpack = ([packedValue, packedPlan]: Packed): LocalLedger => {
       const value = decodeValue(packedValue)
-      if (isPerApp(value))
+      if (value.format !== undefined)
         throw new TypeError(
           "the local ledger is stored in the per-app format, which is valid only for a group's ledger",
         )

@@ -1,19 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
-import {
-  type Digest,
-  eraOf,
-  LIMITS,
-  type Millis,
-  type NodeId,
-  type Plan,
-  type Statement,
-} from '../../../protocol/index.ts'
-import { MAX_LEGACY_BYTES } from '../legacy/capacity.ts'
-import { apply } from '../rules/apply.ts'
+import { type Digest, eraOf, type Millis, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
+import { capabilitiesOfLedger } from '../formats.ts'
+import { apply } from '../reducer/apply.ts'
 import { isRefusal } from '../rules/refusal.ts'
 import { appState } from '../state/read.ts'
 import type { LedgerAction, LedgerValue, PlanLookup } from '../state/value.ts'
-import { isPerApp } from '../state/value.ts'
 import { actionsOf } from './batch.ts'
 import {
   type Ballot,
@@ -111,7 +102,7 @@ export const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): V
 
 /** Refuses an oversized value. After a restart, the voter could not load such a value and would never vote again. */
 function refuseIfTooLarge(value: LedgerValue): VoterReply | undefined {
-  const limit = isPerApp(value) ? LIMITS.ledgerValue : MAX_LEGACY_BYTES
+  const limit = capabilitiesOfLedger(value).maxValueBytes
   if (encodeValue(value).byteLength <= limit) return undefined
   return { type: 'illegal', reason: `the ledger value exceeds the limit of ${limit} bytes` }
 }

@@ -1,5 +1,6 @@
 import { LIMITS } from '../../../protocol/index.ts'
-import { isPerApp, type LedgerAction, type LedgerValue, type Permit } from '../state/value.ts'
+import { capabilitiesOfLedger } from '../formats.ts'
+import type { LedgerAction, LedgerValue, Permit } from '../state/value.ts'
 
 // Batches hosts' requests into one ledger write: which requests go together, and how long a batch waits to fill.
 
@@ -27,12 +28,6 @@ export const MAX_BATCH = 32
 export const isRoutine = (action: LedgerAction | null): boolean =>
   action === null || ['grant', 'release', 'already', 'unwell'].includes(action.type)
 
-/**
- * Whether batching is safe. Voters on fleetd 0.1 or 0.2 cannot check batches, and only a ledger in the per-app format
- * is sure to have no such voters.
- */
-export const takesBatches = (value: LedgerValue | undefined): boolean => value !== undefined && isPerApp(value)
-
 export interface Waiting {
   readonly action: LedgerAction | null
   /** The request was in a failed batch and may have caused the failure, so it is retried alone. */
@@ -44,7 +39,7 @@ export interface Waiting {
  * first, one at a time. In a batch, permit releases come first, to free budget for the permit requests.
  */
 export function nextWrite<T extends Waiting>(waiting: readonly T[], value: LedgerValue | undefined): T[] {
-  if (!takesBatches(value)) return waiting.slice(0, 1)
+  if (!capabilitiesOfLedger(value).batches) return waiting.slice(0, 1)
   const alone = waiting.find(({ action, isSuspect }) => !isRoutine(action) || isSuspect === true)
   if (alone !== undefined) return [alone]
   const isGrant = ({ action }: T): boolean => action?.type === 'grant'
@@ -99,7 +94,7 @@ function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue, coun
  * held, or if more requests are queued than fit in this write.
  */
 export function lingerMs(write: readonly Waiting[], waiting: number, value: LedgerValue | undefined): number {
-  const permits = takesBatches(value) ? permitsBeside(write, value!) : 0
+  const permits = capabilitiesOfLedger(value).batches ? permitsBeside(write, value!) : 0
   const isFull = write.length < waiting || write.length >= Math.min(MAX_BATCH, FULL_SHARE * permits)
   const mayWait = write.every(({ action, isSuspect }) => isRoutine(action) && isSuspect !== true)
   return mayWait && !isFull ? Math.min(LINGER_MS.most, LINGER_MS.perPermit * permits) : 0

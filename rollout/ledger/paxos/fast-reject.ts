@@ -1,5 +1,5 @@
 import type { Millis } from '../../../protocol/index.ts'
-import { apply } from '../rules/apply.ts'
+import { apply } from '../reducer/apply.ts'
 import { isRefusal } from '../rules/refusal.ts'
 import type { LedgerAction, LedgerValue, PlanLookup } from '../state/value.ts'
 import type { ProposerOutcome } from './messages.ts'

@@ -1,7 +1,8 @@
 import { preDeployOf } from '../apps/runs.ts'
+import { capabilitiesOfLedger } from '../formats.ts'
 import { appsOf } from '../state/read.ts'
 import type { LedgerValue } from '../state/value.ts'
-import { permitsByApp, takesBatches } from './batch.ts'
+import { permitsByApp } from './batch.ts'
 
 /** Serializes the fields that decide whether hosts may update, and to what. Changes to them are gossiped at once. */
 const stagesIn = (value: LedgerValue): string =>
@@ -43,7 +44,7 @@ export const spacingOf = (value: LedgerValue): number =>
 
 /** Returns how long after gossiping `last` a voter waits to gossip `value`, which covers all writes in between. */
 export function gossipDelayMs(last: LedgerValue, value: LedgerValue): number {
-  if (!takesBatches(value) || stagesIn(last) !== stagesIn(value)) return 0
+  if (!capabilitiesOfLedger(value).batches || stagesIn(last) !== stagesIn(value)) return 0
   const tokens = new Set(value.permits.map(({ token }) => token))
   const [held, freed] = [permitsByApp(value.permits), last.permits.filter(({ token }) => !tokens.has(token))]
   // Count the permits that were both granted and released since `last` was gossiped. They appear in neither value, so

@@ -1,5 +1,5 @@
 import type { Digest, NodeId, Plan, Statement } from '../../../protocol/index.ts'
-import type { Decision } from '../rules/decide.ts'
+import type { Decision } from '../reducer/decide.ts'
 import type { LedgerValue } from '../state/value.ts'
 import { majorityOf } from '../voters/selection.ts'
 import { type Ballot, compareBallots, nextBallot, type VoterReply, type VoterRequest } from './messages.ts'

@@ -1,9 +1,9 @@
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
-import { withoutDenial } from '../legacy/avoid-denial.ts'
-import { type GroupRules, successor } from '../rules/apply.ts'
-import { type Decision, type DecisionContext, decide, outcomesOf, unchanged } from '../rules/decide.ts'
+import { capabilitiesOfLedger } from '../formats.ts'
+import { firstStep, type GroupRules, successor } from '../reducer/apply.ts'
+import { type Decision, type DecisionContext, decide, outcomesOf, unchanged } from '../reducer/decide.ts'
 import type { LedgerValue } from '../state/value.ts'
-import { type Change, isThrifty, takesBatches } from './batch.ts'
+import { type Change, isThrifty } from './batch.ts'
 import type { Ballot, ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import {
   acceptPhase,
@@ -179,8 +179,8 @@ function onInput(state: State, now: Millis, input: ProposerInput): ProposerEffec
 function begin(state: State, now: Millis): ProposerEffect[] {
   const { init, epoch } = state
   const { prepared } = epoch
-  // Skip the prepare phase only in the per-app format: in the legacy format, an action may need two writes.
-  if (prepared === undefined || !takesBatches(prepared.value)) return startRound(state, now)
+  // Skip the prepare phase only in the per-app format: in the other format, an action may need two writes.
+  if (prepared === undefined || !capabilitiesOfLedger(prepared.value).batches) return startRound(state, now)
   const { value, ballot } = prepared
   const decision = init.action === null ? unchanged(value) : decide(value, init.action, init)
   if (decision === undefined) return startRound(state, now)
@@ -274,7 +274,7 @@ function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValu
   const { init } = state
   const wanted = value.successors === null ? init.action : null
   const mayPrepare = wanted !== null && wanted.type !== 'batch' && value.voters.includes(init.self)
-  const action = mayPrepare ? withoutDenial(value, wanted, init.plan) : wanted
+  const action = mayPrepare ? firstStep(value, wanted, init.plan) : wanted
   state.isPreparing = action?.type !== wanted?.type
   const decision = action === null ? unchanged(value) : decide(value, action, init)
   if (decision === undefined) {

@@ -7,8 +7,8 @@ import {
   type Statement,
   toFleetError,
 } from '../../../protocol/index.ts'
-import type { GroupRules } from '../rules/apply.ts'
-import { outcomesOf } from '../rules/decide.ts'
+import type { GroupRules } from '../reducer/apply.ts'
+import { outcomesOf } from '../reducer/decide.ts'
 import type { KnownEpoch } from '../voters/known-epoch.ts'
 import type { ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import { createProposer, type ProposerEffect, type ProposerInit, type ProposerInput } from './proposer.ts'

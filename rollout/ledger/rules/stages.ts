@@ -3,8 +3,6 @@ import { countBits, hasBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
 import type { Progress, RolloutState } from '../state/value.ts'
 
-// Helpers for rollout stages. The legacy reducer calls them too, so their results for legacy ledgers must not change.
-
 /**
  * Returns the roster index at which each stage ends. A plan has either two stages (the canaries, then the rest), one
  * stage per wave, or a single stage. The last stage covers the whole roster, so it also updates the nodes that

@@ -1,18 +1,17 @@
 import { type Millis, type NodeId, type Plan, windowsAt } from '../../../protocol/index.ts'
-import { isPreDeploying } from '../apps/runs.ts'
 import { hasBit } from '../state/bits.ts'
-import type { AppState, RolloutState } from '../state/value.ts'
+import type { RolloutState } from '../state/value.ts'
 import { activePhase, stageEnd } from './stages.ts'
 
 /**
  * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. It does not count as stalled:
- * - if it is local (needs no voters), is soaking or is running its pre-deploy command;
+ * - if it is local (needs no voters) or is soaking;
  * - if maintenance windows were closed at the start or end of that period, unless it is rolling back. A single window
  *   shorter than the period therefore cannot cause a stall.
  */
-export function stalled(value: RolloutState, plan: Plan, now: Millis): string | undefined {
+export function missedProgressDeadline(value: RolloutState, plan: Plan, now: Millis): string | undefined {
   if (value.phase !== 'canary' && value.phase !== 'rolling' && value.phase !== 'reversing') return undefined
-  if (value.local || isPreDeploying(value)) return undefined
+  if (value.local) return undefined
   const timeoutMs = plan.deadline + plan.progressDeadline
   const idleMs = now - value.progressAt
   if (idleMs < timeoutMs) return undefined
@@ -23,13 +22,6 @@ export function stalled(value: RolloutState, plan: Plan, now: Millis): string | 
   const long = idleMs < 120_000 ? `${Math.round(idleMs / 1000)} seconds` : `${Math.round(idleMs / 60_000)} minutes`
   return `nothing has moved for ${long}`
 }
-
-/**
- * Whether the rollout paused itself for lack of progress. Hosts may still update during such a pause, and an update
- * resumes the rollout.
- */
-export const isPausedByStall = ({ phase, reason, hasOwnBudget }: AppState): boolean =>
-  hasOwnBudget && phase === 'paused' && reason.code === 'stalled'
 
 /** The nodes that a rollout is waiting for: permit holders and the stage's pending nodes, except drained ones. */
 export function awaited(value: RolloutState, plan: Plan): readonly NodeId[] {

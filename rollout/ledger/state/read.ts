@@ -1,49 +1,32 @@
 import type { Digest, Plan } from '../../../protocol/index.ts'
 import { operatorReason, stateOf } from '../apps/app.ts'
 import { settled } from '../apps/target.ts'
-import { convert, legacyStateOf, summariesOf } from '../legacy/convert.ts'
-import { generationsOf } from '../legacy/history.ts'
+import { formatOf } from '../formats.ts'
 import { isOver } from '../rules/stages.ts'
-import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, type PlanLookup } from './value.ts'
+import type { App, AppLedger, AppState, LedgerValue, PlanLookup } from './value.ts'
 
-// The read API for ledger values, used everywhere outside the reducer. A value written by fleetd 0.1 or 0.2 is
-// converted to the per-app format, using the plans that it refers to. Without those plans, images, phases and histories
-// are still correct, but not which hosts should run each image.
+// The read API for ledger values, used everywhere outside the reducer. It shows both formats as per-app ledgers. Without
+// `plans`, a single-rollout value still has the right images, phases and histories, but not which hosts run each image.
 
-const NO_PLANS: PlanLookup = () => undefined
-const converted = new WeakMap<LedgerValue, AppLedger>()
-const convertedWithoutPlans = new WeakMap<LedgerValue, AppLedger>()
 /** Caches app states per ledger value, since every layer of a host reads the same value repeatedly. */
 const states = new WeakMap<AppLedger, Map<string, AppState>>()
 const MAX_CACHED_STATES = 1024
 
-function read(value: LedgerValue, plans: PlanLookup): AppLedger {
-  if (isPerApp(value)) return value
-  const isBare = plans === NO_PLANS
-  const cache = isBare ? convertedWithoutPlans : converted
-  const known = cache.get(value)
-  if (known !== undefined && (isBare || generationsOf(value).every(({ plan }) => plans(plan) !== undefined)))
-    return known
-  const { summaries, isComplete } = summariesOf(value, plans)
-  // Keep the original permits: in the legacy format, each permit counts against every layer.
-  const ledger = { ...convert(value, summaries), permits: value.permits }
-  if (isComplete || isBare) cache.set(value, ledger)
-  return ledger
-}
+export const asAppLedger = (value: LedgerValue, plans?: PlanLookup): AppLedger => formatOf(value).read(value, plans)
 
-export const appsOf = (value: LedgerValue, plans: PlanLookup = NO_PLANS): readonly App[] => read(value, plans).apps
+export const appsOf = (value: LedgerValue, plans?: PlanLookup): readonly App[] => asAppLedger(value, plans).apps
 
-export function appState(value: LedgerValue, layer: string, plans: PlanLookup = NO_PLANS): AppState {
-  const ledger = read(value, plans)
+export function appState(value: LedgerValue, layer: string, plans?: PlanLookup): AppState {
+  const ledger = asAppLedger(value, plans)
   const known = states.get(ledger) ?? new Map<string, AppState>()
-  const state = known.get(layer) ?? (isPerApp(value) ? stateOf(ledger, layer) : legacyStateOf(value, ledger, layer))
+  const state = known.get(layer) ?? formatOf(value).stateOf(value, ledger, layer)
   // Bound the cache, because clients can ask for arbitrary layer names.
   if (known.size < MAX_CACHED_STATES) states.set(ledger, known.set(layer, state))
   return state
 }
 
 /** Returns the rollouts that operator orders can still change, oldest first. */
-export const rolloutsIn = (value: LedgerValue, plans: PlanLookup = NO_PLANS): AppState[] =>
+export const rolloutsIn = (value: LedgerValue, plans?: PlanLookup): AppState[] =>
   appsOf(value, plans)
     .filter(({ plan }) => plan !== null)
     .sort((a, b) => a.generation - b.generation)
@@ -53,8 +36,8 @@ export const rolloutsIn = (value: LedgerValue, plans: PlanLookup = NO_PLANS): Ap
  * Returns the group's newest rollout. If there is none, returns a placeholder whose `layer` is '' and whose phase is
  * `idle`, or `aborted` after a ledger recovery.
  */
-export function newestRollout(value: LedgerValue, plans: PlanLookup = NO_PLANS): AppState {
-  const ledger = read(value, plans)
+export function newestRollout(value: LedgerValue, plans?: PlanLookup): AppState {
+  const ledger = asAppLedger(value, plans)
   const { generation, permits, progressAt, recovery } = ledger
   const app = ledger.apps.find(({ plan }) => plan !== null && plan === ledger.plan)
   if (app !== undefined) return appState(value, app.layer, plans)
@@ -95,15 +78,10 @@ export function phaseOfPlan(value: LedgerValue, id: Digest): App['phase'] | unde
 }
 
 /** Returns the ids of the plans that a ledger value refers to. Hosts may need those plans to act on the value. */
-export function plansIn(value: LedgerValue): Digest[] {
-  if (!isPerApp(value)) return generationsOf(value).map(({ plan }) => plan)
-  const targets = value.apps.flatMap(({ target, before }) => [target, before]).filter(target => target !== null)
-  const entries = [
-    ...value.apps.flatMap(({ history }) => history),
-    ...targets.flatMap(({ scopes, undone }) => [...scopes, ...undone]),
-  ]
-  return entries.map(({ plan }) => plan)
-}
+export const plansIn = (value: LedgerValue): Digest[] =>
+  formatOf(value)
+    .planEntries(value)
+    .map(({ plan }) => plan)
 
 export const refersTo = (value: LedgerValue, id: Digest): boolean => value.plan === id || plansIn(value).includes(id)
 

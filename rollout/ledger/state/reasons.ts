@@ -1,12 +1,30 @@
 import { describeResult, type NodeId, type Plan } from '../../../protocol/index.ts'
-import { withFailedHost } from '../legacy/convert.ts'
 import { cannotRollBack, isLastStage, rollbackImage, soakOf } from '../rules/stages.ts'
+import { hasBit } from './bits.ts'
 import type { AppState, Reason } from './value.ts'
 
 // Formats the ledger's reason codes as text for operators.
 
 type NameOf = (node: NodeId) => string
 const UNNAMED: NameOf = () => 'a host'
+
+const FAILURE_PREFIX = /^(?:node (\d+) of the roster|the canary) failed: /
+
+/**
+ * Parses the single-rollout reducer's failure text, which gives a roster position, into a reason with a node id. The result is
+ * used only for display. With local coordination, the failure that a host reports has such a prefix of its own.
+ */
+function withFailedHost({ reason, failed }: AppState, { roster }: Plan): Reason {
+  const [lead, position] = FAILURE_PREFIX.exec(reason.detail) ?? []
+  if (lead === undefined || (reason.code !== 'operator' && reason.code !== 'host-failed')) return reason
+  const node: NodeId | undefined =
+    reason.node ?? (position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1])
+  const detail = reason.detail
+    .slice(lead.length)
+    .replace(FAILURE_PREFIX, '')
+    .replace(/; there is no (image before it|way back past) .*$/, '')
+  return node === undefined ? reason : { code: 'host-failed', node, detail }
+}
 
 /** Why a rollout is in its phase. */
 export const causeOf = (app: AppState, plan: Plan | undefined): Reason =>

@@ -304,12 +304,12 @@ export interface AppLedger extends Register {
 export interface AppState extends App, RolloutState, Pick<Register, 'group' | 'version'> {
   readonly isRemoved: boolean
   /**
-   * Whether the app has its own budget. In a ledger of fleetd 0.1 or 0.2, all layers share the newest plan's budget.
+   * Whether the app has its own budget. In a single-rollout ledger, all layers share the newest plan's budget.
    */
   readonly hasOwnBudget: boolean
   /**
-   * Another layer's rollout that keeps this layer from moving to its target image. Set only in a ledger of fleetd 0.1
-   * or 0.2.
+   * Another layer's rollout that keeps this layer from moving to its target image. Set only in a single-rollout
+   * ledger.
    */
   readonly blockedBy?: Pick<Progress, 'generation' | 'phase'> | undefined
 }

@@ -15,11 +15,10 @@ import { MAX_APP_HISTORY } from '../apps/history.ts'
 import { MAX_JOBS, MAX_RANGES, MAX_RUNS } from '../apps/jobs.ts'
 import { MAX_REMOVED } from '../apps/start.ts'
 import { MAX_TARGET_ENTRIES } from '../apps/target.ts'
-import { MAX_TARGETS } from '../legacy/capacity.ts'
-import { MAX_HISTORY, MAX_OLDER } from '../legacy/history.ts'
 import { MAX_LISTED } from '../rules/exclusions.ts'
 import { MAX_READMITTED } from '../rules/readmit.ts'
 import { MAX_ORDERS } from '../rules/replay.ts'
+import { MAX_HISTORY, MAX_OLDER, MAX_TARGETS } from '../single-rollout/value.ts'
 import type { LedgerValue, PermitKind } from './value.ts'
 
 // Schemas for ledger values. Like the reducer, they preserve unknown fields written by newer fleetd versions.
@@ -182,7 +181,7 @@ const app = z
   )
 
 /**
- * The list of apps may exceed LIMITS.apps. A ledger converted from the legacy format also lists layers that appear in
+ * The list of apps may exceed LIMITS.apps. A ledger converted from the other format also lists layers that appear in
  * its history but have no image to run.
  */
 export const appsSchema = z.object({

@@ -1,5 +1,5 @@
 import type { Digest, Millis, NodeId, Placement, Plan, RunResult, Statement } from '../../../protocol/index.ts'
-import type { LegacyValue, PlanSummary } from '../legacy/value.ts'
+import type { PlanSummary, SingleRolloutValue } from '../single-rollout/value.ts'
 import type { AppLedger, DataRecord } from './state.ts'
 
 export * from './state.ts'
@@ -21,9 +21,7 @@ export interface UnavailableMember {
 }
 
 /** The value of a group's CASPaxos register. To read an app's state, use read.ts, which handles both formats. */
-export type LedgerValue = AppLedger | LegacyValue
-
-export const isPerApp = (value: LedgerValue): value is AppLedger => 'format' in value && value.format === 3
+export type LedgerValue = AppLedger | SingleRolloutValue
 
 export type PlanLookup = (id: Digest) => Statement<Plan> | undefined
 
@@ -116,7 +114,7 @@ export type LedgerAction =
   | {
       readonly type: 'start'
       readonly plan: Statement<Plan>
-      /** Set by the proposing voter to convert a ledger from the format of fleetd 0.1 and 0.2 in the same write. */
+      /** Set by the proposing voter to convert a single-rollout ledger to the per-app format in the same write. */
       readonly convert?: readonly PlanSummary[] | undefined
       readonly now: Millis
     }

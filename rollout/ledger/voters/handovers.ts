@@ -7,7 +7,7 @@ import {
   nodeSigner,
   type Statement,
 } from '../../../protocol/index.ts'
-import { genesis } from '../rules/apply.ts'
+import { genesis } from '../single-rollout/value.ts'
 import type { LedgerValue } from '../state/value.ts'
 
 // The first voter, at first the fleet's founder, is the only voter of every ledger that has not begun. So it can pass

@@ -14,14 +14,12 @@ import {
 import { archived, isGone, MAX_APP_HISTORY, trimmed } from '../apps/history.ts'
 import { withoutOldRuns } from '../apps/jobs.ts'
 import { held } from '../apps/target.ts'
-import { convert } from '../legacy/convert.ts'
-import type { LegacyValue } from '../legacy/value.ts'
-import { genesis } from '../rules/apply.ts'
+import { capabilitiesOfLedger } from '../formats.ts'
 import { fence, isDenied, isFenced, packOverflow, unpackOverflow } from '../rules/exclusions.ts'
 import { isOver } from '../rules/stages.ts'
-import { appsOf, targetsOf } from '../state/read.ts'
-import type { LedgerValue, Permit } from '../state/value.ts'
-import { type AppLedger, isPerApp } from '../state/value.ts'
+import { genesis, type SingleRolloutValue } from '../single-rollout/value.ts'
+import { appsOf, asAppLedger, targetsOf } from '../state/read.ts'
+import type { AppLedger, LedgerValue, Permit } from '../state/value.ts'
 import { appsSchema } from '../state/value-schema.ts'
 
 /**
@@ -61,14 +59,22 @@ export function recovered(recovery: Recovery): LedgerValue {
     generation,
     since: at,
   })
-  const value: LegacyValue = {
+  const value: SingleRolloutValue = {
     ...genesis(group, voters),
-    ...{ epoch, version, generation, phase: 'aborted', reason, targets, denied, fenced, progressAt: at },
+    epoch,
+    version,
+    generation,
+    phase: 'aborted',
+    reason,
+    targets,
+    denied,
+    fenced,
+    progressAt: at,
     ...unpackOverflow(recovery),
     nextToken: nextToken + members.length,
     permits: members.map(permit),
   }
-  return recovery.apps === undefined ? value : { ...convert(value, []), ...unpackApps(recovery.apps) }
+  return recovery.apps === undefined ? value : { ...asAppLedger(value), ...unpackApps(recovery.apps) }
 }
 
 /**
@@ -129,7 +135,7 @@ export function draftRecovery(
     generation,
     nextToken: base.nextToken + eras * SAFETY_GAP.tokens,
     targets: targetsOf(base),
-    ...(isPerApp(base) ? { apps: packApps(base, generation, found.now) } : {}),
+    ...(capabilitiesOfLedger(base).perAppRollouts ? { apps: packApps(asAppLedger(base), generation, found.now) } : {}),
     denied: [...base.denied],
     fenced: [...excluded.fenced],
     ...packOverflow(excluded),
@@ -167,4 +173,4 @@ export function findRecoveryDefect(
  * make every host run every app.
  */
 export const dropsPlacement = (first: LedgerValue, known: LedgerValue): boolean =>
-  !isPerApp(first) && appsOf(known).some(({ placement }) => placement !== null)
+  !capabilitiesOfLedger(first).perAppRollouts && appsOf(known).some(({ placement }) => placement !== null)

@@ -1,10 +1,10 @@
-import { apply as applyAsToday } from '../../../rollout/ledger/rules/apply.ts'
+import { apply as applyAsToday } from '../../../rollout/ledger/reducer/apply.ts'
 import { isRefusal } from '../../../rollout/ledger/rules/refusal.ts'
 
-export * from '../../../rollout/ledger/rules/apply.ts'
+export * from '../../../rollout/ledger/reducer/apply.ts'
 
 /**
- * Simulates a newer rollout/ledger/rules/apply.ts that adds a `quota` field to the ledger and prints that field on each
+ * Simulates a newer rollout/ledger/reducer/apply.ts that adds a `quota` field to the ledger and prints that field on each
  * action. The field is added only while this node is the sole voter, so if another voter later drops the field, the
  * loss is permanent and the test can detect it.
  */

@@ -4,7 +4,6 @@ import {
   describePhase,
   genesis,
   type HostLabels,
-  isPerApp,
   isRefusal,
   type LedgerAction,
   type LedgerValue,
@@ -13,8 +12,8 @@ import {
   type Refusal,
   targetsOf,
 } from '../../../rollout/index.ts'
-import { convert, summariesOf } from '../../../rollout/ledger/legacy/convert.ts'
-import type { LegacyValue } from '../../../rollout/ledger/legacy/value.ts'
+import { convert, summariesOf } from '../../../rollout/ledger/single-rollout/convert.ts'
+import type { SingleRolloutValue } from '../../../rollout/ledger/single-rollout/value.ts'
 import type { Progress } from '../../../rollout/ledger/state/state.ts'
 import { knownPlans, NODES } from './fixtures.ts'
 
@@ -24,7 +23,7 @@ import { knownPlans, NODES } from './fixtures.ts'
 export type Format = 'per-app' | 'legacy'
 export const FORMAT: Format = process.env.TEST_LEDGER_FORMAT === 'legacy' ? 'legacy' : 'per-app'
 
-export const inFormat = (value: LegacyValue, format: Format = FORMAT): LedgerValue =>
+export const inFormat = (value: SingleRolloutValue, format: Format = FORMAT): LedgerValue =>
   format === 'legacy' ? value : convert(value, summariesOf(value, knownPlans).summaries)
 
 /** Creates a ledger value with the given target images and no rollout history. */
@@ -65,7 +64,7 @@ export function view(value: LedgerValue) {
 
 /** Overwrites fields of the newest rollout directly, bypassing the reducer. */
 export const withRollout = (value: LedgerValue, change: Partial<Progress>): LedgerValue =>
-  isPerApp(value)
+  value.format === 3
     ? { ...value, apps: value.apps.map(app => (app.plan === value.plan ? { ...app, ...change } : app)) }
     : { ...value, ...change }
 

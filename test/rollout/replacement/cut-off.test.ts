@@ -8,7 +8,7 @@ import {
   type ReplacementInput,
   singleNodePlan,
 } from '../../../rollout/index.ts'
-import { withoutDenial } from '../../../rollout/ledger/legacy/avoid-denial.ts'
+import { firstStep } from '../../../rollout/ledger/reducer/apply.ts'
 import { image, knownPlans, later, NODES, plan } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
 import { grant, group } from '../ledger/group.ts'
@@ -54,7 +54,7 @@ function firstHost(terms: Partial<Plan> = {}, layer = {}) {
   const release = (afterMs = 0) => {
     const effect = step({ type: 'intent-persisted' }, afterMs).find(({ type }) => type === 'release')
     const action = { ...effect, node, now: later(ms) }
-    const first = withoutDenial(ledger.value, action, knownPlans)
+    const first = firstStep(ledger.value, action, knownPlans)
     if (first !== action) ledger.act(first)
     ledger.act(action)
     observe()

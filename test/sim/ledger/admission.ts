@@ -4,7 +4,7 @@ import { AUTHORITY } from './fleet.ts'
 import type { Host, World } from './types.ts'
 import { seesAlive } from './world.ts'
 
-// Authorizes requests to a simulated voter with the real rollout/ledger/rules/authorize.ts, as daemon/ledger/voter/askers.ts does.
+// Authorizes requests to a simulated voter with the real rollout/ledger/reducer/authorize.ts, as daemon/ledger/voter/askers.ts does.
 
 /** Caches the signature check of each operator order, since all schedules share the same order objects. */
 const opened = new WeakMap<Uint8Array, Statement<Order> | string>()

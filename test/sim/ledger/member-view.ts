@@ -1,6 +1,6 @@
 import { createMemberDirectory } from '../../../daemon/cluster/members/directory.ts'
 import type { Members } from '../../../daemon/cluster/members/members.ts'
-import { mayBeReplacingSystem, mayConvert } from '../../../daemon/ledger/legacy/format.ts'
+import { mayBeReplacingSystem, mayConvert } from '../../../daemon/ledger/plans/conversion.ts'
 import { electorateOf } from '../../../daemon/ledger/reconfiguration/electorate.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'

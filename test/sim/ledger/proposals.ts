@@ -2,6 +2,7 @@ import { CHANGE_TIMEOUT_MS } from '../../../daemon/ledger/reconfiguration/voter-
 import { eraOf } from '../../../protocol/index.ts'
 import {
   type Change,
+  capabilitiesOfLedger,
   changeFor,
   createProposer,
   fastReject,
@@ -12,7 +13,6 @@ import {
   nextWrite,
   type ProposerInput,
   type ProposerOutcome,
-  takesBatches,
   type VoterReply,
   type VoterRequest,
 } from '../../../rollout/index.ts'
@@ -53,7 +53,7 @@ export function propose(
         own.type === 'no-quorum' ? forward(world, host, null, outcome => done(outcome ?? own)) : done(own),
       )
     const isRemote = !believedBy(host).voters.includes(host.node) && (!world.faulty || world.random.int(2) === 0)
-    if (!isRemote || !takesBatches(host.heard)) return readHere()
+    if (!isRemote || !capabilitiesOfLedger(host.heard).batches) return readHere()
     return forward(world, host, null, outcome => (outcome?.type === 'committed' ? done(outcome) : readHere()))
   }
   const attempt = (moves: number): void => {
@@ -74,7 +74,7 @@ export function propose(
 function delegatesOf(world: World, host: Host, action: LedgerAction | null): Host[] {
   const { voters } = believedBy(host)
   const own = voters.indexOf(host.node)
-  const joinsBatch = action !== null && isRoutine(action) && takesBatches(host.heard)
+  const joinsBatch = action !== null && isRoutine(action) && capabilitiesOfLedger(host.heard).batches
   if (own >= 0 && !(world.schedule.delegates && (joinsBatch || isForwardableToAll(action)))) return []
   const nodes = own >= 0 ? voters.slice(0, own) : world.schedule.delegates ? voters : world.random.shuffle(voters)
   const alive = nodes.flatMap(node => world.hosts.get(node) ?? []).filter(voter => voter.alive)
@@ -151,7 +151,7 @@ export function proposeFor(
     voter.committed = { value: outcome.value, at: began }
     done(outcome)
   }
-  drive(world, voter, action, answer, action !== null || takesBatches(voter.heard))
+  drive(world, voter, action, answer, action !== null || capabilitiesOfLedger(voter.heard).batches)
 }
 
 /** Serves a request to a voter, as daemon/ledger/voter/server.ts does. */

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import * as observer from '../../../../daemon/rollout/observer.ts'
 import { createRollouts } from '../../../../daemon/rollout/operator/rollouts.ts'
 import { millis, ORDER, sign } from '../../../../protocol/index.ts'
-import { genesis } from '../../../../rollout/ledger/legacy/apply.ts'
+import { genesis } from '../../../../rollout/index.ts'
 import { fleet, HOUR, node } from '../../../protocol/fleet.ts'
 
 vi.spyOn(observer, 'createLedgerObserver').mockReturnValue({} as never)

@@ -1,15 +1,7 @@
 import { deepStrictEqual } from 'node:assert'
 import { expect, test } from 'vitest'
 import { type NodeId, type Plan, type Random, seededRandom } from '../../../../protocol/index.ts'
-import {
-  decodeValue,
-  encodeValue,
-  isOver,
-  isPerApp,
-  isRefusal,
-  type LedgerAction,
-  withRules,
-} from '../../../../rollout/index.ts'
+import { decodeValue, encodeValue, isOver, isRefusal, type LedgerAction, withRules } from '../../../../rollout/index.ts'
 import { image, knownPlans, later, NODES } from '../fixtures.ts'
 import { attempt, view } from '../formats.ts'
 import { type Group, grant, group, placedOn } from '../group.ts'
@@ -90,7 +82,7 @@ test('every reachable ledger value satisfies the invariants and round-trips thro
       ledger.value = decodeValue(encodeValue(next))
       deepStrictEqual(ledger.value, next)
       expect(invariants(next), `seed ${seed}`).toEqual([])
-      if (isPerApp(next)) phases.add(ledger.app(app).phase)
+      if (next.format === 3) phases.add(ledger.app(app).phase)
     }
   }
   expect([...phases]).toEqual(

@@ -8,24 +8,24 @@ import { permitKindFor } from '../rules/turn.ts'
 import { seatOf } from '../state/seat.ts'
 import { isHostPermit, type LedgerAction, type Permit, type Refusal } from '../state/value.ts'
 import { advance, settled } from './stages.ts'
-import type { LegacyValue } from './value.ts'
+import type { SingleRolloutValue } from './value.ts'
 
 /**
  * Grants a permit or refuses it. This is the only place where a request for a permit is decided. Each request is
  * checked on its own: releasing a permit never picks the next holder.
  */
 export function grantPermit(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   action: Extract<LedgerAction, { type: 'grant' }>,
   plan: Plan | undefined,
-): LegacyValue | Refusal {
+): SingleRolloutValue | Refusal {
   const { node, seat = node, zone, now } = action
   const held = value.permits.find(permit => permit.node === node)
   const whole = hostPermitOf(action)
   // A ledger recovery gives a placeholder `recover` permit to each host that may be out of service. This host was
   // drained, so turn its placeholder back into a `drain` permit, which makes rollouts skip the host.
   if (held?.kind === 'recover' && whole?.kind === 'drain' && action.renew === true) {
-    const known: LegacyValue = {
+    const known: SingleRolloutValue = {
       ...value,
       permits: value.permits.map(permit => (permit === held ? { ...held, kind: 'drain' } : permit)),
       progressAt: now,
@@ -82,11 +82,11 @@ function hostPermitOf({
  * of the new image. A drain need not wait: the rollout skips drained hosts (see `forward` in stages.ts).
  */
 function grantHost(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   { node, zone, unavailable, now }: Extract<LedgerAction, { type: 'grant' }>,
   whole: Pick<Permit, 'kind' | 'holder'>,
   plan: Plan | undefined,
-): LegacyValue | Refusal {
+): SingleRolloutValue | Refusal {
   if (whole.kind === 'reboot' && !isOver(settled(value).phase))
     return refuse('phase', `generation ${value.generation} is ${value.phase}: reboots wait until the rollout ends`)
   const over = overLimit(value, plan, { node, zone, unavailable }, budgetOutsideRollout(plan))
@@ -99,10 +99,10 @@ function grantHost(
  * run, the plan's selector and the maintenance windows.
  */
 function grantConvergence(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   action: Extract<LedgerAction, { type: 'grant' }>,
   plan: Plan,
-): LegacyValue | Refusal {
+): SingleRolloutValue | Refusal {
   const { node, zone, converge, failing, now } = action
   const { phase } = settled(value)
   if (phase === 'paused') return refuse('phase', `the rollout is paused: ${value.reason}`)
@@ -113,7 +113,7 @@ function grantConvergence(
   return over ?? withPermit(value, { node, zone, kind: 'renew', since: now })
 }
 
-const withPermit = (value: LegacyValue, permit: Omit<Permit, 'token' | 'generation'>): LegacyValue => ({
+const withPermit = (value: SingleRolloutValue, permit: Omit<Permit, 'token' | 'generation'>): SingleRolloutValue => ({
   ...value,
   nextToken: value.nextToken + 1,
   permits: [...value.permits, { token: value.nextToken, generation: value.generation, ...permit }],
@@ -121,7 +121,7 @@ const withPermit = (value: LegacyValue, permit: Omit<Permit, 'token' | 'generati
 })
 
 /** Decides on a fleetd 0.1 request to reinstall a tainted slot, which is allowed only between rollouts. */
-function renewal(value: LegacyValue): 'renew' | Refusal {
+function renewal(value: SingleRolloutValue): 'renew' | Refusal {
   return value.phase === 'done' || value.phase === 'rolled-back'
     ? 'renew'
     : refuse('phase', `generation ${value.generation} is ${value.phase}`)
@@ -131,7 +131,7 @@ function renewal(value: LegacyValue): 'renew' | Refusal {
 export const MAX_PERMITS = 250
 
 const overLimit = (
-  value: LegacyValue,
+  value: SingleRolloutValue,
   plan: Plan | undefined,
   request: BudgetRequest,
   budget: number,

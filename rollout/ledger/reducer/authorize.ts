@@ -2,8 +2,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { NodeId, Order, Statement } from '../../../protocol/index.ts'
 import type { VoterState } from '../paxos/acceptor.ts'
 import type { VoterReply, VoterRequest } from '../paxos/messages.ts'
+import { genesis } from '../single-rollout/value.ts'
 import type { LedgerAction, LedgerValue } from '../state/value.ts'
-import { genesis } from './apply.ts'
 
 // Authorizes ledger requests. Only voters write to the ledger. Other members send their actions to a voter, and may act
 // only for themselves or with a signed order.

@@ -1,10 +1,10 @@
 import { type Millis, millis, type Plan } from '../../../protocol/index.ts'
 import { isLastStage, isReversed, phaseOf, soakAfterStage } from '../rules/stages.ts'
-import type { LegacyValue } from './value.ts'
+import type { SingleRolloutValue } from './value.ts'
 
 /**
  * Explains why a plan cannot be rolled back. Voters store and compare this text, so do not reword it (see
- * `applyLegacy`). For the text of a refusal, which is not stored, use `cannotRollBack` instead.
+ * `applyToSingleRollout`). For the text of a refusal, which is not stored, use `cannotRollBack` instead.
  */
 export const storedNoRollbackText = ({ reversible, version }: Plan): string =>
   reversible
@@ -15,7 +15,7 @@ export const storedNoRollbackText = ({ reversible, version }: Plan): string =>
  * Moves the rollout to its next phase if the current phase is complete. `progressAt` must be the time of the action
  * being applied.
  */
-export function advance(value: LegacyValue, plan: Plan): LegacyValue {
+export function advance(value: SingleRolloutValue, plan: Plan): SingleRolloutValue {
   switch (value.phase) {
     case 'canary':
     case 'rolling':
@@ -28,7 +28,7 @@ export function advance(value: LegacyValue, plan: Plan): LegacyValue {
 }
 
 /** Moves to the next stage, or to `done` after the last one. */
-export function nextStage(value: LegacyValue, plan: Plan): LegacyValue {
+export function nextStage(value: SingleRolloutValue, plan: Plan): SingleRolloutValue {
   const going = { ...value, soakUntil: 0 as Millis, resumeTo: null, reason: plan.reason }
   if (isLastStage(value, plan)) {
     return { ...going, phase: 'done', targets: { ...value.targets, [plan.layer]: plan.image } }
@@ -36,12 +36,12 @@ export function nextStage(value: LegacyValue, plan: Plan): LegacyValue {
   return advance({ ...going, wave: value.wave + 1, phase: phaseOf(plan, value.wave + 1) }, plan)
 }
 
-function forward(value: LegacyValue, plan: Plan): LegacyValue {
+function forward(value: SingleRolloutValue, plan: Plan): SingleRolloutValue {
   const wait = soakAfterStage(value, plan)
   if (wait === undefined) return value
   if (wait === 0) return nextStage(value, plan)
   const last = isLastStage(value, plan)
-  // `who` and the reason below are stored in the value and compared by voters: do not reword (see `applyLegacy`).
+  // `who` and the reason below are stored in the value and compared by voters: do not reword (see `applyToSingleRollout`).
   const who = last ? 'all nodes' : plan.canary > 0 ? 'the canaries' : `wave ${value.wave + 1} of ${plan.waves.length}`
   return {
     ...value,
@@ -51,7 +51,7 @@ function forward(value: LegacyValue, plan: Plan): LegacyValue {
   }
 }
 
-function backward(value: LegacyValue, plan: Plan): LegacyValue {
+function backward(value: SingleRolloutValue, plan: Plan): SingleRolloutValue {
   if (!isReversed(value, plan)) return value
   const { [plan.layer]: _, ...others } = value.targets
   const targets = plan.previous === null ? others : { ...others, [plan.layer]: plan.previous }
@@ -63,7 +63,7 @@ function backward(value: LegacyValue, plan: Plan): LegacyValue {
  * wait for offline nodes. Its image becomes the one that the group should run, and those nodes install it when they
  * return.
  */
-export function settled(value: LegacyValue): LegacyValue {
+export function settled(value: SingleRolloutValue): SingleRolloutValue {
   const newest = value.history.at(-1)
   if (!value.local || newest === undefined || (value.phase !== 'rolling' && value.phase !== 'soaking')) return value
   const targets = { ...value.targets, [newest.layer]: newest.image }

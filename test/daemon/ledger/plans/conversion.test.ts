@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { hostsTooOld, mayConvert } from '../../../../daemon/ledger/legacy/format.ts'
+import { hostsTooOld } from '../../../../daemon/ledger/legacy/old-hosts.ts'
+import { mayConvert } from '../../../../daemon/ledger/plans/conversion.ts'
 import { AGENT_LAYER } from '../../../../protocol/index.ts'
 import { NODES } from '../../../rollout/ledger/fixtures.ts'
 import { ledgerWith } from '../../../rollout/ledger/formats.ts'

@@ -1,31 +1,36 @@
-import type { Digest, Millis, NodeId, Plan } from '../../../protocol/index.ts'
+import type { Digest, Millis } from '../../../protocol/index.ts'
 import { newApp, operatorReason, stateOf } from '../apps/app.ts'
+import { budgetAfter } from '../apps/budget.ts'
 import { trimmed } from '../apps/history.ts'
 import { completed, held, rolledBack, termsOf } from '../apps/target.ts'
-import { budgetAfter } from '../rules/budget.ts'
-import { hasBit } from '../state/bits.ts'
-import type { App, AppLedger, AppState, HistoryEntry, Permit, PlanLookup, Reason, Target } from '../state/value.ts'
+import type { App, AppLedger, AppState, HistoryEntry, Permit, PlanLookup, Target } from '../state/value.ts'
 import { generationsOf } from './history.ts'
-import type { Generation, LegacyValue, PlanSummary } from './value.ts'
+import type { Generation, PlanSummary, SingleRolloutValue } from './value.ts'
 
-// Converts a ledger of fleetd 0.1 or 0.2 to the per-app format. Until a write converts the stored ledger permanently,
+// Converts a single-rollout ledger to the per-app format. Until a write converts the stored ledger permanently,
 // readers work on a converted copy in memory.
 
 type Summaries = ReadonlyMap<Digest, PlanSummary>
 
-export function summariesOf(value: LegacyValue, plans: PlanLookup): { summaries: PlanSummary[]; isComplete: boolean } {
+export function summariesOf(
+  value: SingleRolloutValue,
+  plans: PlanLookup,
+): { summaries: PlanSummary[]; isComplete: boolean } {
   const generations = generationsOf(value)
   const summaries = generations
     .flatMap(({ plan }) => plans(plan) ?? [])
     .map(plan => ({
-      ...{ terms: termsOf(plan), budget: budgetAfter(plan.body) },
-      ...{ previous: plan.body.previous, version: plan.body.version, signedAt: plan.clock },
+      terms: termsOf(plan),
+      budget: budgetAfter(plan.body),
+      previous: plan.body.previous,
+      version: plan.body.version,
+      signedAt: plan.clock,
     }))
   return { summaries, isComplete: summaries.length === generations.length }
 }
 
-/** Converts a legacy value to the per-app format, preserving unknown fields from newer fleetd versions. */
-export function convert(value: LegacyValue, summaries: readonly PlanSummary[]): AppLedger {
+/** Converts a value to the per-app format, preserving unknown fields from newer fleetd versions. */
+export function convert(value: SingleRolloutValue, summaries: readonly PlanSummary[]): AppLedger {
   const { phase, local, resumeTo, wave, soakUntil, ok, failed, writtenOff, orders = [], ...rest } = value
   const { reason, targets, history, older: _, ...register } = rest
   const { generation, plan, progressAt } = value
@@ -47,7 +52,18 @@ export function convert(value: LegacyValue, summaries: readonly PlanSummary[]): 
     if (last?.plan !== plan) return app
     return {
       ...app,
-      ...{ generation, plan, phase, local, resumeTo, wave, soakUntil, ok, failed, writtenOff, orders, progressAt },
+      generation,
+      plan,
+      phase,
+      local,
+      resumeTo,
+      wave,
+      soakUntil,
+      ok,
+      failed,
+      writtenOff,
+      orders,
+      progressAt,
       reason: phase === 'soaking' ? { code: 'soaking', detail: '' } : operatorReason(reason),
       terms: summary?.terms ?? null,
       before: targetOf(summary?.previous ?? null, own.slice(0, -1), byPlan),
@@ -55,6 +71,22 @@ export function convert(value: LegacyValue, summaries: readonly PlanSummary[]): 
   })
   const permits = value.permits.map(permit => withApp(permit, generations))
   return { ...register, format: 3, permits, apps, removed: [], recovery: plan === null ? reason : '' }
+}
+
+const converted = new WeakMap<SingleRolloutValue, AppLedger>()
+const convertedWithoutPlans = new WeakMap<SingleRolloutValue, AppLedger>()
+
+/** Returns a converted copy. Without the value's plans, it does not say which hosts should run each image. */
+export function convertedForReading(value: SingleRolloutValue, plans: PlanLookup | undefined): AppLedger {
+  const cache = plans === undefined ? convertedWithoutPlans : converted
+  const known = cache.get(value)
+  if (known !== undefined && (plans === undefined || generationsOf(value).every(({ plan }) => plans(plan))))
+    return known
+  const { summaries, isComplete } = summariesOf(value, plans ?? (() => undefined))
+  // Keep the original permits, since each counts against every layer.
+  const ledger = { ...convert(value, summaries), permits: value.permits }
+  if (isComplete || plans === undefined) cache.set(value, ledger)
+  return ledger
 }
 
 /**
@@ -76,7 +108,11 @@ function targetOf(image: Digest | null, generations: readonly Generation[], summ
   )
 }
 
-function entryOf({ phase, ...past }: Generation, history: LegacyValue['history'], summaries: Summaries): HistoryEntry {
+function entryOf(
+  { phase, ...past }: Generation,
+  history: SingleRolloutValue['history'],
+  summaries: Summaries,
+): HistoryEntry {
   const entry = history.find(({ generation }) => generation === past.generation)
   if (entry !== undefined)
     return { ...entry, end: entry.end && { ...entry.end, reason: operatorReason(entry.end.reason) } }
@@ -90,7 +126,7 @@ function entryOf({ phase, ...past }: Generation, history: LegacyValue['history']
 }
 
 /**
- * Sets `app` on a permit for a rollout step. Other legacy permits do not identify their layer, so they continue to
+ * Sets `app` on a permit for a rollout step. Other permits do not identify their layer, so they continue to
  * cover the whole host.
  */
 function withApp(permit: Permit, generations: readonly Generation[]): Permit {
@@ -98,29 +134,11 @@ function withApp(permit: Permit, generations: readonly Generation[]): Permit {
   return app !== undefined && (permit.kind === 'replace' || permit.kind === 'revert') ? { ...permit, app } : permit
 }
 
-const FAILURE_PREFIX = /^(?:node (\d+) of the roster|the canary) failed: /
-
 /**
- * Parses the legacy reducer's failure text, which gives a roster position, into a reason with a node id. The result is
- * used only for display. With local coordination, the failure that a host reports has such a prefix of its own.
- */
-export function withFailedHost({ reason, failed }: Pick<App, 'reason' | 'failed'>, { roster }: Plan): Reason {
-  const [lead, position] = FAILURE_PREFIX.exec(reason.detail) ?? []
-  if (lead === undefined || (reason.code !== 'operator' && reason.code !== 'host-failed')) return reason
-  const node: NodeId | undefined =
-    reason.node ?? (position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1])
-  const detail = reason.detail
-    .slice(lead.length)
-    .replace(FAILURE_PREFIX, '')
-    .replace(/; there is no (image before it|way back past) .*$/, '')
-  return node === undefined ? reason : { code: 'host-failed', node, detail }
-}
-
-/**
- * Returns a layer's state in a legacy ledger. All layers share the newest plan's budget, and wait while that plan is
+ * Returns a layer's state. All layers share the newest plan's budget, and wait while that plan is
  * paused or rolling back.
  */
-export function legacyStateOf(value: LegacyValue, ledger: AppLedger, layer: string): AppState {
+export function layerStateOf(value: SingleRolloutValue, ledger: AppLedger, layer: string): AppState {
   const state = { ...stateOf(ledger, layer), hasOwnBudget: false }
   if (state.plan === value.plan) return state
   const { generation, phase } = value

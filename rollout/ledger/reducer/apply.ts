@@ -1,13 +1,9 @@
 import { type Digest, ERA, type Plan, unknownFeatures } from '../../../protocol/index.ts'
-import { applyToApps, plansForApps } from '../apps/apply.ts'
-import { applyLegacy } from '../legacy/apply.ts'
-import { convert, summariesOf } from '../legacy/convert.ts'
-import { isPerApp, type LedgerAction, type LedgerValue, type PlanLookup, type Refusal } from '../state/value.ts'
-import { isFenced } from './exclusions.ts'
-import { readmit, refuseIfSuperseded } from './readmit.ts'
-import { refuse } from './refusal.ts'
-
-export { genesis } from '../legacy/apply.ts'
+import { capabilitiesOfLedger, formatOf } from '../formats.ts'
+import { isFenced } from '../rules/exclusions.ts'
+import { readmit, refuseIfSuperseded } from '../rules/readmit.ts'
+import { refuse } from '../rules/refusal.ts'
+import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
 
 /**
  * The ledger's reducer, a pure and total function. A proposer runs it to compute the next value, and every voter runs
@@ -15,32 +11,33 @@ export { genesis } from '../legacy/apply.ts'
  * `plansNeeded` lists.
  */
 export function apply(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerValue | Refusal {
-  if (value.successors !== null)
-    return refuse('closed', `the ledger is moving to a new epoch, and epoch ${value.epoch} accepts no more writes`)
-  const refusal = refuseIfNewer(value) ?? (action.type === 'write-off' ? refuseIfSuperseded(value, action) : undefined)
+  const refusal = refuseInAnyFormat(value, action)
   if (refusal !== undefined) return refusal
   if (action.type === 'reconfigure') return reconfigure(value, action)
   if (action.type === 'close-epoch') return closeEpoch(value, action.of)
   if (action.type === 'readmit') return readmit(value, action)
-  if (isPerApp(value)) return applyToApps(value, action, plans)
-  if (action.type !== 'start')
-    return applyLegacy(value, action, value.plan === null ? undefined : plans(value.plan)?.body)
-  return action.convert === undefined
-    ? applyLegacy(value, action, action.plan.body)
-    : applyToApps(convert(value, action.convert), action, plans)
+  return formatOf(value).apply(value, action, plans)
+}
+
+/** Returns the action to commit next. If that has another type than `action`, the caller must commit `action` after it. */
+export function firstStep(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerAction {
+  if (action.type === 'reconfigure' || action.type === 'close-epoch' || action.type === 'readmit') return action
+  return refuseInAnyFormat(value, action) === undefined ? formatOf(value).firstStep(value, action, plans) : action
 }
 
 /** Returns the ids of the plans needed to apply an action, excluding a plan embedded in the action. */
 export function plansNeeded(value: LedgerValue, action: LedgerAction): Digest[] {
   if (action.type === 'start') return []
-  return (isPerApp(value) ? plansForApps(value, action) : [value.plan]).filter(id => id !== null)
+  return formatOf(value)
+    .plansFor(value, action)
+    .filter(id => id !== null)
 }
 
 /** Rules that depend on the policy and the member list, which the pure reducer cannot read. */
 export interface GroupRules {
   /** The policy's limit on how many hosts of the group may hold permits, if it sets one. */
   cap(group: string): number | undefined
-  /** Whether a plan for this layer may convert a ledger of fleetd 0.1 or 0.2 to the per-app format. */
+  /** Whether a plan for this layer may convert a single-rollout ledger to the per-app format. */
   mayConvert(value: LedgerValue, layer: Plan['layer']): boolean
 }
 
@@ -56,24 +53,23 @@ export function withRules(
 ): LedgerAction {
   if (action.type === 'grant') {
     const { cap: asked, ...rest } = action
-    const cap = isPerApp(value) ? rules?.cap(value.group) : undefined
+    const cap = capabilitiesOfLedger(value).capsGroup ? rules?.cap(value.group) : undefined
     return cap === asked ? action : cap === undefined ? rest : { ...rest, cap }
   }
   if (action.type !== 'start') return action
   const { convert: _, ...rest } = action
-  if (isPerApp(value) || rules?.mayConvert(value, action.plan.body.layer) !== true) return rest
-  const { summaries, isComplete } = summariesOf(value, plans)
-  return isComplete ? { ...rest, convert: summaries } : rest
+  const convert = formatOf(value).conversion(value, plans)
+  return convert !== undefined && rules?.mayConvert(value, action.plan.body.layer) ? { ...rest, convert } : rest
 }
 
-/**
- * Refuses to change a value whose `requires` lists a feature that this fleetd lacks. Unknown fields alone cause no
- * refusal, and are preserved.
- */
-function refuseIfNewer({ requires = [] }: LedgerValue): Refusal | undefined {
-  const unknown = unknownFeatures(requires)
-  if (unknown.length === 0) return undefined
-  return refuse('phase', `the ledger uses features of a newer fleetd (${unknown.join(', ')}); upgrade this daemon`)
+function refuseInAnyFormat(value: LedgerValue, action: LedgerAction): Refusal | undefined {
+  if (value.successors !== null)
+    return refuse('closed', `the ledger is moving to a new epoch, and epoch ${value.epoch} accepts no more writes`)
+  // Unknown fields alone cause no refusal, and are preserved.
+  const unknown = unknownFeatures(value.requires ?? [])
+  if (unknown.length > 0)
+    return refuse('phase', `the ledger uses features of a newer fleetd (${unknown.join(', ')}); upgrade this daemon`)
+  return action.type === 'write-off' ? refuseIfSuperseded(value, action) : undefined
 }
 
 function reconfigure(

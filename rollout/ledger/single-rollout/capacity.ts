@@ -1,20 +1,14 @@
 import { encode } from '../../../protocol/index.ts'
 import { refuse } from '../rules/refusal.ts'
 import type { LedgerAction, Refusal } from '../state/value.ts'
-import type { LegacyValue } from './value.ts'
-
-/** The maximum size of a ledger value that fleetd 0.1 and 0.2 can read. */
-export const MAX_LEGACY_BYTES = 64 * 1024
-
-/** The maximum number of distinct layers that a group can roll out over its lifetime. */
-export const MAX_TARGETS = 256
+import { MAX_TARGETS, MAX_VALUE_BYTES, type SingleRolloutValue } from './value.ts'
 
 /**
  * The ledger size above which permits are refused. The remaining space is reserved for actions that must never be
  * refused: a permit release that denies an image, an operator's order with a maximum-length reason, and a change of
  * voters.
  */
-const MAX_BYTES_TO_GRANT = MAX_LEGACY_BYTES - 5 * 1024
+const MAX_BYTES_TO_GRANT = MAX_VALUE_BYTES - 5 * 1024
 /**
  * The ledger size above which plans and write-offs are refused. It is lower than the limit for permits, so that a
  * running rollout still gets permits.
@@ -24,7 +18,11 @@ const MAX_BYTES_TO_ADD = MAX_BYTES_TO_GRANT - 2 * 1024
 const REMEDY = 'wait for permits to be released, or move the hosts to a new group'
 
 /** Refuses an action that would make the ledger too large. Existing entries are never evicted to make room. */
-export function refuseIfFull(before: LegacyValue, action: LedgerAction, after: LegacyValue): Refusal | undefined {
+export function refuseIfFull(
+  before: SingleRolloutValue,
+  action: LedgerAction,
+  after: SingleRolloutValue,
+): Refusal | undefined {
   if (action.type === 'start') {
     const layers = new Set([...Object.keys(after.targets), action.plan.body.layer])
     if (layers.size > MAX_TARGETS)
@@ -43,7 +41,11 @@ export function refuseIfFull(before: LegacyValue, action: LedgerAction, after: L
   )
 }
 
-function sizeLimitOf(before: LegacyValue, { type }: LedgerAction, after: LegacyValue): number | undefined {
+function sizeLimitOf(
+  before: SingleRolloutValue,
+  { type }: LedgerAction,
+  after: SingleRolloutValue,
+): number | undefined {
   if (type === 'grant') return after.permits.length > before.permits.length ? MAX_BYTES_TO_GRANT : undefined
   // No size limit applies to declaring a permit holder lost, because removing its permit shrinks the ledger value.
   if (type === 'write-off') return after.permits.length < before.permits.length ? undefined : MAX_BYTES_TO_ADD

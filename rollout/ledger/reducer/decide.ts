@@ -1,8 +1,8 @@
 import { actionsOf, type Change } from '../paxos/batch.ts'
 import type { ProposerOutcome } from '../paxos/messages.ts'
+import { isRefusal } from '../rules/refusal.ts'
 import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
 import { apply, type GroupRules, plansNeeded, withRules } from './apply.ts'
-import { isRefusal } from './refusal.ts'
 
 /** The result of applying a change to a ledger value. */
 export interface Decision {

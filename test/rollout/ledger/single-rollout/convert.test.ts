@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { NodeId } from '../../../../protocol/index.ts'
-import { decodeValue, encodeValue, type GroupRules, isPerApp, withRules } from '../../../../rollout/index.ts'
+import { decodeValue, encodeValue, type GroupRules, withRules } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW } from '../fixtures.ts'
 import { refused } from '../formats.ts'
 import { type Group, grant, group } from '../group.ts'
@@ -11,7 +11,7 @@ const startDb = (ledger: Group) => ({ type: 'start', plan: ledger.draft('db1', {
 
 function converted(ledger: Group): Group {
   const { value } = ledger.act(withRules(ledger.value, startDb(ledger), RULES, knownPlans))
-  expect(isPerApp(value)).toBe(true)
+  expect(value.format).toBe(3)
   expect(decodeValue(encodeValue(value))).toStrictEqual(value)
   return ledger
 }
@@ -60,7 +60,7 @@ test('a voter that is missing an earlier plan starts the rollout without convert
   const action = withRules(ledger.value, startDb(ledger), RULES, id =>
     id === ledger.value.plan ? ledger.plan() : undefined,
   )
-  expect(isPerApp(ledger.act(action).value)).toBe(false)
+  expect(ledger.act(action).value.format).toBeUndefined()
 })
 
 test('a voter computes the format conversion and permit limit itself, ignoring the proposed values', () => {

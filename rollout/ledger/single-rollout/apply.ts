@@ -1,4 +1,4 @@
-import type { Millis, NodeId, Plan } from '../../../protocol/index.ts'
+import type { Millis, Plan } from '../../../protocol/index.ts'
 import { skippable } from '../rules/departures.ts'
 import { deny, fence, isDenied, isFenced } from '../rules/exclusions.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
@@ -15,7 +15,7 @@ import {
   rollbackImage,
   stagesOf,
 } from '../rules/stages.ts'
-import { stalled } from '../rules/stall.ts'
+import { missedProgressDeadline } from '../rules/stall.ts'
 import { clearBit, countBits, emptyBits, hasBit, setBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
 import { seatOf } from '../state/seat.ts'
@@ -24,39 +24,10 @@ import { refuseIfFull } from './capacity.ts'
 import { grantPermit } from './grant-permit.ts'
 import { appendHistory } from './history.ts'
 import { advance, nextStage, settled, storedNoRollbackText } from './stages.ts'
-import type { LegacyValue } from './value.ts'
-
-/** The first value of a group's ledger: no plan, no permits, and the voters that the policy names. */
-export function genesis(group: string, voters: readonly NodeId[]): LegacyValue {
-  return {
-    group,
-    version: 0,
-    epoch: 1,
-    voters,
-    successors: null,
-    generation: 0,
-    plan: null,
-    phase: 'idle',
-    local: false,
-    resumeTo: null,
-    wave: 0,
-    soakUntil: 0 as Millis,
-    reason: '',
-    nextToken: 1,
-    permits: [],
-    ok: emptyBits(0),
-    failed: emptyBits(0),
-    writtenOff: emptyBits(0),
-    targets: {},
-    denied: [],
-    fenced: [],
-    history: [],
-    progressAt: 0 as Millis,
-  }
-}
+import type { SingleRolloutValue } from './value.ts'
 
 /**
- * The reducer of fleetd 0.1 and 0.2. Its behaviour must not change, because some voters may run those versions.
+ * The reducer of the single-rollout format. Its behaviour must not change, because voters may run any release.
  *
  * A voter accepts only if its own result is deeply equal to the proposed value. Any `reason` text that the reducer puts
  * into a value is therefore part of the protocol: rewording it makes voters of different versions reject each other's
@@ -65,13 +36,21 @@ export function genesis(group: string, voters: readonly NodeId[]): LegacyValue {
  * `plan` is the plan that the value names, or the new plan for a `start` action. If `plan` is undefined, actions that
  * need a plan are refused.
  */
-export function applyLegacy(value: LegacyValue, action: FormatAction, plan: Plan | undefined): LegacyValue | Refusal {
+export function applyToSingleRollout(
+  value: SingleRolloutValue,
+  action: FormatAction,
+  plan: Plan | undefined,
+): SingleRolloutValue | Refusal {
   const result = refuseIfStale(value, action) ?? refuseIfUsed(value, action) ?? transition(value, action, plan)
   if (isRefusal(result)) return result
   return refuseIfFull(value, action, result) ?? { ...withOrderUsed(result, action), version: value.version + 1 }
 }
 
-function transition(value: LegacyValue, action: FormatAction, plan: Plan | undefined): LegacyValue | Refusal {
+function transition(
+  value: SingleRolloutValue,
+  action: FormatAction,
+  plan: Plan | undefined,
+): SingleRolloutValue | Refusal {
   switch (action.type) {
     case 'start':
       return start(value, action)
@@ -89,7 +68,7 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
       return endSoak(value, action.now, plan)
     case 'stall':
       // Recheck that the rollout is still stalled, since a partition may have delayed this proposal.
-      return plan === undefined || stalled(value, plan, action.now) === undefined
+      return plan === undefined || missedProgressDeadline(value, plan, action.now) === undefined
         ? refuse('unchanged', 'the rollout is not stalled, so it was not paused automatically')
         : pause(value, action.reason, action.now)
     case 'pause':
@@ -111,24 +90,18 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
             'phase',
             "this ledger's old format does not support reclaiming permits from lost hosts; a later rollout will convert it",
           )
-    case 'assign':
-    case 'record-data':
-      return refuse(
-        'phase',
-        "cannot assign replicas: the group's ledger still has the old format, which does not support placement",
-      )
-    case 'claim':
-    case 'finish':
-      return refuse(
-        'phase',
-        "cannot run the job: the group's ledger still has the old format, which does not support jobs",
-      )
     default:
-      return action satisfies never
+      return refuse(
+        'phase',
+        `the group's ledger does not support "${action.type}" until a rollout has converted it to the per-app format`,
+      )
   }
 }
 
-function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type: 'start' }>): LegacyValue | Refusal {
+function start(
+  before: SingleRolloutValue,
+  { plan, now }: Extract<LedgerAction, { type: 'start' }>,
+): SingleRolloutValue | Refusal {
   const { body } = plan
   const value = settled(before)
   if (value.plan === plan.id) return refuse('unchanged', `generation ${body.generation} has been started already`)
@@ -174,7 +147,7 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
     emptyBits(count),
   )
   if (countBits(writtenOff) === count) return refuse('fenced', 'every node in the plan has been written off')
-  const begun: LegacyValue = {
+  const begun: SingleRolloutValue = {
     ...value,
     generation: body.generation,
     plan: plan.id,
@@ -195,13 +168,13 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
 }
 
 function release(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   action: Extract<LedgerAction, { type: 'release' }>,
   plan: Plan | undefined,
-): LegacyValue | Refusal {
+): SingleRolloutValue | Refusal {
   const permit = value.permits.find(held => held.node === action.node && held.token === action.token)
   if (permit === undefined) return refuse('stale', `cannot release permit ${action.token}: it is not held by this node`)
-  const freed: LegacyValue = {
+  const freed: SingleRolloutValue = {
     ...value,
     permits: value.permits.filter(held => held !== permit),
     progressAt: action.now,
@@ -229,14 +202,14 @@ function release(
 const isOfRollout = ({ kind }: Permit): boolean => kind === 'replace' || kind === 'revert'
 
 /** Records a failed node, and starts the rollback if the failure limit is reached. */
-function fail(value: LegacyValue, plan: Plan, index: number, reason: string): LegacyValue {
-  const failed: LegacyValue = { ...value, failed: setBit(value.failed, index) }
+function fail(value: SingleRolloutValue, plan: Plan, index: number, reason: string): SingleRolloutValue {
+  const failed: SingleRolloutValue = { ...value, failed: setBit(value.failed, index) }
   const phase = activePhase(failed)
   if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') return advance(failed, plan)
   const canary = index < plan.canary
   if (!hasFailed(failed, plan)) return advance(failed, plan)
   const denial = deny(failed, plan.image)
-  // Stored in the value and compared by voters: do not reword (see `applyLegacy`).
+  // Stored in the value and compared by voters: do not reword (see `applyToSingleRollout`).
   const why = `${canary ? 'the canary' : `node ${index + 1} of the roster`} failed: ${reason}`.slice(0, 512)
   if (rollbackImage(plan) === null) {
     return {
@@ -251,10 +224,10 @@ function fail(value: LegacyValue, plan: Plan, index: number, reason: string): Le
 }
 
 function recordUnhealthy(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   { node, seat = node, generation, reason, now }: Extract<LedgerAction, { type: 'unwell' }>,
   plan: Plan | undefined,
-): LegacyValue | Refusal {
+): SingleRolloutValue | Refusal {
   if (plan === undefined || !isForward(activePhase(value)))
     return refuse('phase', `generation ${value.generation} is ${value.phase}`)
   const index = plan.roster.indexOf(seat)
@@ -269,7 +242,7 @@ function recordUnhealthy(
   return fail({ ...value, progressAt: now }, plan, index, reason)
 }
 
-function endSoak(value: LegacyValue, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
+function endSoak(value: SingleRolloutValue, now: Millis, plan: Plan | undefined): SingleRolloutValue | Refusal {
   if (plan === undefined || value.phase !== 'soaking')
     return refuse('phase', `generation ${value.generation} is ${value.phase}`)
   if (now < value.soakUntil)
@@ -278,10 +251,10 @@ function endSoak(value: LegacyValue, now: Millis, plan: Plan | undefined): Legac
 }
 
 function recordAlreadyUpdated(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   { node, seat = node, generation, image, now }: Extract<LedgerAction, { type: 'already' }>,
   plan: Plan | undefined,
-): LegacyValue | Refusal {
+): SingleRolloutValue | Refusal {
   if (plan === undefined) return refuse('phase', 'the ledger has no plan because no rollout has started')
   const index = plan.roster.indexOf(seat)
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
@@ -306,7 +279,7 @@ function recordAlreadyUpdated(
   return refuse('unchanged', 'the ledger has already recorded this result')
 }
 
-function pause(value: LegacyValue, reason: string, now: Millis): LegacyValue | Refusal {
+function pause(value: SingleRolloutValue, reason: string, now: Millis): SingleRolloutValue | Refusal {
   const { phase } = value
   if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking' && phase !== 'reversing') {
     return refuse(phase === 'paused' ? 'unchanged' : 'phase', `generation ${value.generation} is ${phase}`)
@@ -314,7 +287,12 @@ function pause(value: LegacyValue, reason: string, now: Millis): LegacyValue | R
   return { ...value, phase: 'paused', resumeTo: phase, reason, progressAt: now }
 }
 
-function resume(value: LegacyValue, reason: string, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
+function resume(
+  value: SingleRolloutValue,
+  reason: string,
+  now: Millis,
+  plan: Plan | undefined,
+): SingleRolloutValue | Refusal {
   if (value.phase !== 'paused' || value.resumeTo === null)
     return refuse(
       isOver(value.phase) ? 'phase' : 'unchanged',
@@ -322,13 +300,18 @@ function resume(value: LegacyValue, reason: string, now: Millis, plan: Plan | un
     )
   if (plan !== undefined && isForward(value.resumeTo) && hasFailed(value, plan))
     return refuse('denied', limitReached(plan))
-  const resumed: LegacyValue = { ...value, phase: value.resumeTo, resumeTo: null, reason, progressAt: now }
+  const resumed: SingleRolloutValue = { ...value, phase: value.resumeTo, resumeTo: null, reason, progressAt: now }
   // Try to advance now: the stage may have finished during the pause, and no later action would notice.
   return plan === undefined ? resumed : advance(resumed, plan)
 }
 
 /** Skips the rest of the current stage or soak. */
-function promote(value: LegacyValue, reason: string, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
+function promote(
+  value: SingleRolloutValue,
+  reason: string,
+  now: Millis,
+  plan: Plan | undefined,
+): SingleRolloutValue | Refusal {
   const phase = activePhase(value)
   const waits =
     phase === 'soaking' || (isForward(phase) && plan !== undefined && value.wave < stagesOf(plan).length - 1)
@@ -342,7 +325,7 @@ function promote(value: LegacyValue, reason: string, now: Millis, plan: Plan | u
   return promoted.phase === 'done' || reason === '' ? promoted : { ...promoted, reason }
 }
 
-function abort(value: LegacyValue, reason: string, now: Millis): LegacyValue | Refusal {
+function abort(value: SingleRolloutValue, reason: string, now: Millis): SingleRolloutValue | Refusal {
   if (isOver(value.phase))
     return refuse(
       value.phase === 'aborted' ? 'unchanged' : 'phase',
@@ -351,7 +334,12 @@ function abort(value: LegacyValue, reason: string, now: Millis): LegacyValue | R
   return { ...value, phase: 'aborted', resumeTo: null, reason, progressAt: now }
 }
 
-function undo(value: LegacyValue, reason: string, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
+function undo(
+  value: SingleRolloutValue,
+  reason: string,
+  now: Millis,
+  plan: Plan | undefined,
+): SingleRolloutValue | Refusal {
   if (plan === undefined || value.phase === 'idle') return refuse('phase', 'there is no rollout to undo')
   if (value.phase === 'rolled-back') return refuse('unchanged', `generation ${value.generation} is already rolled back`)
   if (value.phase === 'reversing') return refuse('unchanged', `generation ${value.generation} is already rolling back`)
@@ -360,16 +348,16 @@ function undo(value: LegacyValue, reason: string, now: Millis, plan: Plan | unde
 }
 
 function writeOff(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   { node, reason, now }: Extract<LedgerAction, { type: 'write-off' }>,
   plan: Plan | undefined,
-): LegacyValue | Refusal {
+): SingleRolloutValue | Refusal {
   if (isFenced(value, node)) return refuse('unchanged', 'this node is already written off')
   const held = value.permits.find(permit => permit.node === node)
   const index = plan?.roster.indexOf(held === undefined ? node : seatOf(held)) ?? -1
   // Whether the node was lost while it was updating to this rollout's image.
   const wasTrying = held?.kind === 'replace' && held.generation === value.generation
-  const freed: LegacyValue = {
+  const freed: SingleRolloutValue = {
     ...value,
     permits: value.permits.filter(permit => permit.node !== node),
     ...fence(value, [node]),
@@ -378,17 +366,17 @@ function writeOff(
     progressAt: now,
   }
   if (plan === undefined) return freed
-  // The text is stored in the value and compared by voters: do not reword (see `applyLegacy`).
+  // The text is stored in the value and compared by voters: do not reword (see `applyToSingleRollout`).
   return wasTrying && index >= 0 && index < plan.canary
     ? fail(freed, plan, index, `it was written off while it was being replaced: ${reason}`)
     : advance(freed, plan)
 }
 
 function skip(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   { nodes, generation, now }: Extract<LedgerAction, { type: 'skip' }>,
   plan: Plan | undefined,
-): LegacyValue | Refusal {
+): SingleRolloutValue | Refusal {
   if (plan === undefined || generation !== value.generation)
     return refuse(
       'stale',

@@ -1,25 +1,17 @@
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import { countSettled } from '../rules/stages.ts'
 import type { HistoryEntry } from '../state/value.ts'
-import type { Generation, LegacyValue } from './value.ts'
+import { type Generation, MAX_HISTORY, MAX_OLDER, type SingleRolloutValue } from './value.ts'
 
-/** How many generations a ledger remembers. The oldest is dropped first. */
-export const MAX_HISTORY = 16
 /** The maximum length of a finished generation's reason in the history, in characters. */
 const MAX_REASON = 200
 
-/**
- * The size limit of `older`, which lists rollouts that have left `history` but still decide which image a layer should
- * run. All layers share the limit, and the oldest entry is dropped first.
- */
-export const MAX_OLDER = 48
-
 /** The history after `plan` starts: closes the previous generation's entry and appends a new one. */
 export function appendHistory(
-  value: LegacyValue,
+  value: SingleRolloutValue,
   plan: Statement<Plan>,
   now: Millis,
-): Pick<LegacyValue, 'history' | 'older'> {
+): Pick<SingleRolloutValue, 'history' | 'older'> {
   const { generation, layer, image, version } = plan.body
   const before = value.history.map(past => (past.end === null ? { ...past, end: endOf(value) } : past))
   const next: HistoryEntry<string> = { generation, plan: plan.id, layer, image, version, since: now, end: null }
@@ -29,10 +21,13 @@ export function appendHistory(
 }
 
 /** Every generation that the value remembers, oldest first. */
-export const generationsOf = ({ older = [], history, phase }: LegacyValue): Generation[] => [
+export const generationsOf = ({ older = [], history, phase }: SingleRolloutValue): Generation[] => [
   ...older,
   ...history.map(({ generation, plan, layer, image, end }) => ({
-    ...{ generation, plan, layer, image },
+    generation,
+    plan,
+    layer,
+    image,
     phase: end?.phase ?? phase,
   })),
 ]
@@ -41,7 +36,7 @@ export const generationsOf = ({ older = [], history, phase }: LegacyValue): Gene
  * Selects the rollouts that determine which image each layer should run: the layer's latest rollout, and the first and
  * last successful rollouts of its target image. Successful rollouts in between only repeat that image.
  */
-function decisive(value: LegacyValue): Generation[] {
+function decisive(value: SingleRolloutValue): Generation[] {
   const all = generationsOf(value)
   const kept = Object.entries(value.targets).flatMap(([layer, target]) => {
     const own = all.filter(past => past.layer === layer)
@@ -53,7 +48,7 @@ function decisive(value: LegacyValue): Generation[] {
 }
 
 /** Summarizes the latest generation for its history entry. */
-function endOf(value: LegacyValue): NonNullable<HistoryEntry<string>['end']> {
+function endOf(value: SingleRolloutValue): NonNullable<HistoryEntry<string>['end']> {
   const { ok, failed } = countSettled(value)
   return { phase: value.phase, reason: value.reason.slice(0, MAX_REASON), ok, failed, at: value.progressAt }
 }

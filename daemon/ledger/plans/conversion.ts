@@ -1,29 +1,10 @@
-import type { MemberSnapshot } from '../../../membership/index.ts'
-import { AGENT_LAYER, capabilitiesOf, FleetError, isReachable } from '../../../protocol/index.ts'
-import { isFenced, isPerApp, type LedgerValue } from '../../../rollout/index.ts'
+import { AGENT_LAYER, FleetError } from '../../../protocol/index.ts'
+import { capabilitiesOfLedger, type LedgerValue } from '../../../rollout/index.ts'
+import { hostsTooOld, type Member } from '../legacy/old-hosts.ts'
 
-// Decides when a group's ledger can be converted from the format of fleetd 0.1 and 0.2 to the per-app format.
+// Decides when a group's ledger can be converted from the single-rollout format to the per-app format.
 
 const MAX_NAMED = 10
-
-type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features' | 'layers'> & { readonly status: string }
-
-/**
- * Names the hosts that use this ledger but cannot read the per-app format. Checks the group's members and voters, and
- * also every other live member, since an operator may deploy to the group through any of them.
- */
-export function hostsTooOld(value: LedgerValue, members: readonly Member[]): string[] {
-  const needsLedger = ({ id, group, status }: Member): boolean =>
-    value.voters.includes(id) ||
-    (!isFenced(value, id) && (isReachable({ status }) || (group === value.group && status !== 'left')))
-  const unlisted = value.voters.filter(voter => !members.some(({ id }) => id === voter))
-  return [
-    ...members
-      .filter(member => !capabilitiesOf(member).readsPerAppLedger && needsLedger(member))
-      .map(({ name }) => name),
-    ...unlisted,
-  ]
-}
 
 /**
  * Whether any permit might be for a whole-host update. Such a permit cannot be converted to the per-app format, because
@@ -46,7 +27,7 @@ export const mayConvert = (value: LedgerValue, layer: string, members: readonly 
 
 /** Throws unless the ledger is in the per-app format, or the next plan can convert it to that format. */
 export function assertPerApp(feature: string, value: LedgerValue, members: readonly Member[]): void {
-  if (isPerApp(value)) return
+  if (capabilitiesOfLedger(value).perAppRollouts) return
   const old = hostsTooOld(value, members)
   if (old.length > 0)
     throw new FleetError(

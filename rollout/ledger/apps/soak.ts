@@ -1,11 +1,12 @@
 // A host reports its own failure, so one that the new image has killed reports nothing. A soak therefore does not end
 // while an updated host is down.
+
 import { type Digest, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
+import { isFenced } from '../rules/exclusions.ts'
+import { activePhase } from '../rules/stages.ts'
 import { hasBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
 import { type AppState, isHostPermit, type UnavailableMember } from '../state/value.ts'
-import { isFenced } from './exclusions.ts'
-import { activePhase } from './stages.ts'
 import { isPausedByStall } from './stall.ts'
 
 /** What this node last heard from the other members. */
@@ -23,7 +24,8 @@ export const isSoaking = (app: AppState): boolean => (isPausedByStall(app) ? act
 
 /**
  * Returns the failed members that keep a soak from ending. A host that is drained or has a permit to reboot is down
- * on purpose. Locally coordinated hosts never wait for each other, and a legacy ledger cannot record a stalled soak.
+ * on purpose. Locally coordinated hosts never wait for each other, and a single-rollout ledger cannot record a stalled
+ * soak.
  */
 export function soakBlockers(app: AppState, plan: Plan, members: SoakMembers): NodeId[] {
   if (app.local || !app.hasOwnBudget) return []

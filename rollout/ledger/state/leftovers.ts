@@ -1,8 +1,8 @@
 import type { Millis, NodeId } from '../../../protocol/index.ts'
 import { openRunOf } from '../apps/runs.ts'
-import { appsOf } from '../state/read.ts'
-import { isHostPermit } from '../state/state.ts'
-import type { LedgerAction, LedgerValue } from '../state/value.ts'
+import { appsOf } from './read.ts'
+import { isHostPermit } from './state.ts'
+import type { LedgerAction, LedgerValue } from './value.ts'
 
 /** Returns the actions that end the permits and job runs of a host that has moved out of the ledger's group. */
 export function leftoversOf(value: LedgerValue, node: NodeId, now: Millis): LedgerAction[] {
