@@ -4,7 +4,7 @@ import type { Libp2p } from 'libp2p'
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId, parseNodeId } from '../../../protocol/index.ts'
 import { guardOf, type MuxerGuard } from '../libp2p/muxer.ts'
-import { shortcutOf } from '../links/heartbeat.ts'
+import { beatShortcut } from '../links/heartbeat.ts'
 import { frames } from '../streams/frames.ts'
 import {
   ADMISSION_FRAME,
@@ -171,7 +171,7 @@ function createSessionTable(log: Logger): SessionTable {
     },
     admit(entry, peer, shown, guard, heardAt) {
       const { connection } = entry
-      const shortcut = shortcutOf(connection)
+      const shortcut = beatShortcut.get(connection)
       let endedByUs = false
       const session: Session = {
         ...shown,
@@ -316,7 +316,7 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
       heard(peer)
     }
     guard?.admit(onBytes)
-    shortcutOf(entry.connection)?.listen(onBytes)
+    beatShortcut.get(entry.connection)?.listen(onBytes)
     admitted.admit(entry, peer, shown, guard, () => heardAt)
   }
 

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { ConnectionEncrypter, ConnectionProtector, MultiaddrConnection } from '@libp2p/interface'
-import type { Uint8ArrayList } from 'uint8arraylist'
+import type { Connection, ConnectionEncrypter, ConnectionProtector, MultiaddrConnection } from '@libp2p/interface'
+import { connectionField, type Piece } from '../libp2p/patches/index.ts'
 
 /*
  * Limits the CPU and memory that a peer can use before admission. multistream-select and yamux buffer and answer all
@@ -39,8 +39,6 @@ export async function unadmittedTurn(): Promise<void> {
     }
   } while (performance.now() - sliceStartedAt >= SLICE_MS)
 }
-
-type Piece = Uint8Array | Uint8ArrayList
 
 export interface Metered {
   readonly source: AsyncIterableIterator<Piece>
@@ -88,24 +86,15 @@ export function metered(input: AsyncIterable<Piece>, maxBytes: number, abort: (r
   }
 }
 
-/**
- * The key under which a connection's input meter is stored on its `timeline`. libp2p copies and wraps a connection
- * during the upgrade, and the timeline is the only object that all the copies share.
- */
-const METER = Symbol('meter')
-interface WithTimeline {
-  readonly timeline: object
-}
+const inputMeter = connectionField<Metered>('meter')
 
 /** Lifts the limit on a connection's input. */
-export function liftInputLimit({ timeline }: WithTimeline): void {
-  ;(timeline as { [METER]?: Metered })[METER]?.lift()
-}
+export const liftInputLimit = (connection: Connection | MultiaddrConnection): void => inputMeter.get(connection)?.lift()
 
 function limitInput(connection: MultiaddrConnection, maxBytes: number): void {
   liftInputLimit(connection)
   const meter = metered(connection.source, maxBytes, reason => connection.abort(reason))
-  Object.assign(connection.timeline, { [METER]: meter })
+  inputMeter.set(connection, meter)
   Object.assign(connection, { source: meter.source })
 }
 

@@ -1,6 +1,7 @@
-import type { Server, Socket } from 'node:net'
-import type { Listener, Transport } from '@libp2p/interface'
+import type { Socket } from 'node:net'
+import type { Transport } from '@libp2p/interface'
 import { LIMITS } from '../../../protocol/index.ts'
+import { detachServer } from '../libp2p/patches/index.ts'
 
 /**
  * The first byte of a TLS connection: a handshake record (RFC 8446, section 5.1). A libp2p connection starts with 0x13,
@@ -10,11 +11,6 @@ const TLS_HANDSHAKE = 0x16
 /** Time allowed for a new connection to send its first byte. */
 const FIRST_BYTE_TIMEOUT_MS = 5_000
 
-/** A private field of libp2p's TCP listener. If a libp2p upgrade removes the field, every two-node test will fail. */
-interface ListenerInternals {
-  readonly server: Server
-}
-
 /**
  * Shares the transport's port, so that firewalls need only one rule: TLS handshakes go to `onTls` and everything else
  * to libp2p.
@@ -22,10 +18,8 @@ interface ListenerInternals {
 export function sharedPort(transport: Transport, onTls: (socket: Socket) => void): Transport {
   const createListener = transport.createListener.bind(transport)
   transport.createListener = options => {
-    const listener = createListener(options) as Listener & ListenerInternals
-    const { server } = listener
-    const toLibp2p = server.listeners('connection') as ((socket: Socket) => void)[]
-    server.removeAllListeners('connection')
+    const listener = createListener(options)
+    const { server, toLibp2p } = detachServer(listener)
     const silent = new Set<Socket>()
     server.on('connection', socket => {
       silent.add(socket)
@@ -35,7 +29,7 @@ export function sharedPort(transport: Transport, onTls: (socket: Socket) => void
         // A libp2p listener that is closing throws if given a new socket, and nothing here would catch the error.
         if (byte === undefined || !server.listening) socket.destroy()
         else if (byte === TLS_HANDSHAKE) onTls(socket)
-        else for (const take of toLibp2p) take(socket)
+        else toLibp2p(socket)
       })
     })
     const close = listener.close.bind(listener)

@@ -58,7 +58,7 @@ export function bulkServer(
   const server = createServer({
     ...SUITES,
     handshakeTimeout: HANDSHAKE_TIMEOUT,
-    // The cast is needed because Node.js documents null as a refusal, but its types do not allow null.
+    // biome-ignore lint/plugin: Node.js documents null as a refusal, but its types do not allow null.
     pskCallback: (socket, name) => (secretOf(socket, name) ?? null) as unknown as Uint8Array,
   })
   server.on('secureConnection', socket => on({ socket, pieces: piecesOf(socket) }))

@@ -1,4 +1,4 @@
-import '../libp2p/promise-with-resolvers.ts'
+import '../libp2p/patches/promise-with-resolvers.ts'
 import { createHash } from 'node:crypto'
 import { type GossipSub, gossipsub } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
@@ -10,8 +10,8 @@ import type { Libp2pNode, NodeComponents } from '../libp2p/node.ts'
 import { silentLogger } from '../libp2p/silent-logger.ts'
 import type { GossipVerdict, Topic } from '../network.ts'
 import { createGossipBacklog } from './backlog.ts'
-import { CHOKE_TOPIC, chokeRedundantPeers } from './choking.ts'
-import { skipCrossingCopies } from './forwarding.ts'
+import { CHOKE_TOPIC, textOfId } from './choking.ts'
+import { forwardWithoutDuplicates } from './forwarding.ts'
 import { restWhileQuiet } from './heartbeat.ts'
 import { announceToNewMeshPeers, announceToNewSubscribers } from './latecomers.ts'
 import { DECODE_LIMITS } from './limits.ts'
@@ -92,6 +92,7 @@ export async function createGossip(
   const pubsub = gossipsub({
     globalSignaturePolicy: StrictNoSign,
     msgIdFn: ({ data }) => createHash('sha256').update(data).digest(),
+    msgIdToStrFn: textOfId,
     emitSelf: false,
     ...MESH,
     ...LAZY_GOSSIP,
@@ -126,10 +127,7 @@ export async function createGossip(
 
   announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
-  // Keep these two calls in this order, so that the forwarding delay of `skipCrossingCopies` applies first. A peer that
-  // sends its own copy of a message during the delay is then not even sent the message's id.
-  chokeRedundantPeers(pubsub, topicName(fleet, 'deltas'))
-  skipCrossingCopies(pubsub, topicName(fleet, 'deltas'))
+  forwardWithoutDuplicates(pubsub, topicName(fleet, 'deltas'))
   restWhileQuiet(pubsub)
   await pubsub.start()
   const admit = createGossipBacklog()

@@ -1,16 +1,5 @@
 import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
-
-/**
- * Private members of gossipsub. If an upgrade changes them, the "published before the neighbour listened" tests in the
- * network conformance suite will fail.
- */
-interface GossipSubInternals {
-  /** Valid messages from the last three one-second heartbeats, newest first. */
-  readonly mcache: { getGossipIDs(topics: ReadonlySet<string>): Map<string, Uint8Array[]> }
-  /** The peers to which this node has an outbound stream. A peer's inbound stream may open before the outbound one. */
-  readonly streamsOutbound: ReadonlyMap<string, unknown>
-  sendRpc(peer: string, rpc: object): boolean
-}
+import { recentMessageIds, sendFrame } from '../libp2p/patches/index.ts'
 
 /** The maximum number of message ids in one IHAVE announcement. */
 const MAX_ANNOUNCED = 512
@@ -34,7 +23,6 @@ export function announceToNewMeshPeers(pubsub: GossipSub): void {
  * this, because anti-entropy does not recover a missed query.
  */
 export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void {
-  const internals = pubsub as unknown as GossipSubInternals
   /** The number of IHAVE announcements still to be sent to each new subscriber. */
   const late = new Map<string, number>()
 
@@ -48,7 +36,7 @@ export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void
     if (late.size === 0) return
     const listening = new Set(pubsub.getSubscribers(topic).map(String))
     for (const [peer, repeats] of late) {
-      const left = listening.has(peer) ? repeats - Number(internals.streamsOutbound.has(peer)) : 0
+      const left = listening.has(peer) ? repeats - Number(pubsub.streamsOutbound.has(peer)) : 0
       if (listening.has(peer)) announce(pubsub, peer, topic)
       if (left > 0) late.set(peer, left)
       else late.delete(peer)
@@ -58,14 +46,12 @@ export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void
 
 /** Sends `peer` an IHAVE that lists the messages on `topic` from the last three seconds. */
 function announce(pubsub: GossipSub, peer: string, topic: string): void {
-  const { mcache } = pubsub as unknown as GossipSubInternals
-  sendIHave(pubsub, peer, topic, mcache.getGossipIDs(new Set([topic])).get(topic) ?? [])
+  sendIHave(pubsub, peer, topic, recentMessageIds(pubsub, topic))
 }
 
 export function sendIHave(pubsub: GossipSub, peer: string, topic: string, ids: readonly Uint8Array[]): void {
-  const internals = pubsub as unknown as GossipSubInternals
-  if (ids.length === 0 || !internals.streamsOutbound.has(peer)) return
+  if (ids.length === 0 || !pubsub.streamsOutbound.has(peer)) return
   const messageIDs = ids.slice(0, MAX_ANNOUNCED)
   const control = { ihave: [{ topicID: topic, messageIDs }], iwant: [], graft: [], prune: [], idontwant: [] }
-  internals.sendRpc(peer, { subscriptions: [], messages: [], control })
+  sendFrame(pubsub, peer, { subscriptions: [], messages: [], control })
 }

@@ -1,28 +1,16 @@
-import { Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { noise } from '@chainsafe/libp2p-noise'
 import type { ConnectionEncrypter, MultiaddrConnection } from '@libp2p/interface'
-import type { Uint8ArrayList } from 'uint8arraylist'
-import { BEAT, type BeatShortcut, isBeat, setShortcut } from '../links/heartbeat.ts'
+import { BEAT, type BeatShortcut, beatShortcut, isBeat } from '../links/heartbeat.ts'
 import { noiseCrypto } from './noise-crypto.ts'
-import { readIntoSharedBuffer } from './read-buffer.ts'
-
-/** The session keys from a Noise handshake. `decrypt` may write its plaintext into `room`. */
-interface Keys {
-  encrypt(plaintext: Uint8Array | Uint8ArrayList): Uint8Array | Uint8ArrayList
-  decrypt(ciphertext: Uint8Array, room: Uint8Array): Uint8Array | Uint8ArrayList
-}
-type Piece = Uint8Array | Uint8ArrayList
-interface Duplex {
-  source: AsyncIterable<Piece>
-  sink(source: AsyncIterable<Piece>): Promise<void>
-}
-/** A private method of the Noise library. If a library upgrade removes the method, every two-node test will fail. */
-interface NoiseInternals {
-  createSecureConnection(
-    handshake: { unwrap(): Duplex & Pick<MultiaddrConnection, 'timeline'> },
-    keys: Keys,
-  ): Promise<Duplex>
-}
+import {
+  type Duplex,
+  interceptEncryption,
+  type Piece,
+  readIntoSharedBuffer,
+  type SessionKeys,
+  socketOf,
+} from './patches/index.ts'
 
 /**
  * The maximum size of a Noise message: ciphertext and tag, after a two-byte length prefix (Noise specification, section
@@ -41,9 +29,9 @@ const wires = new WeakMap<object, Wire>()
  */
 export const rawSocketProtector = () => ({
   async protect(connection: MultiaddrConnection): Promise<MultiaddrConnection> {
-    const { source } = connection as { source: unknown }
-    if (source instanceof Socket) {
-      const wire = createWire(source)
+    const socket = socketOf(connection)
+    if (socket !== undefined) {
+      const wire = createWire(socket)
       wires.set(connection, wire)
       Object.assign(connection, { source: wire.source, sink: wire.sink })
     }
@@ -54,20 +42,19 @@ export const rawSocketProtector = () => ({
 /** Creates a Noise encrypter that reads and writes the socket directly after the handshake. */
 export function directNoise(): (components: Parameters<ReturnType<typeof noise>>[0]) => ConnectionEncrypter {
   const create = noise({ crypto: noiseCrypto })
-  return components => {
-    const encrypter = create(components) as ConnectionEncrypter & NoiseInternals
-    const wrapped = encrypter.createSecureConnection.bind(encrypter)
-    encrypter.createSecureConnection = async (handshake, keys) => {
-      const connection = handshake.unwrap()
-      const wire = wires.get(connection)
-      // A relayed connection has no socket.
-      if (wire === undefined) return wrapped({ unwrap: () => connection }, keys)
-      const { duplex, shortcut } = encrypted(await wire.takeOver(connection), keys)
-      setShortcut(connection, shortcut)
-      return duplex
-    }
-    return encrypter
-  }
+  return components =>
+    interceptEncryption(create(components), (connection, keys) =>
+      // A relayed connection has no socket, and is left to the library.
+      wires
+        .get(connection)
+        ?.takeOver(connection)
+        .then(wire => {
+          const { source, listen } = decrypting(wire, keys)
+          const { sink, send } = encrypting(wire, keys)
+          beatShortcut.set(connection, { listen, send })
+          return { source, sink }
+        }),
+    )
 }
 
 /** A pull-based wrapper around a socket. */
@@ -196,14 +183,7 @@ function copyOf(bytes: Uint8Array): Buffer {
 
 async function* nothing(): AsyncGenerator<never> {}
 
-/** The plaintext side of a connection. Write boundaries are preserved up to the size of one Noise message. */
-function encrypted(wire: Wire, keys: Keys): { duplex: Duplex; shortcut: BeatShortcut } {
-  const { source, listen } = decrypting(wire, keys)
-  const { sink, send } = encrypting(wire, keys)
-  return { duplex: { source, sink }, shortcut: { listen, send } }
-}
-
-function decrypting(wire: Wire, { decrypt }: Keys): Pick<Duplex, 'source'> & Pick<BeatShortcut, 'listen'> {
+function decrypting(wire: Wire, { decrypt }: SessionKeys): Pick<Duplex, 'source'> & Pick<BeatShortcut, 'listen'> {
   let onBeat: (() => void) | undefined
   /**
    * A message that was decrypted as a possible heartbeat but turned out to be data. It is kept for the normal read
@@ -255,7 +235,8 @@ function decrypting(wire: Wire, { decrypt }: Keys): Pick<Duplex, 'source'> & Pic
   }
 }
 
-function encrypting(wire: Wire, { encrypt }: Keys): Pick<Duplex, 'sink'> & Pick<BeatShortcut, 'send'> {
+/** Write boundaries are preserved up to the size of one Noise message. */
+function encrypting(wire: Wire, { encrypt }: SessionKeys): Pick<Duplex, 'sink'> & Pick<BeatShortcut, 'send'> {
   /** True while a muxer frame is partly written, when no heartbeat may be inserted. */
   let isInsidePiece = false
 

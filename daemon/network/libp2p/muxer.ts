@@ -1,8 +1,8 @@
 import { yamux } from '@chainsafe/libp2p-yamux'
 import type { ComponentLogger, Stream, StreamMuxer, StreamMuxerFactory } from '@libp2p/interface'
-import type { Pushable } from 'it-pushable'
 import { BEAT, isBeat } from '../links/heartbeat.ts'
 import { createReadPacer } from '../streams/read-pacer.ts'
+import { pushFrame } from './patches/index.ts'
 
 /** Controls one connection's muxer. */
 export interface MuxerGuard {
@@ -66,7 +66,7 @@ export function guardedYamux(): (components: { logger: ComponentLogger }) => Str
             admitted = true
             onBytes = listener
           },
-          beat: () => void (muxer.source as Pushable<Uint8Array>).push(BEAT),
+          beat: () => pushFrame(muxer, BEAT),
         }
         const muxer = factory.createStreamMuxer({
           ...init,

@@ -1,5 +1,5 @@
-import './ed25519-only.ts'
-import './promise-with-resolvers.ts'
+import './patches/ed25519-only.ts'
+import './patches/promise-with-resolvers.ts'
 import type { Socket } from 'node:net'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
 import type { MultiaddrConnection, Transport } from '@libp2p/interface'
@@ -13,6 +13,7 @@ import { limitedEncrypter, limitedProtector } from '../admission/unadmitted.ts'
 import { sharedPort } from '../bulk/port-multiplexer.ts'
 import { directNoise, rawSocketProtector } from './encryption.ts'
 import { guardedYamux } from './muxer.ts'
+import { skipPeerStoreUpdates } from './patches/index.ts'
 import { silentLogger } from './silent-logger.ts'
 
 export interface NodeOptions {
@@ -76,9 +77,7 @@ export async function createNode(options: NodeOptions, onTls: (socket: Socket) =
       'internal',
       'internal error: cannot start peer networking: libp2p did not initialize its transport',
     )
-  // Disable peer store updates. libp2p takes a lock to record each new stream's protocol, but nothing reads those
-  // records.
-  Object.assign(libp2p.peerStore, { merge: async () => {} })
+  skipPeerStoreUpdates(libp2p)
   return { libp2p, components }
 }
 

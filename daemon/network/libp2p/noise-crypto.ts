@@ -1,7 +1,6 @@
 import { createHmac, createPrivateKey, createPublicKey, diffieHellman, type KeyObject } from 'node:crypto'
 import type { ICryptoInterface } from '@chainsafe/libp2p-noise'
-// The package does not export its default functions, so they are imported by path. package.json pins the version.
-import { defaultCrypto } from '../../../node_modules/@chainsafe/libp2p-noise/dist/src/crypto/index.js'
+import { defaultCrypto } from '@chainsafe/libp2p-noise/crypto'
 
 const hmac = (key: Uint8Array, ...parts: readonly Uint8Array[]): Buffer =>
   createHmac('sha256', key).update(Buffer.concat(parts)).digest()

@@ -1,7 +1,8 @@
-import { Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import type { MultiaddrConnection } from '@libp2p/interface'
 import { TOPICS } from '../gossip/gossip.ts'
 import type { NetworkTraffic, Topic } from '../network.ts'
+import { socketOf } from './patches/index.ts'
 
 /** Counts a network's bytes, connections, gossip messages and requests. */
 export class TrafficMeter {
@@ -16,14 +17,15 @@ export class TrafficMeter {
    * Counts a new connection and tracks its bytes. Call before anything wraps its socket. A relayed connection has no
    * socket, so its bytes are counted on the connection to the relay.
    */
-  connected({ source }: MultiaddrConnection): void {
+  connected(connection: MultiaddrConnection): void {
     this.#connections += 1
-    if (!(source instanceof Socket) || source.closed) return
-    this.#open.add(source)
-    source.once('close', () => {
-      this.#open.delete(source)
-      this.#closed.sentBytes += source.bytesWritten
-      this.#closed.receivedBytes += source.bytesRead
+    const socket = socketOf(connection)
+    if (socket === undefined || socket.closed) return
+    this.#open.add(socket)
+    socket.once('close', () => {
+      this.#open.delete(socket)
+      this.#closed.sentBytes += socket.bytesWritten
+      this.#closed.receivedBytes += socket.bytesRead
     })
   }
 

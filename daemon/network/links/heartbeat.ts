@@ -1,4 +1,5 @@
 import type { Uint8ArrayList } from 'uint8arraylist'
+import { connectionField } from '../libp2p/patches/index.ts'
 
 /** The heartbeat: a yamux ping with a reserved id that gets no reply. Heartbeats are most of an idle fleet's traffic. */
 export const BEAT: Uint8Array = Uint8Array.of(0, 2, 0, 1, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff)
@@ -21,23 +22,5 @@ export interface BeatShortcut {
   listen(listener: () => void): void
 }
 
-/**
- * The property key under which the heartbeat fast path is stored on a connection's `timeline`. That is the only object
- * that libp2p preserves when wrapping a connection.
- */
-const SHORTCUT = Symbol('shortcut')
-interface WithTimeline {
-  readonly timeline: object
-}
-
-export function setShortcut({ timeline }: WithTimeline, shortcut: BeatShortcut): void {
-  Object.assign(timeline, { [SHORTCUT]: shortcut })
-}
-
-/**
- * Returns the object that sends and receives heartbeats directly on a connection's socket, bypassing the muxer.
- * Undefined for a relayed connection.
- */
-export function shortcutOf({ timeline }: WithTimeline): BeatShortcut | undefined {
-  return (timeline as { [SHORTCUT]?: BeatShortcut })[SHORTCUT]
-}
+/** A relayed connection has no socket, and so no shortcut. */
+export const beatShortcut = connectionField<BeatShortcut>('shortcut')

@@ -1,18 +1,18 @@
-import '../libp2p/ed25519-only.ts'
-import './packets.ts'
-import '../libp2p/promise-with-resolvers.ts'
+import '../libp2p/patches/ed25519-only.ts'
+import '../libp2p/patches/dns-decoder.ts'
+import '../libp2p/patches/promise-with-resolvers.ts'
 import { createHash } from 'node:crypto'
 import { type PeerDiscovery, start, stop } from '@libp2p/interface'
 import { mdns } from '@libp2p/mdns'
 import { multiaddr } from '@multiformats/multiaddr'
-import multicastDns, { type MulticastDNS } from 'multicast-dns'
 import type { Logger } from 'pino'
 import { type Address, type NodeId, parseNodeId } from '../../../protocol/index.ts'
 import { endpointOf, isLocalHost, parseAddress } from '../addresses/address.ts'
 import { watchInterfaces } from '../addresses/interfaces.ts'
 import type { Libp2pNode } from '../libp2p/node.ts'
+import { replaceMdnsSocket } from '../libp2p/patches/index.ts'
 import { silentLogger } from '../libp2p/silent-logger.ts'
-import { multicastOnAllInterfaces, pacedSocket } from './multicast.ts'
+import { multicastOnAllInterfaces } from './multicast.ts'
 
 /** The interval between mDNS queries. It matters only after packet loss, since a new daemon queries immediately. */
 const QUERY_INTERVAL_MS = 10_000
@@ -106,18 +106,7 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
     limiter.saw(peer)
     init.discovered(peer, found)
   })
-  let closeSockets = async (): Promise<void> => {}
-  // Intercept the socket as soon as the library assigns it, because the library sends its first query right after.
-  let socket: MulticastDNS | undefined
-  Object.defineProperty(discovery, 'mdns', {
-    get: () => socket,
-    set(made: MulticastDNS | undefined) {
-      // Replace the library's socket, which decodes every packet at once, with a rate-limited socket.
-      made?.destroy()
-      socket = made && multicastDns({ socket: pacedSocket('udp4') })
-      if (socket !== undefined) closeSockets = multicastOnAllInterfaces(socket, limiter, lanOnly, log)
-    },
-  })
+  replaceMdnsSocket(discovery, () => multicastOnAllInterfaces(limiter, lanOnly, log))
   const startDiscovery = async (): Promise<void> => {
     // Reset the host count, since this may be a different LAN.
     limiter = createMdnsLimiter(Math.random, init.linked)
@@ -132,8 +121,6 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
   }
   const stopDiscovery = async (): Promise<void> => {
     try {
-      await closeSockets()
-      closeSockets = async () => {}
       await stop(discovery)
     } catch (error) {
       log.debug({ reason: String(error) }, 'mDNS did not stop cleanly')

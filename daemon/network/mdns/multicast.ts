@@ -1,9 +1,11 @@
 import { createSocket, type Socket, type SocketType } from 'node:dgram'
-import multicastDns, { type MulticastDNS, type QueryOutgoingPacket, type ResponseOutgoingPacket } from 'multicast-dns'
+import { EventEmitter } from 'node:events'
+import multicastDns, { type MulticastDNS } from 'multicast-dns'
 import type { Logger } from 'pino'
 import { isLocalHost } from '../addresses/address.ts'
 import { type InterfaceAddress, interfaceAddresses } from '../addresses/interfaces.ts'
 import { unadmittedTurn } from '../admission/unadmitted.ts'
+import { interceptPackets, type MdnsSocket } from '../libp2p/patches/index.ts'
 
 /** The mDNS port and multicast groups (RFC 6762, section 3). */
 const PORT = 5353
@@ -20,53 +22,55 @@ const MAX_WAITING_PACKETS = 64
  */
 export function pacedSocket(type: SocketType, maxWaiting = MAX_WAITING_PACKETS): Socket {
   const socket = createSocket({ type, reuseAddr: true })
-  const emit = socket.emit.bind(socket) as (event: string | symbol, ...values: unknown[]) => boolean
   let waiting = 0
-  socket.emit = (event: string | symbol, ...values: unknown[]): boolean => {
-    if (event !== 'message') return emit(event, ...values)
-    if (waiting >= maxWaiting) return false
+  const deliver = interceptPackets(socket, (packet, from) => {
+    if (waiting >= maxWaiting) return
     waiting++
     void unadmittedTurn().then(() => {
       waiting--
-      emit(event, ...values)
+      deliver(packet, from)
     })
-    return true
-  }
+  })
   return socket
 }
 
 /**
- * Sends the packets of the socket `main` on every interface, over IPv4 and IPv6, and passes incoming IPv6 packets to
- * `main`. By default multicast-dns sends only over IPv4 on the default route, and a LAN may have no such route.
- * `lanOnly` skips interfaces with a public address. Returns a stop function.
+ * Sends and receives on every interface, over IPv4 and IPv6. By default multicast-dns sends only over IPv4 on the
+ * default route, and a LAN may have no such route. `lanOnly` skips interfaces with a public address.
  */
 export function multicastOnAllInterfaces(
-  main: MulticastDNS,
   limiter: { mayAsk(now: number): boolean; mayAnswer(): boolean },
   lanOnly: boolean,
   log: Logger,
-): () => Promise<void> {
-  const sockets = endpoints(interfaceAddresses(), lanOnly).map(endpoint => open(endpoint, main, log))
-  // Stop the main socket from joining the group on every interface. It still receives through the other sockets'
-  // memberships (IP_MULTICAST_ALL in ip(7)).
-  Object.assign(main, { update() {} })
-  main.query = (packet: string | QueryOutgoingPacket | QueryOutgoingPacket['questions']) => {
-    if (limiter.mayAsk(performance.now())) for (const socket of sockets) socket.query(packet)
+): MdnsSocket {
+  // This socket joins no group. It receives IPv4 packets through the others' memberships (IP_MULTICAST_ALL in ip(7)).
+  const receiver = multicastDns({ socket: pacedSocket('udp4'), multicast: false })
+  receiver.on('error', error => log.debug({ reason: String(error) }, 'cannot receive mDNS packets over IPv4'))
+  const senders = endpoints(interfaceAddresses(), lanOnly).map(endpoint => open(endpoint, log))
+  const sockets = [receiver, ...senders]
+  const events = new EventEmitter()
+  for (const socket of sockets) {
+    socket.on('query', packet => events.emit('query', packet))
+    socket.on('response', packet => events.emit('response', packet))
   }
-  main.respond = (answers: ResponseOutgoingPacket | ResponseOutgoingPacket['answers']) => {
-    if (limiter.mayAnswer()) for (const socket of sockets) socket.respond(answers)
-  }
-  return async () => {
-    await Promise.all(sockets.map(socket => new Promise<void>(done => socket.destroy(done))))
-  }
+  return Object.assign<EventEmitter, Omit<MdnsSocket, keyof EventEmitter>>(events, {
+    query(packet) {
+      if (limiter.mayAsk(performance.now())) for (const socket of senders) socket.query(packet)
+    },
+    respond(answers) {
+      if (limiter.mayAnswer()) for (const socket of senders) socket.respond(answers)
+    },
+    destroy: done =>
+      void Promise.allSettled(sockets.map(socket => new Promise<void>(end => socket.destroy(end)))).then(done),
+  })
 }
 
-function open({ iface, family, address }: InterfaceAddress, main: MulticastDNS, log: Logger): MulticastDNS {
+function open({ iface, family, address }: InterfaceAddress, log: Logger): MulticastDNS {
   const given =
     family === 'IPv4'
       ? { type: 'udp4' as const, interface: address, bind: GROUP.IPv4 }
       : { type: 'udp6' as const, interface: `::%${iface}`, bind: `${GROUP.IPv6}%${iface}` }
-  // Discard incoming IPv4 packets on this socket, because the main socket already receives them.
+  // Discard incoming IPv4 packets on this socket, because one socket receives them for all interfaces.
   const udp = family === 'IPv4' ? pacedSocket('udp4', 0) : pacedSocket('udp6')
   // Bind to the group address, so that unicast packets still reach any other mDNS responder on this host.
   const socket = multicastDns({ ...given, socket: udp, port: PORT, ip: GROUP[family] })
@@ -74,8 +78,6 @@ function open({ iface, family, address }: InterfaceAddress, main: MulticastDNS, 
     log.debug({ iface, family, reason: String(error) }, 'mDNS cannot be used on an interface')
   socket.on('error', failed)
   socket.on('warning', failed)
-  socket.on('query', (packet, from) => main.emit('query', packet, from))
-  socket.on('response', (packet, from) => main.emit('response', packet, from))
   return socket
 }
 

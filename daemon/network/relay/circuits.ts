@@ -1,7 +1,8 @@
-import { type Connection, type PeerId, start, stop, type Transport } from '@libp2p/interface'
+import { type Connection, start, stop, type Transport } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { type Address, FleetError, type NodeId } from '../../../protocol/index.ts'
 import type { Session } from '../admission/sessions.ts'
+import { reserveOnce } from '../libp2p/patches/index.ts'
 import { parseRelayed, type RelayedAddress, relayedAddress } from './address.ts'
 import { componentsFor, type RelayContext } from './components.ts'
 
@@ -23,22 +24,14 @@ export interface Circuits {
   stop(): Promise<void>
 }
 
-/** Private members of the library's relay transport. */
-interface Reserving extends Transport {
-  readonly reservationStore: {
-    addRelay(peer: PeerId, type: 'configured'): Promise<{ details: { reservation: { addrs: Uint8Array[] } } }>
-    cancelReservations(): void
-  }
-}
-
 /** Loads the relay library on first use. Connections are accepted only from relays for which `uses` is true. */
 export function createCircuits(ground: RelayContext, uses: (relay: NodeId) => boolean): Circuits {
   const { node, sessions } = ground
-  let loading: Promise<Reserving> | undefined
+  let loading: Promise<Transport> | undefined
 
-  const load = async (): Promise<Reserving> => {
+  const load = async (): Promise<Transport> => {
     const { circuitRelayTransport } = await import('./library.ts')
-    const transport: Reserving = circuitRelayTransport({ reservationCompletionTimeout: RESERVE_TIMEOUT_MS })(
+    const transport = circuitRelayTransport({ reservationCompletionTimeout: RESERVE_TIMEOUT_MS })(
       componentsFor(
         ground,
         (protocol, handler) =>
@@ -56,11 +49,11 @@ export function createCircuits(ground: RelayContext, uses: (relay: NodeId) => bo
           ),
         () => false,
       ),
-    ) as Reserving
+    )
     await start(transport)
     return transport
   }
-  const transport = (): Promise<Reserving> => {
+  const transport = (): Promise<Transport> => {
     loading ??= load()
     return loading
   }
@@ -71,12 +64,8 @@ export function createCircuits(ground: RelayContext, uses: (relay: NodeId) => bo
       return (await transport()).dial(multiaddr(`${relayedAddress(via)}/p2p/${to}`), { signal, upgrader })
     },
     async reserve({ peer, connection }) {
-      const { reservationStore } = await transport()
-      const { details } = await reservationStore.addRelay(connection.remotePeer, 'configured')
-      // Clear the library's own list of reservations. The library loses a reservation during renewal (js-libp2p#3582),
-      // so reservations.ts tracks and renews them instead.
-      reservationStore.cancelReservations()
-      const found = details.reservation.addrs.flatMap(bytes => {
+      const addresses = await reserveOnce(await transport(), connection.remotePeer)
+      const found = addresses.flatMap(bytes => {
         const via = parseRelayed(`${multiaddr(bytes)}/p2p-circuit` as Address)
         return via?.relay === peer ? [relayedAddress(via)] : []
       })

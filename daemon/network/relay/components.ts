@@ -64,5 +64,6 @@ export function componentsFor(
       },
     },
   }
+  // biome-ignore lint/plugin: these are constructor arguments, cut down to the members that the library calls.
   return restricted as unknown as CircuitRelayServerComponents & CircuitRelayTransportComponents
 }

@@ -1,8 +1,8 @@
 import { type Stream, type StreamHandler, start, stop } from '@libp2p/interface'
 import { FleetError } from '../../../protocol/index.ts'
 import { onStreamEnd } from '../libp2p/muxer.ts'
+import { type ReservationStore, replaceReservationStore } from '../libp2p/patches/index.ts'
 import { componentsFor, type RelayContext } from './components.ts'
-import type { RelaySlots } from './slots.ts'
 
 /**
  * The id of circuit relay v2's hop protocol. It is copied here so that a handler can be registered without loading the
@@ -25,7 +25,7 @@ const LINGER_MS = 5_000
  */
 export async function startRelayServer(
   ground: RelayContext,
-  slots: RelaySlots,
+  slots: ReservationStore,
   mayReserve: () => boolean,
 ): Promise<() => Promise<void>> {
   let server: Promise<{ handler: StreamHandler; end: () => Promise<void> }> | undefined
@@ -52,7 +52,7 @@ export async function startRelayServer(
       mayReserve,
     )
     const service = circuitRelayServer({ maxOutboundStopStreams: MAX_RELAYED_PER_PEER })(components)
-    Object.assign(service, { reservationStore: slots })
+    replaceReservationStore(service, slots)
     await start(service)
     if (handler === undefined)
       throw new FleetError(

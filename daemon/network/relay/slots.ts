@@ -1,6 +1,6 @@
 import { setMaxListeners } from 'node:events'
 import type { PeerId } from '@libp2p/interface'
-import type { NodeId } from '../../../protocol/index.ts'
+import type { ReservationStore } from '../libp2p/patches/index.ts'
 
 /** The maximum number of concurrent reservations. Each costs a few hundred bytes on an existing connection. */
 const RESERVATIONS = 64
@@ -9,25 +9,10 @@ export const RESERVATION_TTL_MS = 60 * 60_000
 /** The byte and time (ms) limits of one relayed connection. When either is reached, the two peers must reconnect. */
 const LIMIT = { data: 64n * 1024n ** 3n, duration: 12 * 60 * 60_000 } as const
 
-type Peer = PeerId | NodeId
-
-/**
- * The reservations that this relay has granted. This replaces the library's store, which has two bugs: it leaks a
- * listener at each renewal (js-libp2p#3560), and it expires a reservation one TTL after its first renewal, ignoring
- * later renewals.
- */
-export interface RelaySlots {
-  /** Grants or renews a reservation. `expire` is in Unix seconds. */
-  reserve(peer: Peer): { readonly status: 'OK' | 'RESERVATION_REFUSED'; readonly expire?: number }
-  /** Looks up a peer's reservation. `signal` aborts on expiry, which closes the connections relayed to the peer. */
-  get(peer: Peer): { readonly limit: typeof LIMIT; readonly signal: AbortSignal } | undefined
-  removeReservation(peer: Peer): void
-  clear(): void
-}
-
-export function createRelaySlots(): RelaySlots {
+/** The reservations that this relay has granted. The signal of each aborts when it expires. */
+export function createRelaySlots(): ReservationStore {
   const slots = new Map<string, { readonly expired: AbortController; readonly timer: NodeJS.Timeout }>()
-  const remove = (peer: Peer | string): void => {
+  const remove = (peer: PeerId | string): void => {
     clearTimeout(slots.get(String(peer))?.timer)
     slots.delete(String(peer))
   }

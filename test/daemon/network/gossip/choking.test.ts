@@ -1,56 +1,51 @@
-import { type GossipSub, gossipsub } from '@chainsafe/libp2p-gossipsub'
-import { generateKeyPair } from '@libp2p/crypto/keys'
-import { StrictNoSign } from '@libp2p/interface'
-import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { CHOKE_TOPIC, chokeRedundantPeers } from '../../../../daemon/network/gossip/choking.ts'
-import { silentLogger } from '../../../../daemon/network/libp2p/silent-logger.ts'
+import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
+import { beforeEach, describe, expect, test, vi } from 'vitest'
+import { CHOKE_TOPIC } from '../../../../daemon/network/gossip/choking.ts'
+import { forwardWithoutDuplicates } from '../../../../daemon/network/gossip/forwarding.ts'
+import { eventually } from '../../../support/wait.ts'
+import { frameOf, loneGossipsub, newPeer } from './fixture.ts'
 
-const peers = await Promise.all([0, 1, 2, 3].map(async () => peerIdFromPrivateKey(await generateKeyPair('Ed25519'))))
+const peers = await Promise.all([0, 1, 2, 3].map(newPeer))
 const names = peers.map(String)
+let node: Awaited<ReturnType<typeof loneGossipsub>>
 let pubsub: GossipSub
-/**
- * A log of what the node has sent, such as "message 7 to 2" (message 7, sent to peer 2). Each message is a single byte,
- * which also serves as its id.
- */
-let sent: string[]
 
-function connect(peer: number) {
-  pubsub.addPeer(peers[peer], 'outbound', { tuples: () => [], stringTuples: () => [], getComponents: () => [] })
-  pubsub.streamsOutbound.set(names[peer], { close: async () => {} })
-  for (const topic of ['deltas', 'other']) pubsub.mesh.get(topic).add(names[peer])
-}
+const connect = (peer: number) => node.connect(peers[peer], 'deltas', 'other')
 
 beforeEach(async () => {
-  const privateKey = await generateKeyPair('Ed25519')
-  const nothing = async () => {}
-  pubsub = gossipsub({ globalSignaturePolicy: StrictNoSign, msgIdFn: ({ data }) => data })({
-    privateKey,
-    peerId: peerIdFromPrivateKey(privateKey),
-    registrar: { handle: nothing, unhandle: nothing, register: nothing, unregister: nothing },
-    logger: silentLogger,
-  } as never) as GossipSub
-  pubsub.runHeartbeat = nothing
-  chokeRedundantPeers(pubsub, 'deltas')
+  node = await loneGossipsub()
+  pubsub = node.pubsub
+  pubsub.heartbeat = async () => {}
+  forwardWithoutDuplicates(pubsub, 'deltas')
   await pubsub.start()
-  for (const topic of ['deltas', 'other']) pubsub.mesh.set(topic, new Set())
-  for (const peer of peers.keys()) connect(peer)
-  sent = []
-  pubsub.sendRpc = (name, { subscriptions, messages, control }) => {
-    const peer = names.indexOf(name)
-    for (const { subscribe } of subscriptions) sent.push(`${subscribe ? 'choke' : 'unchoke'} ${peer}`)
-    for (const { data } of messages) sent.push(`message ${data[0]} to ${peer}`)
-    for (const { messageIDs } of control?.ihave ?? []) sent.push(`ids ${messageIDs.map(id => id[0])} to ${peer}`)
-    return true
-  }
+  for (const peer of peers.keys()) await connect(peer)
 })
-afterEach(() => pubsub.stop())
 
-async function receive(byte: number, senders: number[], topic = 'deltas') {
-  for (const from of senders) await pubsub.handleReceivedMessage(peers[from], { topic, data: Uint8Array.of(byte) })
+/** Receives a one-byte message from the first sender, and once it has been forwarded, a copy from each of the others. */
+async function receive(byte: number, [first, ...others]: number[], topic = 'deltas') {
+  const forwarded = vi.fn()
+  pubsub.score.deliverMessage = forwarded
+  await node.receive(peers[first], topic, byte)
+  if (topic === 'deltas') await eventually('the forwarding', () => forwarded.mock.calls.length > 0, { everyMs: 1 })
+  for (const from of others) await node.receive(peers[from], topic, byte)
 }
+const setChoke = (peer: number, subscribe: boolean) =>
+  pubsub.handleReceivedRpc(peers[peer], { subscriptions: [{ topic: CHOKE_TOPIC, subscribe }], messages: [] })
 const heartbeat = () => pubsub.dispatchEvent(new CustomEvent('gossipsub:heartbeat'))
-const taken = (kind: string) => sent.splice(0).filter(line => line.includes(kind))
+
+/** Takes what the node has sent, as lines such as "message 7 to 2" (message 7, sent to peer 2). */
+const taken = (kind: string) =>
+  node.sent
+    .splice(0)
+    .flatMap(({ peer: name, frame: { subscriptions, messages, control } }) => {
+      const peer = names.indexOf(name)
+      return [
+        ...subscriptions.map(({ subscribe }) => `${subscribe ? 'choke' : 'unchoke'} ${peer}`),
+        ...messages.map(({ data }) => `message ${data[0]} to ${peer}`),
+        ...(control?.ihave ?? []).map(({ messageIDs }) => `ids ${messageIDs.map(id => id[0])} to ${peer}`),
+      ]
+    })
+    .filter(line => line.includes(kind))
 
 describe('choking: asking neighbours that send duplicates to send only message ids', () => {
   test('chokes neighbours that deliver a duplicate, but leaves two neighbours unchoked', async () => {
@@ -74,22 +69,22 @@ describe('choking: asking neighbours that send duplicates to send only message i
 
   test('asks another neighbour for full messages when the one that was sending them disconnects', async () => {
     await receive(7, [0, 1, 2])
-    pubsub.removePeer(peers[0])
+    node.disconnect(peers[0])
     heartbeat()
     expect(taken('unchoke')).toEqual(['unchoke 1'])
   })
 
   test('asks a neighbour again to stop sending full messages after it reconnects', async () => {
     await receive(7, [0, 1])
-    pubsub.removePeer(peers[1])
-    connect(1)
+    node.disconnect(peers[1])
+    await connect(1)
     await receive(8, [0, 1])
     expect(taken('choke')).toEqual(['choke 1', 'choke 1'])
   })
 })
 
 describe('sending to a neighbour that has choked this node (asked it for message IDs only)', () => {
-  beforeEach(() => pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, true))
+  beforeEach(() => setChoke(3, true))
 
   test('sends the neighbour only message IDs, batched after a delay of two heartbeats', async () => {
     await receive(7, [0])
@@ -107,7 +102,10 @@ describe('sending to a neighbour that has choked this node (asked it for message
     await receive(8, [0])
     await receive(9, [0])
     heartbeat()
-    pubsub.handleIHave(names[3], [{ topicID: 'deltas', messageIDs: [Uint8Array.of(8)] }])
+    await pubsub.handleReceivedRpc(
+      peers[3],
+      frameOf({ ihave: [{ topicID: 'deltas', messageIDs: [Uint8Array.of(8)] }] }),
+    )
     heartbeat()
     expect(taken('to 3')).toEqual(['ids 9 to 3'])
   })
@@ -118,7 +116,14 @@ describe('sending to a neighbour that has choked this node (asked it for message
   })
 
   test('resumes sending full messages when the neighbour asks for them again', async () => {
-    pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, false)
+    await setChoke(3, false)
+    await receive(7, [0])
+    expect(taken('to 3')).toEqual(['message 7 to 3'])
+  })
+
+  test('sends the neighbour full messages after it reconnects', async () => {
+    node.disconnect(peers[3])
+    await connect(3)
     await receive(7, [0])
     expect(taken('to 3')).toEqual(['message 7 to 3'])
   })

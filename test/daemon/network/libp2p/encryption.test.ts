@@ -9,7 +9,7 @@ import { pushable } from 'it-pushable'
 import { afterEach, expect, test } from 'vitest'
 import { directNoise, rawSocketProtector } from '../../../../daemon/network/libp2p/encryption.ts'
 import { silentLogger } from '../../../../daemon/network/libp2p/silent-logger.ts'
-import { BEAT, shortcutOf } from '../../../../daemon/network/links/heartbeat.ts'
+import { BEAT, beatShortcut } from '../../../../daemon/network/links/heartbeat.ts'
 import { eventually } from '../../../support/wait.ts'
 import { soon } from '../support.ts'
 
@@ -106,13 +106,13 @@ test('fails the connection on tampered ciphertext or a TCP reset', async () => {
 async function listening() {
   const ends = await secured(directNoise(), directNoise())
   const seen = { beats: 0, pieces: [] as Buffer[] }
-  shortcutOf(ends.there)!.listen(() => seen.beats++)
+  beatShortcut.get(ends.there)!.listen(() => seen.beats++)
   const reading = (async () => {
     for await (const piece of ends.there.source) seen.pieces.push(Buffer.from(piece.subarray()))
   })()
   const out = pushable<Uint8Array>()
   void ends.here.sink(out as never).catch(() => {})
-  return { ...ends, seen, reading, out, shortcut: shortcutOf(ends.here)! }
+  return { ...ends, seen, reading, out, shortcut: beatShortcut.get(ends.here)! }
 }
 
 test('handles heartbeats at the socket level, and delivers other messages of the same size normally', async () => {
@@ -152,7 +152,7 @@ test('does not send heartbeats during a large write or after the stream ends', a
 
 test('unmodified libp2p decrypts a heartbeat written directly to the socket as a yamux ping', async () => {
   const { here, there, near } = await secured(directNoise(), plain)
-  shortcutOf(here)!.send()
+  beatShortcut.get(here)!.send()
   near.end()
   expect(await all(there.source as never)).toEqual(Buffer.from(BEAT))
 })

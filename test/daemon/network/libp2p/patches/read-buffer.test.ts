@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { readIntoSharedBuffer } from '../../../../daemon/network/libp2p/read-buffer.ts'
+import { readIntoSharedBuffer } from '../../../../../daemon/network/libp2p/patches/read-buffer.ts'
 
 async function connected(): Promise<[dialled: Socket, accepted: Socket]> {
   const server = createServer().listen(0, '127.0.0.1')

@@ -6,22 +6,19 @@ import { expect, test } from 'vitest'
  * review again before upgrading the package.
  */
 const PINNED: Record<string, readonly [version: string, users: string]> = {
-  '@chainsafe/libp2p-gossipsub': [
-    '14.1.2',
-    'gossip-choking.ts, gossip-forwarding.ts, gossip-heartbeat.ts, gossip-limits.ts, latecomers.ts',
-  ],
-  '@chainsafe/libp2p-noise': ['16.1.5', 'encryption.ts, noise-crypto.ts, unadmitted.ts'],
-  '@chainsafe/libp2p-yamux': ['7.0.4', 'muxer.ts'],
-  '@libp2p/circuit-relay-v2': ['3.2.24', 'relay/circuits.ts, relay/components.ts, relay/hop.ts, relay/slots.ts'],
-  '@libp2p/crypto': ['5.1.8', 'ed25519-only.ts'],
-  '@libp2p/mdns': ['11.0.47', 'mdns.ts'],
-  '@libp2p/tcp': ['10.1.19', 'bulk/port-multiplexer.ts, encryption.ts'],
-  'dns-packet': ['5.6.1', 'mdns-packets.ts'],
-  libp2p: ['2.10.0', 'heartbeat.ts, node.ts, unadmitted.ts'],
-  'multicast-dns': ['7.2.5', 'multicast.ts, mdns-packets.ts'],
+  '@chainsafe/libp2p-gossipsub': ['14.1.2', 'libp2p/patches/gossip-*.ts, gossip/limits.ts'],
+  '@chainsafe/libp2p-noise': ['16.1.5', 'libp2p/patches/noise-streams.ts, admission/unadmitted.ts'],
+  '@chainsafe/libp2p-yamux': ['7.0.4', 'libp2p/patches/yamux-frames.ts, libp2p/muxer.ts'],
+  '@libp2p/circuit-relay-v2': ['3.2.24', 'libp2p/patches/relay-reservations.ts, relay/{circuits,components,hop}.ts'],
+  '@libp2p/crypto': ['5.1.8', 'libp2p/patches/ed25519-only.ts'],
+  '@libp2p/mdns': ['11.0.47', 'libp2p/patches/mdns-socket.ts'],
+  '@libp2p/tcp': ['10.1.19', 'libp2p/patches/tcp-sockets.ts'],
+  'dns-packet': ['5.6.1', 'libp2p/patches/dns-decoder.ts'],
+  libp2p: ['2.10.0', 'libp2p/patches/{connection-field,peer-store}.ts, libp2p/node.ts, admission/unadmitted.ts'],
+  'multicast-dns': ['7.2.5', 'libp2p/patches/{dns-decoder,udp-packets}.ts, mdns/multicast.ts'],
 }
 
-const read = (file: string) => JSON.parse(readFileSync(new URL(`../../../../${file}`, import.meta.url), 'utf8'))
+const read = (file: string) => JSON.parse(readFileSync(new URL(`../../../../../${file}`, import.meta.url), 'utf8'))
 const { devDependencies } = read('package.json')
 const locked = Object.keys(read('package-lock.json').packages)
 

@@ -1,3 +1,5 @@
+// Node.js allocates 64 KiB for each read, which the daemon's malloc settings turn into two system calls and a page
+// fault. The `onread` option of `net.connect` avoids that, but is not offered for accepted sockets.
 import type { Socket } from 'node:net'
 
 /** The size of the shared read buffer, equal to Node.js's own read size. */
@@ -11,11 +13,8 @@ let shared: Buffer | undefined
 
 /**
  * Makes a socket read into a buffer shared by all sockets, and call `onBytes` instead of emitting `data`. The bytes are
- * valid only during the call. Without a shared buffer, Node.js allocates 64 KiB for each read, which the daemon's
- * malloc settings turn into two system calls and a page fault.
- *
- * This is the `onread` option of `net.connect`, which Node.js does not offer for accepted sockets. Returns false and
- * changes nothing if the socket has unread data, or if its internals are not the expected ones.
+ * valid only during the call. Returns false and changes nothing if the socket has unread data, or if its internals are
+ * not the expected ones.
  */
 export function readIntoSharedBuffer(socket: Socket, onBytes: (bytes: Buffer) => void): boolean {
   const symbols = Object.getOwnPropertySymbols(socket)

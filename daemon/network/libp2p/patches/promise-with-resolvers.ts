@@ -1,4 +1,4 @@
-// Polyfills Promise.withResolvers for Node.js 20. libp2p's dependencies call it while loading, so import this first.
+// libp2p's queues call Promise.withResolvers, which Node.js 20 lacks. Import this before libp2p.
 interface Deferred<T> {
   promise: Promise<T>
   resolve: (value: T | PromiseLike<T>) => void
