@@ -8,14 +8,14 @@ import { readdirSync } from 'node:fs'
 const PARTS: Readonly<Record<string, RegExp>> = {
   docs: /^test\/docs\//,
   compat: /^test\/compat\//,
-  packages: /^test\/(packaging\/|cli\/connection\/ssh\/|process\/(drivers\/agent|rebuild|upgrade))/,
+  packages: /^test\/(packaging\/|cli\/(connection\/ssh|hosts)\/|process\/(drivers\/agent|rebuild|upgrade))/,
   deploy: /^test\/process\/(apps|deploy|isolation|placement)\//,
   images: /^test\/process\/(image|bundles|corrupting-peer|oci|swarm)/,
   ledger: /^test\/(netns\/rollouts\/|process\/(no-quorum|recovery|rollouts-voters|voters-|write-off))/,
   rollouts: /^test\/process\/(convergence\/|fleetlock|local-plans|rollouts)/,
-  host: /^test\/process\/(damage|discovery|drivers\/|handlers|keep|machines\/|reload|shutdown)/,
+  host: /^test\/(daemon\/host\/|process\/(damage|discovery|drivers\/|handlers|keep|machines\/|reload|shutdown))/,
   unattended: /^test\/netns\/unattended\//,
-  network: /^test\/netns\//,
+  network: /^test\/(netns|daemon\/network)\//,
   membership: /^test\/process\/(clocks|events|first-meeting|leave|members\/|power-cut|queries|rtt|stranger|twenty)/,
   interfaces: /^test\//,
 }
@@ -32,7 +32,8 @@ const LONG_IN_CI = [
   'docs/from-serf',
 ].map(name => `test/${name}.long.ts`)
 
-const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)
+const isSlow = (file: string): boolean =>
+  /\.(long|slow\.test)\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)
 
 const FILES = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' }).map(file => `test/${file}`)
 
