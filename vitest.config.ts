@@ -17,14 +17,20 @@ const BOTH_FORMATS = [
 
 const FAILURE_LIST = process.env.FLEETD_TEST_FAILURES
 
-const setupFiles = ['test/support/seed-properties.ts', 'test/support/compare-bytes.ts']
+const COMPARE_BYTES = 'test/support/compare-bytes.ts'
+const setupFiles = ['test/support/seed-properties.ts', COMPARE_BYTES]
 
 /** Fake timers start at a fixed time, because some timers are aligned to whole seconds of the wall clock. */
 const fakeTimers = { now: Date.UTC(2026, 0, 1) }
 
-const SHARED: ProjectConfig = { isolate: false, setupFiles: [...setupFiles, 'test/support/shared-process.ts'] }
+const SHARED: ProjectConfig = {
+  isolate: false,
+  setupFiles: [...setupFiles, 'test/support/shared-process.ts'],
+  // These tests trust no outside host, and reading the certificates would double the start-up of each child process.
+  env: { NODE_EXTRA_CA_CERTS: '' },
+}
 
-const SLOW: ProjectConfig = { testTimeout: 90_000, hookTimeout: 120_000 }
+const SLOW: ProjectConfig = { setupFiles: [COMPARE_BYTES], testTimeout: 90_000, hookTimeout: 120_000 }
 
 /** Defines a vitest project. Projects with different `groupOrder` values run one after another. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
@@ -58,7 +64,11 @@ export default defineConfig(({ mode }) => ({
           projects: [
             project('unit', 0, { ...SHARED, include: ['test/**/*.test.ts'], exclude: [...SLOW_FILES, ISOLATED] }),
             project('unit-isolated', 0, { include: [ISOLATED], exclude: [...SLOW_FILES], setupFiles }),
-            project('legacy-format', 0, { ...SHARED, include: BOTH_FORMATS, env: { TEST_LEDGER_FORMAT: 'legacy' } }),
+            project('legacy-format', 0, {
+              ...SHARED,
+              include: BOTH_FORMATS,
+              env: { ...SHARED.env, TEST_LEDGER_FORMAT: 'legacy' },
+            }),
             ...PART_NAMES.map(part => project(part, 1, { ...SLOW, include: filesOf(part) })),
           ],
         }),

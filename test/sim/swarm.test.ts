@@ -1,8 +1,10 @@
 import { describe, expect, test } from 'vitest'
+import { SWEEP } from './seeds.ts'
 import { runSwarm, someChunks } from './swarm-world.ts'
 
 /** The link rate in bytes per millisecond (32 Mbit/s). */
 const RATE = 4_000
+const SEEDS = SWEEP ? [1, 2, 3] : [1]
 
 test.each([
   { receivers: 4, mib: 64 },
@@ -45,7 +47,7 @@ test.each([250, 1_000])(
   'receivers at %i kB/s collectively hold every chunk well before the first one finishes',
   rate => {
     const size = 8 * 2 ** 20
-    for (const seed of [1, 2, 3]) {
+    for (const seed of SEEDS) {
       const { spread, finished } = runSwarm({
         ...{ seed, receivers: 4, chunks: someChunks(4, size), rate, seedRate: RATE },
         ...{ latency: 1, tellEvery: 100 },
@@ -57,7 +59,7 @@ test.each([250, 1_000])(
 
 test('a receiver on a 40 times slower link at most doubles the download time of the others', () => {
   const size = 32 * 2 ** 20
-  for (const seed of [1, 2, 3]) {
+  for (const seed of SEEDS) {
     const { finished } = runSwarm({
       ...{ seed, receivers: 4, chunks: someChunks(4, size), rate: RATE, lastRate: RATE / 40 },
       ...{ latency: 1, tellEvery: 100 },
@@ -69,7 +71,7 @@ test('a receiver on a 40 times slower link at most doubles the download time of 
 
 test('idle receivers do not delay other downloads', () => {
   const size = 32 * 2 ** 20
-  for (const seed of [1, 2, 3]) {
+  for (const seed of SEEDS) {
     const { finished } = runSwarm({
       ...{ seed, receivers: 7, chunks: someChunks(7, size), rate: RATE, idlers: 2 },
       ...{ latency: 1, tellEvery: 100 },
@@ -79,7 +81,7 @@ test('idle receivers do not delay other downloads', () => {
 })
 
 test('all receivers get the image while only about one copy of it is sent to each zone', () => {
-  for (const seed of [1, 2, 3]) {
+  for (const seed of SEEDS) {
     const size = 16 * 2 ** 20
     const chunks = someChunks(seed, size)
     // The seed has its own zone, and two other zones have six receivers each.
@@ -107,7 +109,7 @@ test('all receivers get the image while only about one copy of it is sent to eac
 test('a seed behind NAT uploads the image about once, because other sites fetch it from the public hosts', () => {
   const size = 20 * 2 ** 20
   const zoneOf = (peer: number): number => Math.ceil(peer / 2)
-  for (const seed of [1, 2, 3]) {
+  for (const seed of SEEDS) {
     const world = { seed, receivers: 6, chunks: someChunks(seed, size), rate: RATE, latency: 5, tellEvery: 100, zoneOf }
     const { finished, uploaded } = runSwarm({ ...world, isBehindNat: peer => zoneOf(peer) !== 1 })
     expect(finished).toHaveLength(6)

@@ -10,6 +10,7 @@ import {
   seededRandom,
   unpackCoordinate,
 } from '../../../protocol/index.ts'
+import { SWEEP } from '../../sim/seeds.ts'
 import { nodeNumber } from '../support.ts'
 
 /** A matrix of the true round-trip times between nodes, in milliseconds. */
@@ -62,7 +63,7 @@ describe.each([
     0.33,
   ],
 ])('%s', (_name, make, average, largest) => {
-  test("the RTT estimation error (median of five runs) is at most 25% above Serf's bounds", () => {
+  test.runIf(SWEEP)("the RTT estimation error (median of five runs) is at most 25% above Serf's bounds", () => {
     const runs = [1, 2, 3, 4, 5].map(seed => learn(make(seededRandom(seed)), seed))
     const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[2]!
     expect(median(runs.map(run => run.average))).toBeLessThanOrEqual(1.25 * average)

@@ -5,6 +5,7 @@ import { createRings, type Role } from '../../../membership/overlay/rings.ts'
 import { createNodeIndex } from '../../../membership/state/node-index.ts'
 import { placementOf, RINGS } from '../../../membership/state/placement.ts'
 import type { NodeId } from '../../../protocol/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { nodeNumber } from '../support.ts'
 
 const nodes = (count: number, from = 0): NodeId[] =>
@@ -111,7 +112,7 @@ test('every failed node is redialled by one to ten live nodes', () => {
         expect(count).toBeLessThanOrEqual(2 * RINGS)
       }
     }),
-    { numRuns: 30 },
+    { numRuns: caseCount(30) },
   )
 })
 

@@ -20,6 +20,7 @@ import {
   type NodeRecord,
   type Statement,
 } from '../../../protocol/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { nodeNumber, record, T0 } from '../support.ts'
 
 const now = millis(T0)
@@ -105,7 +106,7 @@ test('any two member tables converge after one exchange', () => {
       expect(a.entries.size).toBe(b.entries.size)
       expect(a.documents.size).toBe(b.documents.size)
     }),
-    { numRuns: 40 },
+    { numRuns: caseCount(40) },
   )
 })
 

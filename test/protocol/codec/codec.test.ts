@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { Packr } from 'msgpackr'
 import { describe, expect, it } from 'vitest'
 import { decode, encode, FleetError } from '../../../protocol/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { refusal, thrown } from '../fleet.ts'
 
 const LIMIT = 1 << 20
@@ -44,7 +45,7 @@ describe('msgpack encoding', () => {
       fc.property(plain, value => {
         expect(normal(decode(encode(value), LIMIT))).toEqual(value)
       }),
-      { numRuns: 500 },
+      { numRuns: caseCount(500) },
     )
   })
 
@@ -120,7 +121,7 @@ describe('malformed input', () => {
   }
 
   it('throws only FleetError for random bytes', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 600 }), fleetErrorOrValue), { numRuns: 5000 })
+    fc.assert(fc.property(fc.uint8Array({ maxLength: 600 }), fleetErrorOrValue), { numRuns: caseCount(5000) })
   })
 
   it('throws only FleetError for corrupted messages', () => {
@@ -134,7 +135,7 @@ describe('malformed input', () => {
           fleetErrorOrValue(bytes)
         },
       ),
-      { numRuns: 2000 },
+      { numRuns: caseCount(2000) },
     )
   })
 

@@ -19,6 +19,7 @@ import {
   sign,
   withPolicy,
 } from '../../../protocol/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { at, fleet, HOUR, NOW, nextPolicy, node, refusal, type TestFleet, thrown } from '../fleet.ts'
 
 const BOOTSTRAP = ['/ip4/192.0.2.1/tcp/7946', '/ip6/2001:db8::1/tcp/7946'] as Address[]
@@ -141,7 +142,7 @@ describe('an invite token', () => {
           expect(['bad-input', 'unauthorized']).toContain((error as FleetError).code)
         }
       }),
-      { numRuns: 1000 },
+      { numRuns: caseCount(1000) },
     )
   })
 
@@ -166,7 +167,7 @@ describe('an invite token', () => {
         const text = `fleet1.${Buffer.from(bytes).toString('base64url')}`
         expect(thrown(() => parseToken(text, NOW))).toEqual(refusal('bad-input', /damaged/))
       }),
-      { numRuns: 1000 },
+      { numRuns: caseCount(1000) },
     )
   })
 

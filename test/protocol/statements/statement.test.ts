@@ -24,6 +24,7 @@ import {
   sha256,
   sign,
 } from '../../../protocol/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { fleet, keys, NOW, node, record, refusal, thrown } from '../fleet.ts'
 
 interface Note {
@@ -125,7 +126,7 @@ describe('a signed statement', () => {
       fc.property(fc.uint8Array({ maxLength: 300 }), garbage => {
         refused(NOTE, garbage, 'corrupt')
       }),
-      { numRuns: 1000 },
+      { numRuns: caseCount(1000) },
     )
     for (const value of [null, 1, [], {}, [bytes], [bytes, []], [bytes, [[]]], ['text', []], { 0: bytes, 1: [] }])
       refused(NOTE, encode(value), 'corrupt', /signed statement: the data is damaged/)

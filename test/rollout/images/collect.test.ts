@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Digest, type Millis, millis, sha256 } from '../../../protocol/index.ts'
 import { decideCollection, type StoreState } from '../../../rollout/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 
 const digestOf = (name: string): Digest => sha256(Buffer.from(name))
 const NOW = millis(1_000_000_000)
@@ -60,7 +61,7 @@ test('never garbage-collects an image in use, a chunk of a kept image or a chunk
       expect(bytes).toBe(chunks.reduce((sum, chunk) => sum + state.chunks.get(chunk)!.length, 0))
       expect(gone.size).toBe(chunks.length)
     }),
-    { numRuns: 2_000 },
+    { numRuns: caseCount(2_000) },
   )
 })
 
@@ -90,7 +91,7 @@ test('garbage collection frees the space needed, or as much as possible, and a s
       if (wanted.all) expect(every).toEqual({ images: [], chunks: [], bytes: 0 })
       if (fits && !wanted.all) expect(decideCollection(after, wanted).chunks).toEqual([])
     }),
-    { numRuns: 2_000 },
+    { numRuns: caseCount(2_000) },
   )
 })
 

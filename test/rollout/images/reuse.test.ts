@@ -16,6 +16,7 @@ import {
   unpackImage,
   unseal,
 } from '../../../rollout/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { memoryMetadata, noise, type Scratch, scratch } from './support.ts'
 
 const { signal } = new AbortController()
@@ -153,6 +154,6 @@ test('unpacks the new image correctly, whatever files the previous image left fo
       for (const [name, bytes] of Object.entries(after))
         expect(fs.readFileSync(join(slot, name)).equals(Buffer.from(bytes))).toBe(true)
     }),
-    { numRuns: 25 },
+    { numRuns: caseCount(25) },
   )
 })

@@ -5,6 +5,7 @@ import { pack } from 'tar-stream'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { FleetError } from '../../../protocol/index.ts'
 import { readDirectory } from '../../../protocol/tree/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { tarHeader } from '../../support/tar-header.ts'
 import { unpackTree } from '../../support/unpack.ts'
 import { type Scratch, scratch } from './support.ts'
@@ -194,6 +195,6 @@ test('no archive can create, change or remove a file outside the destination dir
       expect(await outside()).toEqual(before)
       await rm(join(box.dir, `slot-${slots - 1}`), { recursive: true })
     }),
-    { numRuns: 400 },
+    { numRuns: caseCount(400) },
   )
 })

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { countSettled } from '../../../rollout/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { createWorld, type Host, image, planFor } from './world.ts'
 
 const v1 = image('v1')
@@ -98,8 +99,8 @@ test('a host that fails to drain backs off while others update, and retries as s
   expect(world.violations).toEqual([])
 })
 
-test('200 runs with random crashes all finish within the disruption budget', () => {
-  for (let seed = 0; seed < 200; seed++) {
+test('runs with random crashes all finish within the disruption budget', () => {
+  for (let seed = 0; seed < caseCount(200); seed++) {
     const bad = seed % 3 === 0
     const world = createWorld(5, 1000 + seed, { healthy: digest => !bad || digest !== v2, faults: ROUGH, initial: v1 })
     world.submit(planFor(world, { image: v2, maxUnavailable: 1 + (seed % 2), maxFailed: 1 }))
@@ -168,8 +169,8 @@ test('a rollout that starts during a reinstall waits for it and respects the dis
   expect(world.violations).toEqual([])
 })
 
-test('reinstalls every drifted node within the disruption budget, in 100 runs with random faults', () => {
-  for (let seed = 0; seed < 100; seed++) {
+test('reinstalls every drifted node within the disruption budget, in runs with random faults', () => {
+  for (let seed = 0; seed < caseCount(100); seed++) {
     const world = settled(5_000 + seed, ROUGH)
     for (const host of world.hosts)
       if ((seed + host.flips + world.hosts.indexOf(host)) % 2 === 0) world.mark(host, drift)

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { Digest } from '../../../protocol/index.ts'
 import { nextOnUpgradePath } from '../../../rollout/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 import { createWorld, image, planFor, type World } from './world.ts'
 
 const [v1, v2, v3, v4, v5] = ['v1', 'v2', 'v3', 'v4', 'v5'].map(image) as [Digest, Digest, Digest, Digest, Digest]
@@ -53,7 +54,7 @@ describe('nodes several versions behind', () => {
   })
 
   it('every host reaches the target image within the disruption budget despite daemon crashes', () => {
-    for (let seed = 1; seed <= 30; seed++) {
+    for (let seed = 1; seed <= caseCount(30); seed++) {
       const world = behind({ noQuorum: 0.2, crash: 0.05, flipFails: 0.1 }, seed)
       expect(world.run(() => world.rollout.phase === 'done', 3_000)).toBe(true)
       expect(world.violations).toEqual([])

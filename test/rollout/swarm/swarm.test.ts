@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type ChunkRef, millis, type NodeId, seededRandom, sha256 } from '../../../protocol/index.ts'
 import { createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
+import { caseCount } from '../../sim/seeds.ts'
 
 // Runs real swarm machines on a virtual clock, with honest peers and one that may send corrupt chunks.
 
@@ -172,7 +173,7 @@ test('all downloads finish despite corrupt chunks and seed outages, and no hones
         expect([...banned].filter(peer => peer !== 'liar')).toEqual([])
       },
     ),
-    { numRuns: 60 },
+    { numRuns: caseCount(60) },
   )
 }, 60_000)
 

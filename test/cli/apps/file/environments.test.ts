@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { groupFor } from '../../../../cli/apps/deploy/destination.ts'
 import { type DeployFile, readDeployFile, readDestinations } from '../../../../cli/apps/file/file.ts'
 import type { Context } from '../../../../cli/context.ts'
-import { fleetctl } from '../../../support/daemons.ts'
+import { runFleetctl } from '../../../support/fleetctl.ts'
 
 let directory: string
 beforeEach(() => {
@@ -127,7 +127,9 @@ test("reads an environment's group despite unrelated errors, but rejects a missp
 
 test("shell completion for --env lists the deploy file's environments", async () => {
   await read(withStaging())
-  const { stdout } = await fleetctl(['__complete', 'deploy', directory, '--env', 's'])
+  const { stdout } = await runFleetctl(['__complete', 'deploy', directory, '--env', 's'], {
+    env: { HOME: directory, FLEETD_DATA_DIR: directory },
+  })
   expect(stdout).toBe('staging\tgroup staging\n')
 })
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { readDeployFile } from '../../../../cli/apps/file/file.ts'
 import { placementOf } from '../../../../cli/apps/operate/placement.ts'
-import { fleetctl } from '../../../support/daemons.ts'
+import { runFleetctl } from '../../../support/fleetctl.ts'
 
 let directory: string
 beforeEach(() => {
@@ -160,14 +160,18 @@ test.each([
 
 test('deploy --init writes a file that deploy accepts, and never overwrites one', async () => {
   writeFileSync(join(directory, 'package.json'), '{ "scripts": { "start": "node src/main.js" } }')
-  expect((await fleetctl(['deploy', '--init', directory])).code).toBe(0)
+  expect(
+    (await runFleetctl(['deploy', '--init', directory], { env: { HOME: directory, FLEETD_DATA_DIR: directory } })).code,
+  ).toBe(0)
   expect(await readDeployFile(directory)).toMatchObject({
     name: expect.stringMatching(/^My-Shop-/),
     run: { command: 'node src/main.js' },
   })
 
   writeFileSync(join(directory, 'deploy.yaml'), 'mine')
-  expect((await fleetctl(['deploy', '--init', directory])).code).toBe(6)
+  expect(
+    (await runFleetctl(['deploy', '--init', directory], { env: { HOME: directory, FLEETD_DATA_DIR: directory } })).code,
+  ).toBe(6)
   expect(readFileSync(join(directory, 'deploy.yaml'), 'utf8')).toBe('mine')
 })
 

@@ -6,7 +6,8 @@ import { parse } from 'yaml'
 import { DEPLOY_SCHEMA } from '../../../../cli/apps/file/schema-name.ts'
 import schema from '../../../../protocol/schemas/fleetd-deploy.schema.json'
 import { writeFiles } from '../../../support/containers.ts'
-import { fleetctl, sandbox } from '../../../support/daemons.ts'
+import { sandbox } from '../../../support/daemons.ts'
+import { runFleetctl } from '../../../support/fleetctl.ts'
 import { workspace } from '../../images/build/support.ts'
 
 const isValid = new Ajv({ strict: false, inlineRefs: false }).compile(schema)
@@ -19,7 +20,11 @@ async function projectAfter(
 ): Promise<(name: string) => string | undefined> {
   const directory = workspace()
   await writeFiles(directory, files)
-  expect(await fleetctl(['deploy', flag, directory], { PATH: directory })).toMatchObject({ code: 0 })
+  expect(
+    await runFleetctl(['deploy', flag, directory], {
+      env: { PATH: directory, HOME: directory, FLEETD_DATA_DIR: directory },
+    }),
+  ).toMatchObject({ code: 0 })
   return name => (existsSync(join(directory, name)) ? readFileSync(join(directory, name), 'utf8') : undefined)
 }
 

@@ -3,14 +3,19 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { readDeployFile } from '../../../../cli/apps/file/file.ts'
 import { writeFiles } from '../../../support/containers.ts'
-import { fleetctl } from '../../../support/daemons.ts'
+import { runFleetctl } from '../../../support/fleetctl.ts'
 import { workspace } from '../../images/build/support.ts'
 
 /** Runs `deploy --init` on a machine without a container engine. */
 async function init(files: Record<string, string>, path = '.', ...flags: string[]) {
   const directory = workspace()
   await writeFiles(directory, files)
-  return { directory, ...(await fleetctl(['deploy', '--init', join(directory, path), ...flags], { PATH: directory })) }
+  return {
+    directory,
+    ...(await runFleetctl(['deploy', '--init', join(directory, path), ...flags], {
+      env: { PATH: directory, HOME: directory, FLEETD_DATA_DIR: directory },
+    })),
+  }
 }
 
 const COMPOSE = `services:

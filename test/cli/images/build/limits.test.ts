@@ -63,7 +63,7 @@ test('rejects a zip before unpacking if its central directory declares too many 
 
 test('unpacks runs of zeros into a sparse temporary file', async () => {
   const dir = workspace(
-    'mkdir app tmp; echo a > app/a; truncate -s 40M app/a app/z; echo b >> app/a; tar -czf app.tgz -C app .',
+    'mkdir app tmp; echo a > app/a; truncate -s 8M app/a app/z; echo b >> app/a; tar -czf app.tgz -C app .',
   )
   vi.stubEnv('TMPDIR', join(dir, 'tmp'))
   onTestFinished(() => void vi.unstubAllEnvs())

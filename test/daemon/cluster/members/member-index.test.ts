@@ -13,6 +13,7 @@ import {
   record,
   suspicion,
 } from '../../../membership/support.ts'
+import { caseCount } from '../../../sim/seeds.ts'
 
 const HOUR_MS = 3_600_000
 const SYSTEM: LayerStatus = { layer: 'os', digest: null, version: null, state: 'running', progress: 1, wholeHost: true }
@@ -123,6 +124,6 @@ test('the index and counts match the member list after any sequence of events', 
         })
       }
     }),
-    { numRuns: 40 },
+    { numRuns: caseCount(40) },
   )
 })

@@ -14,6 +14,7 @@ import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { CHUNK, encode, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import { createSuperSeeder, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
+import { caseCount } from '../../../sim/seeds.ts'
 import { memoryChannel } from '../../../support/memory-channel.ts'
 import { eventually } from '../../../support/wait.ts'
 import { quiet } from '../../network/support.ts'
@@ -35,7 +36,7 @@ describe('chunk compression', () => {
         expect(packed.byteLength).toBeLessThan(bytes.byteLength)
         expect(Buffer.compare((await decompress(packed, bytes.byteLength))!, bytes)).toBe(0)
       }),
-      { numRuns: 30 },
+      { numRuns: caseCount(30) },
     )
   })
 
@@ -120,7 +121,7 @@ describe('adaptive compression', () => {
         const best = packer * 0.75 > link ? Math.min(plain, packed) : plain
         expect(transfer(link, packer, share).time).toBeLessThanOrEqual(1.1 * best + findingOut)
       }),
-      { numRuns: 500 },
+      { numRuns: caseCount(500) },
     )
   })
 

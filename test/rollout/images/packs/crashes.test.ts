@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../../protocol/index.ts'
 import { HEAD } from '../../../../rollout/images/packs/format.ts'
+import { caseCount } from '../../../sim/seeds.ts'
 import { type LossyDisk, lossyDisk } from './lossy-disk.ts'
 import { CHUNKS, digestOf, given, openOn, PACK } from './support.ts'
 
@@ -151,7 +152,7 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
 test('never loses an acknowledged chunk or returns wrong data after I/O errors and crashes', async () => {
   await fc.assert(
     fc.asyncProperty(steps, fc.integer(), (script, seed) => live(script, seededRandom(seed), lossyDisk())),
-    { numRuns: 600 },
+    { numRuns: caseCount(600) },
   )
 })
 
@@ -160,7 +161,7 @@ test('positive control: the crash simulation detects data loss when fsync does n
     fc.asyncProperty(steps, fc.integer(), (script, seed) =>
       live(script, seededRandom(seed), lossyDisk({ syncs: false })),
     ),
-    { numRuns: 400, endOnFailure: true },
+    { numRuns: caseCount(400), endOnFailure: true },
   )
   expect(found.failed).toBe(true)
   expect(String(found.errorInstance)).toMatch(/which was acknowledged, is lost|is not what it was/)

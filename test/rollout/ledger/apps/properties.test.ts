@@ -2,6 +2,7 @@ import { deepStrictEqual } from 'node:assert'
 import { expect, test } from 'vitest'
 import { type NodeId, type Plan, type Random, seededRandom } from '../../../../protocol/index.ts'
 import { decodeValue, encodeValue, isOver, isRefusal, type LedgerAction, withRules } from '../../../../rollout/index.ts'
+import { caseCount } from '../../../sim/seeds.ts'
 import { image, knownPlans, later, NODES } from '../fixtures.ts'
 import { attempt, view } from '../formats.ts'
 import { type Group, grant, group, placedOn } from '../group.ts'
@@ -70,7 +71,7 @@ test('every reachable ledger value satisfies the invariants and round-trips thro
     { coordination: 'local', strategy: 'at-once', maxUnavailable: 3 },
   ]
   const phases = new Set<string>()
-  for (let seed = 1; seed <= 25; seed++) {
+  for (let seed = 1; seed <= caseCount(25); seed++) {
     const random = seededRandom(seed)
     const ledger = group('legacy')
     for (let second = 0; second < 200; second++) {
@@ -125,7 +126,7 @@ function differsByDesign(ledger: Group, action: LedgerAction): boolean {
 }
 
 test('with one app, both ledger formats give the same phases, progress, permits and desired images', () => {
-  for (let seed = 1; seed <= 60; seed++) {
+  for (let seed = 1; seed <= caseCount(60); seed++) {
     const random = seededRandom(seed)
     const [old, current] = [group('legacy').start('v0'), group('per-app').start('v0')]
     for (let second = 0; second < 120; second++) {

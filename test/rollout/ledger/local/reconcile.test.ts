@@ -10,6 +10,7 @@ import {
   type LocalLedger,
   settled,
 } from '../../../../rollout/index.ts'
+import { caseCount } from '../../../sim/seeds.ts'
 import { image, later, NOW, plan } from '../fixtures.ts'
 import { group } from '../group.ts'
 import { DEVICE, deviceAndGroup, VOTER } from './device.ts'
@@ -61,7 +62,7 @@ test('a device never starts an older plan or reuses a permit token, and converge
         expectAgreement(world.own(name), world.app(name))
       }
     }),
-    { numRuns: 300 },
+    { numRuns: caseCount(300) },
   )
 })
 

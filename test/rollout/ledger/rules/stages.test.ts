@@ -10,6 +10,7 @@ import {
   type Refusal,
   stalled,
 } from '../../../../rollout/index.ts'
+import { caseCount } from '../../../sim/seeds.ts'
 import { image, later, NODES, NOW, plan } from '../fixtures.ts'
 import { attempt, ledgerWith, view } from '../formats.ts'
 import { crowdedZones, invariants } from '../invariants.ts'
@@ -327,7 +328,7 @@ test('staged rollout invariants hold for any action sequence', () => {
         value = next
       }
     }),
-    { numRuns: 600 },
+    { numRuns: caseCount(600) },
   )
 })
 

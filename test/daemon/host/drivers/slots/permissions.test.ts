@@ -5,11 +5,12 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { openPaths, prepareData } from '../../../../../daemon/host/drivers/slots/permissions.ts'
 import { chownPrivateFiles, makeWritable } from '../../../../../rollout/index.ts'
+import { caseCount } from '../../../../sim/seeds.ts'
 import { lacks } from '../../../../support/needs.ts'
 import { type Lab, lab } from '../support.ts'
 
 const FILES = Array.from({ length: 300 }, (_, index) => `file-${index}`)
-const ROUNDS = 60
+const ROUNDS = caseCount(60)
 /** A script that swaps a directory with a symlink every millisecond, so that swaps occur during a directory walk. */
 const SWAPPER = `
   const { renameSync, writeSync } = require('fs')
