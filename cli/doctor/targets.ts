@@ -3,10 +3,9 @@ import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural, short } from '../output/text.ts'
+import { hasEnded } from '../rollouts/find.ts'
 import { diagnoseMember } from './members.ts'
 import { type Check, type Facts, type Finding, names, unreadableIn } from './types.ts'
-
-const ENDED = ['done', 'rolled-back', 'aborted']
 
 /** Fetches how hosts differ from their target images. Never throws, so that a failure cannot stop the other checks. */
 export const gatherTargets = (client: Context['client']): Promise<NonNullable<Facts['targets']>> =>
@@ -27,8 +26,8 @@ const writtenOff = ({ members, ledgers }: Facts): Facts['members'] =>
 
 const returnedAfterWriteOff = (facts: Facts): Finding[] =>
   writtenOff(facts).map(member => {
-    const { name, problem, command } = diagnoseMember(facts, member)
-    const mend = 'The host was declared lost, but is running. Power it off, or readmit it.'
+    const { name, problem, remedy, command } = diagnoseMember(facts, member)
+    const mend = `The host was declared lost, but is running: ${remedy}`
     return { severity: 'problem', what: `${name} ${problem}`, mend, on: facts.info.name, run: command! }
   })
 
@@ -58,9 +57,7 @@ function ahead({ targets, members, rollouts }: Facts): OffTarget[] {
   if (targets === undefined || 'error' in targets) return []
   return targets.layers.flatMap((found): OffTarget[] => {
     const { group, layer, wanted } = found
-    const rollout = rollouts.find(
-      each => each.group === group && (each.app ?? layer) === layer && !ENDED.includes(each.phase),
-    )
+    const rollout = rollouts.find(each => each.group === group && (each.app ?? layer) === layer && !hasEnded(each))
     if (wanted === null || rollout?.image == null || rollout.image.digest === wanted.digest) return []
     const { generation, phase, image } = rollout
     const hosts = members

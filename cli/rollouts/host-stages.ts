@@ -1,5 +1,6 @@
 import type { HostStage, RolloutHost, RolloutStatusView } from '../../protocol/api/index.ts'
 import { AGENT_LAYER } from '../../protocol/rollouts/agent.ts'
+import { STAGE_LABELS } from '../../protocol/rollouts/diagnosis.ts'
 import { hasSucceeded } from '../../protocol/rollouts/jobs.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
@@ -26,16 +27,6 @@ const STILL_REBOOTING_MS = 30_000
 /** The maximum number of hosts whose program output is quoted when the program first exits. */
 const MAX_QUOTED_EXITS = 3
 
-const LABELS: Readonly<Record<HostStage, string>> = {
-  fetching: 'fetching',
-  unpacking: 'unpacking',
-  waiting: 'waiting for a permit',
-  draining: 'draining',
-  starting: 'starting',
-  checking: 'checking',
-  reverting: 'rolling back',
-}
-
 /** The stages whose reasons already say what the host is doing or why, and so need no label. */
 const SELF_EXPLANATORY: readonly HostStage[] = ['fetching', 'draining', 'starting', 'reverting']
 
@@ -47,7 +38,7 @@ export interface StageWording {
   readonly done: string
 }
 
-export const EVERY_STAGE: StageWording = { brief: false, entered: LABELS, done: 'done' }
+export const EVERY_STAGE: StageWording = { brief: false, entered: STAGE_LABELS, done: 'done' }
 
 type Rollout = Pick<RolloutStatusView, 'group' | 'app' | 'generation' | 'preDeploy'> &
   Partial<Pick<RolloutStatusView, 'permits' | 'strategy'>>
@@ -101,7 +92,7 @@ export function watchHostStages(
   function explanationOf({ stage, reason }: RolloutHost['steps'][number]): string | undefined {
     if (reason === '' || (wording.brief && (stage === 'checking' || stage === 'reverting'))) return undefined
     if (SELF_EXPLANATORY.includes(stage)) return reason
-    if (!wording.brief || stage !== 'waiting') return `${LABELS[stage]}: ${reason}`
+    if (!wording.brief || stage !== 'waiting') return `${STAGE_LABELS[stage]}: ${reason}`
     return performance.now() - busyAt > EXPLAIN_AFTER_MS ? `waiting: ${reason}` : undefined
   }
 
@@ -205,7 +196,7 @@ function awaitsReboot({ node, steps }: RolloutHost, { permits = [], strategy }: 
 
 function stillText(stage: HostStage, { fetched }: RolloutHost): string {
   const share = stage === 'fetching' && fetched !== undefined ? `, ${Math.floor(fetched * 100)}%` : ''
-  return `still ${LABELS[stage]}${share}`
+  return `still ${STAGE_LABELS[stage]}${share}`
 }
 
 function outcomeText({ outcome, passedOver }: RolloutHost, { done }: StageWording): string {

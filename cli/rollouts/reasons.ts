@@ -1,6 +1,7 @@
 // Explains why a rollout is in its current phase, and which commands can move it forward.
 import type { Remedy, RolloutStatusView } from '../../protocol/api/index.ts'
-import { describeMissing, obstaclesOf, orderRemedy, remedyText } from '../../protocol/rollouts/diagnosis.ts'
+import { describeMissing, obstaclesOf, orderRemedy } from '../../protocol/rollouts/diagnosis.ts'
+import { remedyText } from '../../protocol/rollouts/host-causes.ts'
 import { flagsFor, hasEnded } from './find.ts'
 
 type Orders = Pick<RolloutStatusView, 'group' | 'app' | 'alternatives'>

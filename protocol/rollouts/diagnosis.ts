@@ -1,103 +1,49 @@
 // Messages that explain why a rollout or a host is stuck, and how to fix it. The daemon, fleetctl and the web page
 // share them. This file is bundled into the web page, so it must not import any schema.
-import type { Blocked, GroupVoters, MissingImage, PermitView, Remedy, RolloutStatusView } from '../api/index.ts'
-import { formatDuration } from '../input/duration.ts'
+import type { Blocked, GroupVoters, HostStage, MissingImage, Remedy, RolloutStatusView } from '../api/index.ts'
+import { type HostCause, remedyText, type ServiceFacts, wordingOf } from './host-causes.ts'
 
 export type HostDiagnosis = Blocked['hosts'][number]
 
-interface Named {
-  readonly id: HostDiagnosis['node']
-  readonly name: string
-}
-
-export interface HostFacts extends Named {
-  /** The host's membership status. Undefined if it is no longer in the member list. */
-  readonly status: string | undefined
-  readonly permit?: Pick<PermitView, 'token' | 'kind'> | undefined
-  readonly isWrittenOff?: boolean
-  /** The layer states from the host's last health report. */
-  readonly layers?: readonly LayerFacts[] | undefined
-  /**
-   * The policy's `reclaimAfter`: how long the voters wait for a lost host. Unset if it does not apply to this ledger.
-   */
-  readonly reclaimAfterMs?: number | undefined
-}
-
-interface LayerFacts {
-  readonly state: string
-  readonly health?: string | undefined
-  readonly wholeHost?: true | undefined
-}
-
-export const remedyText = ({ advice, command }: Remedy): string => `${advice}, run: ${command}`
-
 export const hostText = ({ name, problem, remedy }: HostDiagnosis): string => `${name} ${problem} (${remedy})`
 
-const isReplacingSystem = ({ state, wholeHost }: LayerFacts): boolean =>
-  wholeHost === true && ['draining', 'starting', 'verifying', 'reverting'].includes(state)
-
-/** A host reports a program that is still starting as failing, and that report can outlast the host's permit. */
-function isOnlyStarting({ layers = [] }: HostFacts): boolean {
-  const failing = layers.filter(({ health }) => health === 'failing')
-  return failing.length > 0 && failing.every(({ state }) => state === 'starting')
+/** The causes that concern all of a host's apps. `hostCauseOf` puts them before those of any one app. */
+export function outOfService(host: ServiceFacts): HostCause | undefined {
+  if (host.status !== 'alive' && host.status !== 'suspect') return { code: host.isWrittenOff ? 'lost' : 'down', host }
+  if (host.isWrittenOff) return { code: 'written-off', host }
+  return host.permit?.kind === 'drain' || host.drainReason != null ? { code: 'drained', host } : undefined
 }
 
-/**
- * Explains why a host is out of service, and how to fix that. If another member has the same name, e.g. after the host
- * was rebuilt, the suggested commands use the node id instead.
- */
-export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDiagnosis {
-  const { id: node, name, status, permit, reclaimAfterMs } = host
-  const reference = members.some(other => other.name === name && other.id !== node) ? node : name
-  const found = (cause: string, problem: string, advice: string, command?: string): HostDiagnosis =>
-    command === undefined
-      ? { node, name, cause, problem, remedy: advice }
-      : { node, name, cause, problem, remedy: remedyText({ advice, command }), command }
-  if (status !== 'alive' && status !== 'suspect') {
-    const state = status === undefined ? 'is no longer a member' : status === 'left' ? 'has left' : 'is down'
-    const isSwitching = status === 'failed' && permit !== undefined && host.layers?.some(isReplacingSystem) === true
-    const holding = isSwitching ? 'is rebooting into a different system image and holds' : `${state} and holds`
-    const problem = permit === undefined ? state : `${holding} permit ${permit.token}`
-    if (reclaimAfterMs !== undefined && (status === 'failed' || permit !== undefined))
-      return found(
-        'down',
-        problem,
-        `rollouts continue without this host once it has been gone for ${formatDuration(reclaimAfterMs)}`,
-      )
-    if (status === 'failed' && permit === undefined)
-      return found(
-        'down',
-        problem,
-        'bring the host back; alternatively, to let rollouts continue while it is down',
-        `fleetctl force-leave ${reference}`,
-      )
-    const writeOff = `fleetctl node write-off ${reference} --reason gone`
-    if (isSwitching)
-      return found(
-        'down',
-        problem,
-        'wait for the host to finish rebooting or, only if it is permanently gone',
-        writeOff,
-      )
-    return found('down', problem, 'bring the host back or, only if you are certain that it will stay down', writeOff)
-  }
-  if (host.isWrittenOff === true) {
-    const problem = 'was written off, and gets no updates or traffic'
-    return found(
-      'written-off',
-      problem,
-      'switch the host off; alternatively, to put it back into service',
-      `fleetctl node readmit ${reference}`,
-    )
-  }
-  if (permit === undefined && isOnlyStarting(host))
-    return found('unhealthy', 'was still starting at its last health report', 'if this lasts', 'fleetctl status')
-  if (permit === undefined)
-    return found('unhealthy', 'fails its checks', 'repair the host; to see which check fails', 'fleetctl status')
-  if (permit.kind === 'drain')
-    return found('drained', 'is drained', 'to put it back into service', `fleetctl node undrain ${reference}`)
-  const advice = "wait for the host's update agent to finish and release the permit"
-  return found('rebooting', `holds permit ${permit.token} for a reboot`, advice)
+/** Returns why a host that is in service counts as unavailable. */
+function whyUnavailable(host: ServiceFacts): HostCause {
+  if (host.permit !== undefined) return { code: 'rebooting', host }
+  // A host reports a program that is still starting as failing, and that report can outlast the host's permit.
+  const failing = (host.layers ?? []).filter(({ health }) => health === 'failing')
+  return { code: failing.length > 0 && failing.every(({ state }) => state === 'starting') ? 'starting' : 'unhealthy' }
+}
+
+/** Explains why a host that is known to hold up others does so, and how to fix that. */
+export function diagnoseHost(
+  host: Omit<ServiceFacts, 'drainReason'>,
+  members: readonly Pick<ServiceFacts, 'id' | 'name'>[],
+): HostDiagnosis {
+  const { id: node, name } = host
+  const hasNamesake = members.some(other => other.name === name && other.id !== node)
+  const cause = outOfService({ ...host, hasNamesake }) ?? whyUnavailable(host)
+  const { blocker, text, remedy, unblock = remedy } = wordingOf(cause)
+  const advice = unblock!(cause)!
+  const diagnosis = { node, name, cause: blocker!, problem: text(cause), remedy: remedyText(advice) }
+  return advice.command === undefined ? diagnosis : { ...diagnosis, command: advice.command }
+}
+
+export const STAGE_LABELS: Readonly<Record<HostStage, string>> = {
+  fetching: 'fetching',
+  unpacking: 'unpacking',
+  waiting: 'waiting for a permit',
+  draining: 'draining',
+  starting: 'starting',
+  checking: 'checking',
+  reverting: 'rolling back',
 }
 
 const ORDER_ADVICE = {

@@ -367,7 +367,7 @@ describe('drift, taints and hotfixes', () => {
     const { code, stdout } = await daemons[0]!.ctl('divergence')
     expect({ code, stdout }).toMatchObject({
       code: 1,
-      stdout: expect.stringMatching(/n3 runs shop:v\d, out of date for .*: it is failed/),
+      stdout: expect.stringMatching(/n3 runs shop:v\d, out of date for .*: the host is down/),
     })
     daemons[3] = await daemons[3]!.restart()
   }, 120_000)

@@ -16,12 +16,13 @@ import {
   type AppState,
   appState,
   asShown,
-  convergenceOf,
+  type HostFacts,
   isOver,
   isPlaced,
   type LedgerValue,
   placementAfter,
   selectorsOf,
+  standingOf,
 } from '../../../rollout/index.ts'
 import { mapInTurns, nextTurn, sortInTurns } from '../../base/turns.ts'
 import { compileSelectors, labelsOf } from '../host-labels.ts'
@@ -41,15 +42,16 @@ export interface ObservedGroup {
 }
 
 /** The observed state of a layer on one host. `report` is set if the host was asked and answered. */
-export interface Observed {
+interface Seen {
   readonly member: MemberSnapshot
   readonly layer: LayerStatus | undefined
   readonly report?: LayerReport
   /** True if the host was asked for a report and did not answer. */
   readonly isSilent?: boolean
-  /** Why the host does not run the target image. */
-  readonly standing?: Standing | undefined
 }
+
+/** `standing` says why the host does not run the target image. */
+export type Observed = Seen & HostFacts & { readonly standing: Standing | undefined }
 
 /**
  * Returns the hosts that have or should have a layer, sorted by name, and the manifest of the image they should run.
@@ -75,14 +77,14 @@ export async function observeLayer(
   const belongs = (member: MemberSnapshot): boolean => isPlaced(placed, member.id, labelsOf(member))
   const isWanted = (member: MemberSnapshot): boolean => selects(member.tags) && belongs(member)
 
-  const observe = (member: MemberSnapshot): Observed | undefined => {
+  const observe = (member: MemberSnapshot): Seen | undefined => {
     // Skip a down host that is outside the placement: its last report may list a replica that has since moved.
     if (!isReachable(member) && !belongs(member)) return undefined
     const layer = member.layers.find(each => each.layer === name)
     return layer !== undefined || isWanted(member) ? { member, layer } : undefined
   }
   const gossiped = (await mapInTurns(members, observe)).filter(seen => seen !== undefined)
-  const seemsFine = ({ member, layer }: Observed): boolean =>
+  const seemsFine = ({ member, layer }: Seen): boolean =>
     layer !== undefined &&
     layer.digest === (target ?? layer.digest) &&
     (asks === 'off-target' || (layer.health ?? member.health) === 'passing')
@@ -92,7 +94,7 @@ export async function observeLayer(
     isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || isWanted(member),
   )
   const byName = await sortInTurns(involved, (a, b) => compare(a.member.name, b.member.name))
-  return { value, manifest, involved: await withConvergence(byName, value, group) }
+  return { value, manifest, involved: await withStanding(byName, value, group) }
 }
 
 /**
@@ -100,15 +102,15 @@ export async function observeLayer(
  * omits the reason for each layer's health.
  */
 async function ask(
-  all: readonly Observed[],
-  chosen: readonly Observed[],
+  all: readonly Seen[],
+  chosen: readonly Seen[],
   layer: string,
   peers: AppPeers,
   signal: AbortSignal,
-): Promise<Observed[]> {
+): Promise<Seen[]> {
   const asked = chosen.filter(({ member }) => canBeAsked(member)).slice(0, MAX_ASKED)
   const limit = pLimit(CONCURRENCY)
-  const askOne = async (seen: Observed): Promise<Observed> => {
+  const askOne = async (seen: Seen): Promise<Seen> => {
     const report = await limit(() => nextTurn().then(() => peers.report(seen.member.id, layer, signal))).catch(
       () => undefined,
     )
@@ -119,16 +121,16 @@ async function ask(
   return all.map(seen => answers.get(seen) ?? seen)
 }
 
-function withConvergence(hosts: readonly Observed[], value: AppState, group: ObservedGroup): Promise<Observed[]> {
+function withStanding(hosts: readonly Seen[], value: AppState, group: ObservedGroup): Promise<Observed[]> {
   const now = Date.now() as Millis
+  const bearers = new Map<string, number>()
+  for (const { name } of group.members) bearers.set(name, (bearers.get(name) ?? 0) + 1)
   return mapInTurns(hosts, seen => {
-    const { member, layer: status, report } = seen
-    const waits = report !== undefined && status?.state === 'waiting' && isOver(value.phase)
+    const { member, layer, report } = seen
+    const waits = report !== undefined && layer?.state === 'waiting' && isOver(value.phase)
     const blocked = waits ? group.blockersOf(member.id, value.layer) : undefined
-    const host = labelsOf(member)
-    return {
-      ...seen,
-      standing: convergenceOf({ now, value, plans: group.plan, host, member, status, report, blocked }),
-    }
+    const hasNamesake = bearers.get(member.name)! > 1
+    const facts = { ...seen, now, value, plans: group.plan, labels: labelsOf(member), hasNamesake, blocked }
+    return { ...facts, standing: standingOf(facts) }
   })
 }

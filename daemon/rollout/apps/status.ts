@@ -1,22 +1,16 @@
-import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type AppHost,
   type AppView,
-  capabilitiesOf,
   type Digest,
-  diagnoseHost,
-  type Health,
   isReachable,
   isUndeployment,
-  type LayerStatus,
-  LIMITS,
+  type LastSeen,
   type Millis,
   millis,
+  problemText,
   type RolloutStatusView,
   runningName,
-  runsNothing,
 } from '../../../protocol/index.ts'
-import { span } from '../../../protocol/input/duration.ts'
 import {
   type AppState,
   appState,
@@ -24,11 +18,13 @@ import {
   dataOf,
   dataProblemOf,
   type HistoryEntry,
+  hostCauseOf,
   hostsAtLayerLimit,
+  isAsInstalled,
   isDenied,
   isFenced,
   isOver,
-  settled,
+  layerHealthOf,
 } from '../../../rollout/index.ts'
 import { leadMs } from '../../base/clock.ts'
 import { mapInTurns } from '../../base/turns.ts'
@@ -74,19 +70,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
   const rollout = value.plan === null || value.phase === 'done' ? undefined : value.history.at(-1)
   const target = value.target?.image
   const { reason, blocked, remedy } = group.statusOf(app)
-  const hosts = await mapInTurns(involved, (seen): AppHost => {
-    const { member, layer, standing, report } = seen
-    const isAbsent = isOffline(member, seen.isSilent === true, group.now())
-    return {
-      ...{ node: member.id, name: member.name, reachable: isReachable(member) },
-      ...{ digest: layer?.digest ?? null, version: layer?.version ?? null },
-      // A dead device stays listed as alive for minutes, with the health that it last reported.
-      health: isAbsent || (seen.isSilent === true && isFenced(value, member.id)) ? 'unknown' : healthOf(member, layer),
-      ...(isAbsent ? absenceOf(seen, value, group) : { problem: problemOf(seen, value, group.members) }),
-      ...(report?.warnings?.length ? { warnings: report.warnings } : {}),
-      ...(standing === undefined ? {} : { standing }),
-    }
-  })
+  const hosts = await mapInTurns(involved, seen => hostView(seen, group.now))
   const onTarget = hosts.filter(({ digest, standing }, at) => {
     const { layer } = involved[at]!
     return standing === undefined && (digest === target || (layer !== undefined && isAsInstalled(layer, value)))
@@ -189,82 +173,28 @@ function paceOf(value: AppState, { plan, members }: GroupState, hosts: readonly 
 const versionOf = (image: Digest, { history }: AppState): string | null =>
   history.findLast(past => past.image === image)?.version ?? null
 
-/**
- * Returns a layer's health on a host, or `unknown` if the host is unreachable and its report therefore stale. Falls
- * back to the host's overall health, which is all that an older fleetd reports.
- */
-function healthOf(member: MemberSnapshot, layer: LayerStatus | undefined): Health {
-  if (!isReachable(member) || layer === undefined || runsNothing(layer)) return 'unknown'
-  return layer.health ?? member.health
-}
-
-function absenceOf(
-  { member, layer, standing }: Observed,
-  value: AppState,
-  { plan, now }: GroupState,
-): Pick<AppHost, 'problem' | 'lastSeen' | 'behind'> {
-  const behind = standing?.state === 'unselected' ? undefined : releasesBehind(value, plan, layer?.digest ?? null)
-  const lag =
-    behind === undefined
-      ? ''
-      : behind === 0
-        ? ', the newest release'
-        : `, ${behind} release${behind === 1 ? '' : 's'} behind`
-  const state = isReachable(member) ? 'does not answer' : `is ${member.status}`
+function hostView(seen: Observed, now: () => Millis): AppHost {
+  const { value, member, layer, standing, report, isSilent = false } = seen
+  const lastSeen = isOffline(member, isSilent, now()) ? lastSeenOf(seen, now()) : undefined
+  const cause = hostCauseOf({ ...seen, lastSeen })
   return {
-    problem: `the host ${state}, and was last seen ${span(now() - member.heardAt!)} ago running ${layer === undefined ? 'nothing' : runningName(layer)}${lag}`,
-    lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))),
-    ...(behind === undefined ? {} : { behind }),
+    node: member.id,
+    name: member.name,
+    reachable: isReachable(member),
+    digest: layer?.digest ?? null,
+    version: layer?.version ?? null,
+    // A dead device stays listed as alive for minutes, with the health that it last reported.
+    health: lastSeen !== undefined || (isSilent && isFenced(value, member.id)) ? 'unknown' : layerHealthOf(seen),
+    problem: cause === undefined ? null : problemText(cause),
+    ...(lastSeen && { lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))) }),
+    ...(lastSeen?.behind === undefined ? {} : { behind: lastSeen.behind }),
+    ...(report?.warnings?.length ? { warnings: report.warnings } : {}),
+    ...(standing === undefined ? {} : { standing }),
   }
 }
 
-/** Whether the host still runs its originally installed system, which is expected until a rollout has completed. */
-const isAsInstalled = ({ digest, wholeHost, state }: LayerStatus, { target, phase }: AppState): boolean =>
-  wholeHost === true && digest === null && state === 'empty' && target === null && isOver(phase)
-
-/** Whether the host already runs the image of the rollout in progress. */
-const isUpdated = ({ digest, state }: LayerStatus, { phase, history, target }: AppState): boolean =>
-  !isOver(phase) &&
-  phase !== 'reversing' &&
-  state === 'running' &&
-  digest === history.at(-1)?.image &&
-  digest !== target?.image
-
-/** Explains why a host is unhealthy or does not run the target image. Null if there is no problem. */
-function problemOf(
-  { member, layer, report, standing }: Observed,
-  value: AppState,
-  members: readonly MemberSnapshot[],
-): string | null {
-  const target = settled(value).target?.image
-  if (!isReachable(member)) return `the host is ${member.status}`
-  if (isFenced(value, member.id)) {
-    const { problem, remedy } = diagnoseHost({ ...member, isWrittenOff: true }, members)
-    return `the host ${problem} (${remedy})`
-  }
-  if (member.drained !== null) return `the host is drained${member.drained && `: ${member.drained}`}`
-  if (value.hasOwnBudget && !capabilitiesOf(member).readsPerAppLedger)
-    return `its fleetd ${member.version} is too old for the group's ledger; upgrade it`
-  if (layer === undefined && standing?.state === 'unselected') return null
-  if (layer === undefined && value.stopped) return 'it is stopped'
-  if (layer === undefined && !capabilitiesOf(member).understandsReleases)
-    return `its fleetd ${member.version} is too old to run releases; upgrade it`
-  if (layer === undefined && member.layers.length >= LIMITS.layers)
-    return `the host already has the maximum of ${LIMITS.layers} layers; undeploy or move another app`
-  if (layer === undefined)
-    return report === undefined && !isOver(value.phase)
-      ? 'it has not reported the app yet; the rollout is under way'
-      : 'it does not have the app; unless it is still downloading, run "fleetctl doctor" to find the cause, such as a missing secret or the setting "releases"'
-  if (layer.digest !== null && healthOf(member, layer) !== 'passing')
-    return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its health checks are not passing')
-  if (isUpdated(layer, value)) return null
-  if (standing !== undefined && standing.state !== 'unselected') {
-    const remedy = standing.state === 'held' && standing.remedy !== undefined ? ` (${standing.remedy})` : ''
-    return `it runs ${runningName(layer)}: ${standing.reason}${remedy}`
-  }
-  if (standing === undefined && layer.digest !== target && !isAsInstalled(layer, value))
-    return `it runs ${runningName(layer)}: ${report?.explanation || layer.state}`
-  if (layer.settingsChanged === true)
-    return `its configured run settings differ from those in use; apply them with "fleetctl restart ${layer.layer}"`
-  return null
-}
+const lastSeenOf = ({ value, plans, member, layer, standing }: Observed, now: Millis): LastSeen => ({
+  agoMs: now - member.heardAt!,
+  ran: layer === undefined ? 'nothing' : runningName(layer),
+  behind: standing?.state === 'unselected' ? undefined : releasesBehind(value, plans, layer?.digest ?? null),
+})

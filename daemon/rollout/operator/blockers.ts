@@ -2,7 +2,6 @@ import {
   AGENT_LAYER,
   type Blocked,
   diagnoseHost,
-  type HostDiagnosis,
   hostText,
   isReachable,
   type LayerState,
@@ -10,6 +9,7 @@ import {
   type NodeId,
   type Plan,
   reclaimAfterOf,
+  type ServiceFacts,
 } from '../../../protocol/index.ts'
 import {
   type AppState,
@@ -206,20 +206,25 @@ function describe(
   members: BlockerLookup,
 ): Blocked | undefined {
   if (nodes.length === 0) return undefined
-  const hosts = nodes.slice(0, MAX_LISTED).map(node => blockerOf(node, value, members))
+  const facts = nodes.slice(0, MAX_LISTED).map(node => serviceFactsOf(node, value, members))
+  const hosts = facts.map(host => diagnoseHost(host, members.named(host.name)))
   const named = hosts.slice(0, MAX_NAMED).map(hostText)
   const more = nodes.length > MAX_NAMED ? ` and ${nodes.length - MAX_NAMED} more` : ''
   return { hosts, message: `${lead}: ${named.join(', ')}${more}` }
 }
 
-export function blockerOf(id: NodeId, value: AppState, members: BlockerLookup): HostDiagnosis {
+export function serviceFactsOf(id: NodeId, value: AppState, members: BlockerLookup): ServiceFacts {
   const member = members.find(id)
   const permit = value.permits.find(({ node }) => node === id)
   const name = member?.name ?? permit?.name ?? id
   const reclaimAfterMs = value.hasOwnBudget ? members.reclaimAfterMs?.(value.group) : undefined
-  const isWrittenOff = isFenced(value, id)
-  return diagnoseHost(
-    { id, name, status: member?.status, layers: member?.layers, permit, isWrittenOff, reclaimAfterMs },
-    members.named(name),
-  )
+  return {
+    id,
+    name,
+    status: member?.status,
+    layers: member?.layers,
+    permit,
+    isWrittenOff: isFenced(value, id),
+    reclaimAfterMs,
+  }
 }

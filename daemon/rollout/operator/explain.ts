@@ -1,31 +1,25 @@
 import * as z from 'zod'
 import {
   type Blocked,
+  causeText,
   check,
   decode,
+  diagnoseHost,
   type ExplanationPart,
   encode,
   explanationPartSchema,
   explanationText,
   FleetError,
   hostText,
-  isReachable,
   type LayerStatus,
   LIMITS,
   type NodeId,
+  outOfService,
   type RolloutStatusView,
   remedyText,
   runningName,
 } from '../../../protocol/index.ts'
-import {
-  appState,
-  asShown,
-  convergenceOf,
-  isFenced,
-  type LedgerValue,
-  newestRollout,
-  selectorsOf,
-} from '../../../rollout/index.ts'
+import { appState, asShown, type LedgerValue, newestRollout, selectorsOf, standingOf } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -34,7 +28,7 @@ import { compileSelectors, labelsOf } from '../host-labels.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { partsOfText } from '../legacy/explanation-text.ts'
 import { type Drains, drainText } from '../maintenance/drains.ts'
-import { type BlockerLookup, blockerOf } from './blockers.ts'
+import { type BlockerLookup, serviceFactsOf } from './blockers.ts'
 
 type Member = NonNullable<ReturnType<BlockerLookup['find']>>
 
@@ -85,7 +79,7 @@ export function createExplanations(init: {
     const isBlocker = blocked?.hosts.some(({ node }) => node === member.id) === true
     const blockers = status.state === 'waiting' || isBlocker ? blockersOf(member.id, status.layer) : undefined
     await compileSelectors(selectorsOf(value))
-    const standing = convergenceOf({ now: wallClock(), value, plans, host: labelsOf(member), member, status })
+    const standing = standingOf({ now: wallClock(), value, plans, labels: labelsOf(member), member, layer: status })
     const command = standing?.state === 'held' ? standing.remedy : undefined
     return [
       ...(blockers === undefined ? [] : [blockers.message]),
@@ -97,8 +91,6 @@ export function createExplanations(init: {
 
   async function ask(member: Member, signal: AbortSignal): Promise<ExplanationPart[]> {
     if (member.id === network.self) return explainSelf()
-    const ran = member.layers.map(each => `${each.layer} ran ${runningName(each)}`).join(', ')
-    if (!isReachable(member)) return [{ text: `it is ${member.status}${ran && `; when it was last seen, ${ran}`}` }]
     try {
       const bytes = await network.request(member.id, SERVICE, ASK_FOR_PARTS, {
         signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
@@ -114,17 +106,19 @@ export function createExplanations(init: {
   }
 
   async function explain(member: Member, signal: AbortSignal): Promise<ExplanationPart[]> {
-    const parts = await ask(member, signal)
     const whole = ledger.known(member.group)
-    if (whole === undefined) return parts
     // Use the whole group's permits, because the member's permit may belong to any app.
-    const value = { ...newestRollout(whole), permits: whole.permits }
-    const permit = whole.permits.find(({ node }) => node === member.id)
-    const diagnosis = { text: hostText(blockerOf(member.id, value, members)) }
-    if (isFenced(value, member.id))
-      return isReachable(member) ? [diagnosis] : [...parts, { text: 'the host was written off (declared lost)' }]
-    if (!isReachable(member)) return permit !== undefined || member.status === 'failed' ? [...parts, diagnosis] : parts
-    if (permit?.kind === 'drain') return [...parts, diagnosis]
+    const host = whole && serviceFactsOf(member.id, { ...newestRollout(whole), permits: whole.permits }, members)
+    const cause = outOfService(host ?? member)
+    const diagnosis = host && hostText(diagnoseHost(host, members.named(host.name)))
+    if (cause?.code === 'down' || cause?.code === 'lost') {
+      const mayBlock = cause.code === 'down' && (cause.host.permit !== undefined || member.status === 'failed')
+      const ran = member.layers.map(each => `${each.layer} ran ${runningName(each)}`).join(', ')
+      return [{ text: `${(mayBlock && diagnosis) || causeText(cause)}${ran && `; when it was last seen, ${ran}`}` }]
+    }
+    const parts = cause?.code === 'written-off' ? [] : await ask(member, signal)
+    if (whole === undefined) return parts
+    if (cause !== undefined) return [...parts, { text: diagnosis! }]
     const statuses = member.id === network.self ? layers.map(layer => layer.status()) : member.layers
     return Promise.all(
       parts.map(async part => {
@@ -139,9 +133,7 @@ export function createExplanations(init: {
     const member = members.find(node)
     if (member === undefined) throw new FleetError('not-found', `the fleet has no member ${node}`)
     const parts = await explain(member, signal)
-    const need = member.needsUpgrade
-    return need === undefined
-      ? parts
-      : [{ text: `the host's fleetd is too old: it ${need.reason}; upgrade fleetd on that host` }, ...parts]
+    const reason = member.needsUpgrade?.reason
+    return reason === undefined ? parts : [{ text: causeText({ code: 'needs-upgrade', reason }) }, ...parts]
   }
 }

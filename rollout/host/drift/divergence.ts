@@ -1,4 +1,12 @@
-import type { Digest, LayerStatus, Millis, NodeId, Standing } from '../../../protocol/index.ts'
+import {
+  causeText,
+  type Digest,
+  type Divergence,
+  type LayerStatus,
+  type Millis,
+  type NodeId,
+  type Standing,
+} from '../../../protocol/index.ts'
 import { isOver } from '../../ledger/rules/stages.ts'
 import type { AppState } from '../../ledger/state/value.ts'
 
@@ -10,36 +18,8 @@ export interface LayerHost {
   readonly standing?: Standing | undefined
 }
 
-/** A member whose image differs from its group's target, or whose run settings are out of date. */
-export interface Straggler extends Partial<Standing> {
-  readonly node: NodeId
-  readonly name: string
-  readonly digest: Digest | null
-  readonly version: string | null
-  /** When the member's image became outdated; null if the ledger's history does not go back that far. */
-  readonly since: Millis | null
-  readonly reason: string
-}
-
 /** The actual and the target images of one layer across a group. */
-export interface LayerDivergence {
-  readonly group: string
-  readonly layer: string
-  /** The image that the layer should run according to the last finished rollout, if any. */
-  readonly wanted: { readonly digest: Digest; readonly version: string | null } | null
-  /** The images in use, most common first. */
-  readonly running: readonly {
-    readonly digest: Digest | null
-    readonly version: string | null
-    readonly nodes: number
-    /** When the image was last rolled out; null if the ledger's history does not go back that far. */
-    readonly since: Millis | null
-  }[]
-  readonly stragglers: readonly Straggler[]
-  /** The number of members that run another image because the plan for the target image does not select them. */
-  readonly unselected: number
-  readonly wholeHost?: true
-}
+export type LayerDivergence = Divergence['layers'][number]
 
 /**
  * Compares the images that members report with a layer's target. During a rollout, neither the old nor the new image
@@ -54,7 +34,7 @@ export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): Laye
   const newest = value.history.at(-1)
   const accepted = [wanted, ...(newest !== undefined && !isOver(value.phase) ? [newest.image] : [])]
   const since = targetRollout === undefined ? null : (targetRollout.end?.at ?? value.progressAt)
-  const stragglers = hosts.flatMap(({ member, layer: status, standing }): Straggler[] => {
+  const stragglers = hosts.flatMap(({ member, layer: status, standing }): LayerDivergence['stragglers'] => {
     const host = {
       node: member.id,
       name: member.name,
@@ -63,11 +43,12 @@ export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): Laye
     }
     if (standing !== undefined && standing.state !== 'unselected' && !accepted.includes(host.digest))
       return [{ ...host, since, ...standing }]
-    const reason = `the host's configured run settings have changed; apply them with "fleetctl restart ${layer}"`
+    const reason = causeText({ code: 'settings-changed', layer })
     return status?.settingsChanged === true ? [{ ...host, since: null, reason }] : []
   })
   return {
-    ...{ group: value.group, layer },
+    group: value.group,
+    layer,
     wanted: wanted === null ? null : { digest: wanted, version: targetRollout?.version ?? null },
     running: runningOf(value, hosts),
     stragglers,
@@ -76,6 +57,7 @@ export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): Laye
   }
 }
 
+/** Counts the images in use, most common first. */
 function runningOf({ history }: AppState, hosts: readonly LayerHost[]): LayerDivergence['running'] {
   const counts = new Map<Digest | null, { version: string | null; nodes: number }>()
   for (const { digest, version } of hosts.flatMap(({ layer }) => layer ?? [])) {

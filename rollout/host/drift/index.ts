@@ -1,5 +1,5 @@
-// Pure drift logic: the taints on a slot, and which members differ from their group's target images.
+// Pure drift logic: the taints on a slot, which members differ from their group's target images, and why.
 
-export { type ConvergenceInput, convergenceOf, remedyForHeld } from './convergence.ts'
-export { divergenceOf, type LayerDivergence, type LayerHost, type Straggler } from './divergence.ts'
+export { type HostFacts, hostCauseOf, isAsInstalled, layerHealthOf, remedyForHeld, standingOf } from './cause.ts'
+export { divergenceOf, type LayerDivergence, type LayerHost } from './divergence.ts'
 export { markOf, nextDue, type SlotMark, slotMarkSchema, taintsOf, tooOldAt, withMark } from './marks.ts'

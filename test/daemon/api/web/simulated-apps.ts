@@ -8,7 +8,7 @@ export const HOSTILE_LINE = '\u001b[31m<img src=x onerror="console.log(1)">\u001
 export const HOSTILE_LINE_SHOWN = '<img src=x onerror="console.log(1)"> \\u202egnp.exe'
 
 const problemOf = ({ status, health, reason }: MemberView): string | null =>
-  status === 'failed' ? 'the host is failed' : health === 'failing' ? reason : null
+  status === 'failed' ? 'the host is down' : health === 'failing' ? reason : null
 
 function appOf(group: string, members: readonly MemberView[]): AppView {
   const running = members.filter(member => member.group === group && member.status !== 'left')

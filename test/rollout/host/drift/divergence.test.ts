@@ -3,11 +3,11 @@ import type { Digest, Plan } from '../../../../protocol/index.ts'
 import {
   type AppState,
   appState,
-  type ConvergenceInput,
-  convergenceOf,
   divergenceOf,
   genesis,
+  type HostFacts,
   type LayerHost,
+  standingOf,
 } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW, plan } from '../../ledger/fixtures.ts'
 import { inFormat, labels, ledgerWith } from '../../ledger/formats.ts'
@@ -41,12 +41,12 @@ const memberAt = (at: number, status = 'alive') => ({ id: NODES[at]!, name: `n${
 /**
  * Computes the convergence state of a live host that runs `digest`. Only plans with an empty `select` match this host.
  */
-function convergence(value: AppState, digest: Digest | null, more: Partial<ConvergenceInput> = {}) {
-  const status = { digest, state: 'waiting' } as const
-  return convergenceOf({ now: NOW, value, plans: knownPlans, host: labels, member: memberAt(0), status, ...more })
+function convergence(value: AppState, digest: Digest | null, more: Partial<HostFacts> = {}) {
+  const layer = { digest, state: 'waiting' } as const
+  return standingOf({ now: NOW, value, plans: knownPlans, labels, member: memberAt(0), layer, ...more })
 }
 
-describe('convergenceOf', () => {
+describe('standingOf', () => {
   const report = (problem: string | null) => ({
     explanation: 'its word',
     progress: { steps: [], problem, failure: null },
@@ -55,12 +55,12 @@ describe('convergenceOf', () => {
   test('reports a host that is making progress as converging', () => {
     expect(convergence(DONE, v2)).toBeUndefined()
     expect(convergence(DONE, v1, { report: report(null) })).toEqual({ state: 'converging', reason: 'its word' })
-    expect(convergence(DONE, null, { status: undefined })?.state).toBe('converging')
+    expect(convergence(DONE, null, { layer: undefined })?.state).toBe('converging')
   })
 
   test('reports an outdated host as stuck if it cannot fetch the image, is idle, or is blocked by the budget', () => {
     expect(convergence(DONE, v1, { report: report('no holder') })?.state).toBe('stuck')
-    expect(convergence(DONE, v1, { report: report(null), status: { digest: v1, state: 'running' } })?.state).toBe(
+    expect(convergence(DONE, v1, { report: report(null), layer: { digest: v1, state: 'running' } })?.state).toBe(
       'stuck',
     )
     expect(convergence(DONE, v1, { blocked: { hosts: [], message: 'n1 is down' } })).toMatchObject({
@@ -119,7 +119,7 @@ describe('divergenceOf', () => {
     ])
     expect(app.stragglers.map(({ name, since, state, reason }) => [name, since, state, reason])).toEqual([
       ['n3', NOW, 'converging', "the host's layer is waiting"],
-      ['n4', NOW, 'down', 'it is failed'],
+      ['n4', NOW, 'down', 'the host is down'],
       ['n5', NOW, 'converging', "the host's layer is waiting"],
     ])
   })

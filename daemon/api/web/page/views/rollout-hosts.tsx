@@ -1,4 +1,5 @@
 import type { RolloutHost } from '../../../../../protocol/index.ts'
+import { STAGE_LABELS } from '../../../../../protocol/rollouts/diagnosis.ts'
 import { ageOf, numberOf, printable } from '../format.ts'
 import { HEALTH_STYLES, isUnhealthy, type LayerHealth, type Part } from '../health.ts'
 import { useNow } from '../live.ts'
@@ -7,16 +8,6 @@ import { memberLink } from '../route.ts'
 
 /** The maximum number of hosts listed. It matches the number of hosts that the daemon asks for their rollout stage. */
 const SHOWN = 32
-
-const STAGE_WORDS: Readonly<Record<RolloutHost['steps'][number]['stage'], string>> = {
-  fetching: 'fetching',
-  unpacking: 'unpacking',
-  waiting: 'waiting for a permit',
-  draining: 'draining',
-  starting: 'starting',
-  checking: 'checking',
-  reverting: 'reverting',
-}
 
 interface Stage extends Omit<Part, 'count'> {
   readonly detail: string
@@ -41,14 +32,14 @@ function stageOf(host: RolloutHost, { healths, isOver, isUndone }: Props, now: n
   if (health !== undefined && host.outcome === 'ok' && isUnhealthy(health))
     return { ...HEALTH_STYLES[health], detail: 'the host passed its checks during the rollout, but is unhealthy now' }
   if (isUndone) {
-    if (health !== undefined) return { kind: 'busy', word: isOver ? 'still on it' : 'reverting', detail: '' }
+    if (health !== undefined) return { kind: 'busy', word: isOver ? 'still on it' : STAGE_LABELS.reverting, detail: '' }
     const wasOnIt = host.outcome === 'ok' || host.steps.some(({ stage }) => stage === 'starting')
     return { kind: 'rest', word: wasOnIt ? 'rolled back' : 'not replaced', detail: '' }
   }
   if (host.outcome === 'ok') return { kind: 'ok', word: 'done', detail: '' }
   if (isOver) return { kind: 'rest', word: 'not replaced', detail: '' }
   if (step === undefined) return { kind: 'rest', word: 'pending', detail: host.problem ?? '' }
-  const word = STAGE_WORDS[step.stage]
+  const word = STAGE_LABELS[step.stage]
   if (host.problem !== null) return { kind: 'bad', word, detail: host.problem }
   const age = now - step.at >= 1_000 && `for ${ageOf(now - step.at)}`
   return {
