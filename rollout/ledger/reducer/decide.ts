@@ -1,6 +1,8 @@
+import { isSoaking } from '../apps/soak.ts'
 import { actionsOf, type Change } from '../paxos/batch.ts'
 import type { ProposerOutcome } from '../paxos/messages.ts'
-import { isRefusal } from '../rules/refusal.ts'
+import { isRefusal, refuse } from '../rules/refusal.ts'
+import { rolloutsIn } from '../state/read.ts'
 import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
 import { apply, type GroupRules, plansNeeded, withRules } from './apply.ts'
 
@@ -38,13 +40,26 @@ export function decide(
     }
     if (plansNeeded(value, asked).some(id => plan(id) === undefined)) return undefined
     const action = withRules(value, asked, rules, plan)
-    const result = apply(value, action, plan)
+    const result = refuseIfOtherSoak(value, action) ?? apply(value, action, plan)
     refusals.push(isRefusal(result) ? result : undefined)
     if (isRefusal(result)) continue
     actions.push(action)
     value = result
   }
   return { value, refusals, applied: actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null) }
+}
+
+/**
+ * A `soaked` names its soak by that soak's end. The reducer also takes a later time, so a delayed `soaked` would end the
+ * next soak at once if a slow clock or a delayed action gave that one an earlier end. Only the proposer refuses this,
+ * because the reducers of all versions must agree.
+ */
+function refuseIfOtherSoak(value: LedgerValue, action: LedgerAction): Refusal | undefined {
+  if (action.type !== 'soaked') return undefined
+  const app = rolloutsIn(value).find(({ generation }) => generation === (action.generation ?? value.generation))
+  return app !== undefined && isSoaking(app) && action.now > app.soakUntil
+    ? refuse('stale', 'the soak was not ended, because the request was made for an earlier one')
+    : undefined
 }
 
 /**
