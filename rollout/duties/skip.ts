@@ -12,8 +12,8 @@ export const skip: Duty = {
   start({ members }) {
     const presence = createPresence(members)
     return {
-      // No timer is needed, because a value arrives every few seconds during a rollout.
-      observe: view => activeRollouts(view).length > 0,
+      // No timer is needed, because a value arrives every few seconds during a rollout. A local one waits for no host.
+      observe: view => activeRollouts(view).some(({ app }) => !app.local),
       look: view =>
         activeRollouts(view).flatMap(({ app, plan }): Finding[] => {
           const { generation, version } = app

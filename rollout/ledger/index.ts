@@ -6,7 +6,7 @@ export { disrupts, overAppBudget } from './apps/budget.ts'
 export { endOf, isGone } from './apps/history.ts'
 export { placementAfter } from './apps/progress.ts'
 export { awaitsPreDeploy, jobOf, preDeployOf } from './apps/runs.ts'
-export { isSoaking, soakBlockers, soakStallsAt } from './apps/soak.ts'
+export { soakBlockers } from './apps/soak.ts'
 export { stalled } from './apps/stall.ts'
 export { settled } from './apps/target.ts'
 export { capabilitiesOfLedger } from './formats.ts'
@@ -55,7 +55,7 @@ export { createVoter, decodeState, encodeState, type Voter, type VoterStore } fr
 export { apply, type GroupRules, plansNeeded, successor, withRules } from './reducer/apply.ts'
 export { type Asker, admit, forbidden, type Sender } from './reducer/authorize.ts'
 export { budgetOutsideRollout, overBudget, zoneIn } from './rules/budget.ts'
-export { type Presence, skippable, vacantSeat } from './rules/departures.ts'
+export { type Presence, vacantSeat } from './rules/departures.ts'
 export { countOverflow, isDenied, isFenced, withExclusionsOf } from './rules/exclusions.ts'
 export { WRITTEN_OFF } from './rules/readmit.ts'
 export { isRefusal, refuse } from './rules/refusal.ts'
@@ -66,7 +66,6 @@ export {
   isBehind,
   isForward,
   isOver,
-  soakOf,
   stageStart,
   stagesOf,
 } from './rules/stages.ts'
