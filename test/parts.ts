@@ -1,5 +1,6 @@
 // Defines which test files are slow, how they are grouped, and which run in CI. Paths are relative to the checkout.
 import { readdirSync } from 'node:fs'
+import { CLAIMS } from './claims.ts'
 
 /**
  * Splits the slow test files into named parts; the first matching pattern wins. CONTRIBUTING.md says which code each
@@ -21,15 +22,15 @@ const PARTS: Readonly<Record<string, RegExp>> = {
 }
 
 /**
- * The .long.ts files that CI runs, in start order. The first builds the Debian image for later files to reuse. The
- * next two do not need it, so they can run alongside the first.
+ * The .long.ts files that CI starts first, in this order. The first builds the Debian image for later files to reuse.
+ * The next ones do not need it, so they can run alongside the first.
  */
-const LONG_IN_CI = [
+const FIRST_IN_CI = [
   'packaging/deb-upgrade',
+  'netns/unattended/cloud',
   'docs/guides',
   'docs/stack',
   'packaging/first-fleet',
-  'docs/from-serf',
 ].map(name => `test/${name}.long.ts`)
 
 const isSlow = (file: string): boolean =>
@@ -44,5 +45,12 @@ export const PART_NAMES: readonly string[] = Object.keys(PARTS)
 export const filesOf = (part: string): string[] =>
   SLOW_FILES.filter(file => PART_NAMES.find(name => PARTS[name]!.test(file)) === part)
 
-/** The slow test files that CI runs. Long files come first, so that all workers finish at about the same time. */
-export const CI_FILES: readonly string[] = [...LONG_IN_CI, ...SLOW_FILES.filter(file => file.endsWith('.test.ts'))]
+/** The slow test files that CI runs. Of the .long.ts files, these are the ones above, the claims' and test/compat. */
+export const CI_FILES: readonly string[] = [
+  ...new Set([
+    ...FIRST_IN_CI,
+    ...Object.values(CLAIMS).flatMap(files => files.map(file => `test/${file}`)),
+    ...filesOf('compat'),
+    ...SLOW_FILES.filter(file => file.endsWith('.test.ts')),
+  ]),
+]

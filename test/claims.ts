@@ -1,0 +1,26 @@
+/**
+ * The README's claims, in its own words, and the tests with real daemons that show each. CI runs all of these files.
+ * Paths are relative to test/.
+ */
+export const CLAIMS: Readonly<Record<string, readonly string[]>> = {
+  'deploys apps': ['docs/guides.long.ts'],
+  'whole operating systems': ['process/machines/group.test.ts'],
+  'pass releases to each other': ['process/images/holders.test.ts'],
+  'restart a few hosts at a time': ['process/rollouts.test.ts'],
+  'roll back a release that fails': ['docs/guides.long.ts', 'process/machines/bad-systems.long.ts'],
+  'when nobody is watching': ['netns/unattended/cloud.long.ts'],
+  'Hosts that were off catch up': ['process/convergence/hosts.test.ts'],
+  'cloud machines': ['netns/unattended/cloud.long.ts'],
+  'physical machines': ['process/machines/bad-systems.long.ts'],
+  'sites without internet': ['netns/unattended/site.long.ts', 'netns/lan-only.test.ts'],
+  'devices that are mostly offline': ['process/apps/devices.long.ts', 'process/apps/offline-devices.long.ts'],
+  "runs Serf's handlers and clients": ['docs/from-serf.long.ts', 'process/serf-program.test.ts'],
+  "moves a failed host's replicas": ['process/placement/placement.long.ts'],
+  'runs scheduled jobs': ['process/apps/jobs.test.ts'],
+  'passes images from device to device': ['process/bundles.test.ts'],
+  'their data does not move': ['process/placement/data.test.ts'],
+  'behind NAT talk through a third': ['netns/nat.test.ts', 'netns/unattended/nat.long.ts'],
+  'up to 16 apps and other layers': ['process/placement/layer-limit.long.ts'],
+  'a killed daemon is detected': ['process/serf-program.test.ts'],
+  'An update of libssl': ['process/images/patches.test.ts'],
+}
