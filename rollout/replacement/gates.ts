@@ -28,13 +28,12 @@ export const hasConsent = (consent: Consent | null, plan: Digest, now: Millis): 
 
 interface Layer {
   readonly current: Digest | null
-  readonly surges?: boolean
-  readonly hasFallback?: boolean
+  readonly runsWithoutImage?: boolean
 }
 
-/** Whether an install would disrupt nothing. An instance or the packaged fleetd runs even with no image. */
-export const runsNothing = ({ current, surges, hasFallback }: Layer): boolean =>
-  current === null && surges !== true && hasFallback !== true
+/** Whether an install would disrupt nothing. */
+export const runsNothing = ({ current, runsWithoutImage }: Layer): boolean =>
+  current === null && runsWithoutImage !== true
 
 export function consentGate(
   situation: Layer & { readonly consent: Consent | null; readonly now: Millis },

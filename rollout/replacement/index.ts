@@ -1,8 +1,11 @@
-// The pure state machine that replaces one layer's image on one node, under a permit. Start with machine.ts.
+// The pure state machine that replaces one layer's image on one node, under a permit. Start with transitions.ts.
 export { type Desired, desiredImage, isLeftOut, type StayCause } from './desired.ts'
-export { PERMIT_READ_VALID_MS } from './drain-and-flip.ts'
 export { createReplacement, type Replacement, type ReplacementInit } from './machine.ts'
-export { systemHealth } from './system.ts'
+export { PERMIT_READ_VALID_MS } from './permit.ts'
+export { AGENT, APP, IN_PLACE } from './strategies/in-place.ts'
+export type { ReplacementStrategy } from './strategies/strategy.ts'
+export { SURGE } from './strategies/surge.ts'
+export { systemHealth, systemStrategy } from './strategies/system.ts'
 export { type Move, nextMove, type ReplacementTarget } from './target.ts'
 export type {
   Attempts,

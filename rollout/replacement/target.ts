@@ -82,8 +82,8 @@ export interface TargetInput extends DesiredInput {
   readonly newestPlan?: Statement<Plan> | undefined
   readonly mark: Mark | null
   readonly consent: Consent | null
-  readonly surges?: boolean
-  readonly hasFallback?: boolean
+  /** Whether something serves even if the layer has no image, as an instance or the packaged fleetd does. */
+  readonly runsWithoutImage?: boolean
 }
 
 /** The input, plus the plan of the app's current rollout. */

@@ -32,7 +32,7 @@ export interface ReplaceIntent {
   readonly unproven?: true
   /** Set along with `failure` if the rollout was rolled back before this host had a result. The host has not failed. */
   readonly interrupted?: true
-  /** The number of earlier attempts in which the image seemed to break the host's network (see cut-off.ts). */
+  /** The number of earlier attempts in which the image seemed to break the host's network (see blame.ts). */
   readonly strikes?: number
   /**
    * Set if the node changes its image on its own, not as a host listed in a plan. The ledger then records the permit as
@@ -49,7 +49,7 @@ export interface ReplaceIntent {
   readonly before?: HostCondition
 }
 
-/** The initial state of a layer that may reboot the host when it switches images (see system.ts). */
+/** The initial state of a layer that may reboot the host when it switches images (see strategies/system.ts). */
 export interface SystemInit {
   /** Whether the layer can roll back to the host's original operating system. */
   readonly isRestorable: boolean
@@ -244,6 +244,8 @@ export type ReplacementInput =
   | { readonly type: 'leaving' }
   /** Terminating this host failed. */
   | { readonly type: 'retire-failed'; readonly reason: string }
+
+export type Input<Type extends ReplacementInput['type']> = Extract<ReplacementInput, { type: Type }>
 
 export type ReplacementEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }

@@ -1,4 +1,5 @@
 import type { LaunchToken } from '../../../protocol/index.ts'
+import { AGENT, APP, IN_PLACE, SURGE, systemStrategy } from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { MonitoredLayer } from '../../host/drift/index.ts'
 import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
@@ -15,7 +16,7 @@ import type { LayerDirectories } from './directories.ts'
 import { createLayerEvidence, type EvidenceSources } from './evidence.ts'
 import { createLayerImages } from './images.ts'
 import type { LayerInit } from './init.ts'
-import { openIntentStore } from './intent-store.ts'
+import { type IntentStore, openIntentStore } from './intent-store.ts'
 import { createLayer, type Layer } from './layer.ts'
 import type { LayerSet } from './layer-set.ts'
 import { createLayerMembers } from './members.ts'
@@ -61,9 +62,17 @@ export interface LayerFactoryInit {
   requestStop(request: StopRequest): void
 }
 
-function lockModeOf(config: LayerConfig, { system }: Driver): LayerInit['lockMode'] {
-  if (system !== undefined) return 'system'
-  return config.driver === 'agent' || config.driver === 'instance' ? 'exclusive' : undefined
+type LayerKind = Pick<LayerInit, 'strategy' | 'lockMode'>
+
+/** Chooses how a layer is replaced. A layer that is not in the host's configuration runs an app's releases. */
+function kindOf(config: LayerConfig | undefined, { surge, system }: Driver, { attempts }: IntentStore): LayerKind {
+  if (config === undefined) return { strategy: APP }
+  if (config.driver === 'agent') return { strategy: AGENT, lockMode: 'exclusive' }
+  if (surge !== undefined) return { strategy: SURGE, lockMode: 'exclusive' }
+  if (system === undefined) return { strategy: IN_PLACE }
+  const { isRestorable, trial } = system
+  const boot = { hasTrial: trial !== undefined, isOnTrial: trial?.isRunning() === true, report: system.report() }
+  return { strategy: systemStrategy({ ...boot, isRestorable, attempts }), lockMode: 'system' }
 }
 
 export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): LayerFactory {
@@ -112,9 +121,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
     }
     const layer: Layer = createLayer({
       layer: name,
-      removable: layerConfig === undefined,
-      hasFallback: layerConfig?.driver === 'agent',
-      lockMode: layerConfig && lockModeOf(layerConfig, driver),
+      ...kindOf(layerConfig, driver, intents),
       isBuiltIn: layerConfig !== undefined && config.layers[name] === undefined,
       node: network.self,
       driver,

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import type { Digest, Health, LayerState, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
-import type { AppState, HostLabels, Intent, LedgerValue } from '../../../rollout/index.ts'
+import type { AppState, HostLabels, Intent, LedgerValue, ReplacementStrategy } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { EffectiveLedger, FollowedLedger } from '../../ledger/index.ts'
@@ -17,10 +17,7 @@ import type { LayerMembers } from './members.ts'
 export interface LayerInit {
   /** True for the built-in agent layer, which is omitted from the host's reports until the layer has an image. */
   readonly isBuiltIn?: boolean
-  /** True if the layer runs releases and is not in this host's configuration. */
-  readonly removable?: boolean
-  /** True for an agent layer, which falls back to the packaged fleetd when it has no image. */
-  readonly hasFallback?: boolean
+  readonly strategy: ReplacementStrategy
   /**
    * `exclusive` if replacing the layer restarts the daemon or terminates the host; `system` if it may reboot the host.
    */

@@ -16,7 +16,7 @@ import { createContactWatch } from './contact.ts'
 import type { LayerInit, ObservedLedger, SharedLayerState } from './init.ts'
 import { markOfLayer, restartPlanOf } from './mark.ts'
 import { createLayerSteps } from './steps.ts'
-import { judgedHealth, systemOf } from './system.ts'
+import { judgedHealth } from './system.ts'
 import { createLayerView, type LayerView } from './view.ts'
 
 /**
@@ -71,10 +71,7 @@ export function createLayer(init: LayerInit): Layer {
   const machine = createReplacement({
     node: init.node,
     layer,
-    surges: driver.surge !== undefined,
-    removable: init.removable === true,
-    hasFallback: init.hasFallback === true,
-    system: systemOf(init),
+    strategy: init.strategy,
     current: driver.current().digest ?? null,
     intent: intents.initial,
     mark: markOfLayer(driver, undefined, now()),
@@ -89,8 +86,6 @@ export function createLayer(init: LayerInit): Layer {
   const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })
   const contact = createContactWatch(init.members, { spawn, signal }, () => machine.view().isInDoubt)
   let consent: Consent | null = null
-  /** A permit request is in flight. */
-  let asking = false
   if (intents.initial !== null)
     hostLock.resume(layer, init.lockMode ?? (intents.initial.act === 'release' ? 'exclusive' : 'shared'))
   let ahead = steady() - performance.now()
@@ -104,9 +99,9 @@ export function createLayer(init: LayerInit): Layer {
     }
     const at = steady()
     if (contact.wasFrozen(at - ahead)) machine.step(at, { type: 'cut-off' }).forEach(perform)
-    if (next.type === 'granted' || next.type === 'not-granted') asking = false
     for (const effect of machine.step(at, next)) perform(effect)
-    if (!asking && machine.view().token === null) hostLock.end(layer)
+    const { isAsking, token } = machine.view()
+    if (!isAsking && token === null) hostLock.end(layer)
     contact.update()
   }
 
@@ -133,7 +128,11 @@ export function createLayer(init: LayerInit): Layer {
 
   const shared: SharedLayerState = {
     state: driver.current().digest === undefined ? 'empty' : 'running',
-    ...{ intent: intents.initial, value: undefined, plan: undefined, planOf: () => undefined, position: {} },
+    intent: intents.initial,
+    value: undefined,
+    plan: undefined,
+    planOf: () => undefined,
+    position: {},
   }
   const onFlipped = (): void => {
     checkMarks()
@@ -177,7 +176,6 @@ export function createLayer(init: LayerInit): Layer {
         return host.onChange()
       }
       default:
-        if (effect.type === 'ask-permit') asking = true
         return spawn(() => steps.perform(effect, machine.view()))
     }
   }
@@ -240,7 +238,7 @@ export function createLayer(init: LayerInit): Layer {
         input({ type: 'forgotten', permit })
     },
     async evict(reason) {
-      if (init.removable !== true) return
+      if (!init.strategy.isRemovable) return
       if (driver.current().digest === undefined) return input({ type: 'removed' })
       const result = await activation.remove(reason)
       if (result.type === 'remove-failed') throw new FleetError('unavailable', `cannot stop ${layer}: ${result.reason}`)

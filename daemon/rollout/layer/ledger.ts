@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
 import {
+  AGENT,
   isLocalLedger,
   isLocalToken,
   type LedgerAction,
@@ -95,7 +96,7 @@ export function createLayerLedger(
       return { type: 'not-granted', refusal, reason: refusal.reason }
     },
     async reread(token, asked, isResuming) {
-      const isTimed = init.hasFallback === true || driver.system !== undefined
+      const isTimed = init.strategy === AGENT || init.strategy.reboots
       const limit = isResuming && isTimed ? timeLimit(RESUME_TIMEOUT_MS, signal) : limitFor(token)
       return { type: 'reread', asked, value: await ledger.read(token, limit) }
     },
@@ -114,7 +115,7 @@ export function createLayerLedger(
         return { type: 'not-released', gone: false, reason: message }
       }
       progress.blocked(undefined)
-      if (!isLocalToken(token) && driver.surge === undefined) init.hostLock.markReleasing(layer)
+      if (!isLocalToken(token) && init.strategy.isInterruptible) init.hostLock.markReleasing(layer)
       // Log before releasing the permit, so that logs never show the next host going down before this one is back.
       if (loggedToken !== token)
         log.info(

@@ -83,7 +83,7 @@ export function createLayerSteps(
         return activation.undrain()
       case 'reread':
         // Move the replicas away before the drain, which withdraws all of the host's services.
-        if (stage === 'handing-over') await activation.evacuate(token)
+        if (stage === 'handing-over' && init.strategy.afterSuccess === 'retiring') await activation.evacuate(token)
         return ledger.reread(token, step.asked, stage === 'resuming')
       case 'flip':
         return activation.flip(step.image, step.actBy)

@@ -1,19 +1,10 @@
 import { type Digest, type Health, INSTALLED_SYSTEM } from '../../../protocol/index.ts'
-import { type HostCondition, type Intent, type SystemInit, systemHealth } from '../../../rollout/index.ts'
+import { type HostCondition, type Intent, systemHealth } from '../../../rollout/index.ts'
 import type { LayerInit } from './init.ts'
 
 // Provides the replacement state machine's inputs for a system layer: one where switching images may reboot the host.
 
 type Seen = { health: Health; reason: string }
-
-export const systemOf = ({ driver: { system }, intents }: LayerInit): SystemInit | undefined =>
-  system && {
-    isRestorable: system.isRestorable,
-    hasTrial: system.trial !== undefined,
-    isOnTrial: system.trial?.isRunning() === true,
-    report: system.report(),
-    attempts: intents.attempts,
-  }
 
 export function conditionOf({ host, members }: LayerInit): HostCondition {
   const healthy = Object.entries(host.siblingsHealth()).filter(([, seen]) => seen?.health === 'passing')

@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest'
 import { type Digest, millis, seededRandom } from '../../../protocol/index.ts'
-import { type Consent, createReplacement } from '../../../rollout/index.ts'
+import {
+  AGENT,
+  type Consent,
+  createReplacement,
+  IN_PLACE,
+  type ReplacementStrategy,
+  SURGE,
+} from '../../../rollout/index.ts'
 import { FORMAT } from '../ledger/formats.ts'
 import { createWorld, image, planFor, type World } from './world.ts'
 
@@ -21,10 +28,10 @@ function guarded(initial: Digest | null = v1): World {
   return world
 }
 
-function restart(world: World, kind: { surges?: boolean; hasFallback?: boolean }): void {
+function restart(world: World, strategy: ReplacementStrategy): void {
   for (const host of world.hosts) {
     const { node, current } = host
-    host.machine = createReplacement({ node, layer: 'app', current, intent: null, random: seededRandom(1), ...kind })
+    host.machine = createReplacement({ node, layer: 'app', current, intent: null, random: seededRandom(1), strategy })
     world.consent(host, none)
   }
 }
@@ -100,7 +107,7 @@ test('a reinstall needs operator consent if drift caused it, but not if an opera
 test('a host installs an app for the first time without consent, while hosts that already run it wait', () => {
   const world = guarded()
   world.hosts[0]!.current = null
-  restart(world, {})
+  restart(world, IN_PLACE)
   world.submit(planFor(world, { image: v2 }))
   world.run(() => false, 120)
   expect(ran(world)).toEqual([v2, v1, v1])
@@ -114,9 +121,12 @@ test('a first deploy to a protected group finishes without consent', () => {
   expect(ran(world)).toEqual([v2, v2, v2])
 })
 
-test.each([{ surges: true }, { hasFallback: true }])('a disruptive first install needs operator consent: %o', kind => {
+test.each([
+  ['a new host', SURGE],
+  ['fleetd', AGENT],
+])('a disruptive first install needs operator consent: %s', (_, strategy) => {
   const world = guarded(null)
-  restart(world, kind)
+  restart(world, strategy)
   world.submit(planFor(world, { image: v2 }))
   expect(world.run(() => world.value.permits.length > 0, 120)).toBe(false)
   world.consent(world.hosts[0]!, until(world, 600))

@@ -7,6 +7,7 @@ import {
   localGenesis,
   type ReplacementInput,
   singleNodePlan,
+  systemStrategy,
 } from '../../../rollout/index.ts'
 import { firstStep } from '../../../rollout/ledger/reducer/apply.ts'
 import { image, knownPlans, later, NODES, plan } from '../ledger/fixtures.ts'
@@ -241,7 +242,15 @@ describe('crash loop detection', () => {
   test("does not fail a system layer's update before its deadline, despite repeated exits", () => {
     const { flip, step } = firstHost(
       {},
-      { system: { isRestorable: false, hasTrial: false, isOnTrial: false, report: null } },
+      {
+        strategy: systemStrategy({
+          isRestorable: false,
+          hasTrial: false,
+          isOnTrial: false,
+          report: null,
+          attempts: null,
+        }),
+      },
     )
     flip()
     expect(step(...exits(3, 200, { cause: 'bad-command' }))).not.toContainEqual(CHECK)

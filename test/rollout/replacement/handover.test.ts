@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../protocol/index.ts'
-import { createReplacement, type ReplacementInput } from '../../../rollout/index.ts'
+import { createReplacement, type ReplacementInput, SURGE } from '../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW } from '../ledger/fixtures.ts'
 import { grant, group } from '../ledger/group.ts'
 
@@ -25,7 +25,7 @@ test.each([
   const machine = createReplacement({
     node,
     layer: 'app',
-    surges: true,
+    strategy: SURGE,
     current: from,
     intent,
     random: seededRandom(1),

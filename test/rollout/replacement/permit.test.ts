@@ -278,7 +278,7 @@ test('ignores a delayed duplicate grant after the permit has been released', () 
   machine.step(NOW, { type: 'granted', permit })
   expect(machine.view()).toMatchObject({ stage: 'asking', token: null })
   machine.step(NOW, { type: 'granted', permit: { ...permit, token: permit.token + 1 } })
-  expect(machine.view()).toMatchObject({ stage: 'binding', token: permit.token + 1 })
+  expect(machine.view()).toMatchObject({ stage: 'draining', token: permit.token + 1 })
 })
 
 test('checks plan expiry against the wall clock, not the timer clock', () => {

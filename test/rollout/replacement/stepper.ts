@@ -1,5 +1,5 @@
 import { seededRandom } from '../../../protocol/index.ts'
-import { createReplacement, type Intent, type ReplacementInput } from '../../../rollout/index.ts'
+import { APP, createReplacement, IN_PLACE, type Intent, type ReplacementInput } from '../../../rollout/index.ts'
 import { image, knownPlans, later, NODES } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
 import type { Group } from '../ledger/group.ts'
@@ -14,7 +14,7 @@ export function stepper(removable = true, intent: Intent | null = null) {
     layer: 'app',
     current: image('v1'),
     intent,
-    removable,
+    strategy: removable ? APP : IN_PLACE,
     random: seededRandom(1),
   })
   const step = (input: ReplacementInput, ms = 0): string[] =>

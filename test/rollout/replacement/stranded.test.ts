@@ -69,7 +69,7 @@ test('an offline device stuck verifying an update gives up its permit when a loc
 
 test.each([
   [true, 'releasing'],
-  [false, 'binding'],
+  [false, 'draining'],
 ])('a host releases a permit that it may have given up before (in doubt: %s, stage: %s)', (mayBeAbandoned, stage) => {
   const { machine, step, observe } = stepper()
   observe(group().roll('v0').roll('v1'))

@@ -19,6 +19,7 @@ import {
   type Replacement,
   type ReplacementEffect,
   type ReplacementInput,
+  SURGE,
 } from '../../../rollout/index.ts'
 import { knownPlans } from '../ledger/fixtures.ts'
 import { attempt, ledgerWith, view } from '../ledger/formats.ts'
@@ -283,7 +284,7 @@ export function createCloud(
     instance.machine = createReplacement({
       node: instance.node,
       layer: 'host',
-      surges: true,
+      strategy: SURGE,
       current: instance.image,
       intent: instance.intent,
       random: seededRandom(random.int(2 ** 30)),

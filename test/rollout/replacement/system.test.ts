@@ -11,6 +11,7 @@ import {
   reconcileSteps,
   type SystemInit,
   systemHealth,
+  systemStrategy,
 } from '../../../rollout/index.ts'
 import { image, knownPlans, later, NODES, NOW } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
@@ -28,7 +29,7 @@ const EXEC: SystemInit = { isRestorable: true, hasTrial: false, isOnTrial: false
 function hostWith(current: string | null, system: Partial<SystemInit> = {}, intent: Intent | null = null) {
   const machine = createReplacement({
     ...{ node, layer: 'app', intent, random: seededRandom(1) },
-    ...{ current: current === null ? null : image(current), system: { ...EXEC, ...system } },
+    ...{ current: current === null ? null : image(current), strategy: systemStrategy({ ...EXEC, ...system }) },
   })
   let ms = 0
   const step = (...inputs: (ReplacementInput | number)[]) =>

@@ -2,13 +2,16 @@ import { lockModeFor, permitOfLayer } from '../../../daemon/rollout/host-lock.ts
 import type { PermitRequest } from '../../../daemon/rollout/layer/ledger.ts'
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import {
+  APP,
   createReplacement,
+  IN_PLACE,
   type Intent,
   type LedgerAction,
   type Permit,
   type Refusal,
   type ReplacementEffect,
   type ReplacementInput,
+  systemStrategy,
 } from '../../../rollout/index.ts'
 import { refusalToInstall, writeData } from './data.ts'
 import { bootJobs, observeJobs } from './jobs.ts'
@@ -71,13 +74,12 @@ export function bootLayer(world: World, host: Host, layer: Layer): void {
   layer.reporting = false
   layer.position = {}
   layer.clockLeadMs = host.clock() - world.now
-  const removable = layer.isRelease && world.broken !== 'never-stopped'
+  const strategy = layer.isRelease && world.broken !== 'never-stopped' ? APP : IN_PLACE
   const system = layer.isSystem ? { ...EXEC_SYSTEM, attempts: layer.attempts ?? null } : undefined
   layer.machine = createReplacement({
     node: host.node,
     layer: name,
-    removable,
-    system,
+    strategy: system ? systemStrategy(system) : strategy,
     current,
     intent,
     random: world.random,

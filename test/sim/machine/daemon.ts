@@ -14,6 +14,7 @@ import {
   type ReplacementInput,
   reportOf,
   systemHealth,
+  systemStrategy,
   write,
 } from '../../../rollout/index.ts'
 import { knownPlans } from '../../rollout/ledger/fixtures.ts'
@@ -50,13 +51,13 @@ class Daemon {
     this.isOnline = behaviourOf(host.image()) !== 'no-network'
     this.machine = createReplacement({
       ...{ node, layer: LAYER, random: world.random, intent: disk.intent, current: state.slots[state.booted]!.image },
-      system: {
+      strategy: systemStrategy({
         isRestorable: true,
         hasTrial: true,
         isOnTrial: isOnTrial(state),
         report: reportOf(state),
         attempts: disk.attempts,
-      },
+      }),
     })
   }
 

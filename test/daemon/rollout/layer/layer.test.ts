@@ -6,7 +6,7 @@ import { HOST, RESTART } from '../../../../daemon/rollout/host-lock.ts'
 import { createHostLock, createLayer, type Layer } from '../../../../daemon/rollout/index.ts'
 import type { LayerImages } from '../../../../daemon/rollout/layer/images.ts'
 import { type Digest, type Millis, seededRandom } from '../../../../protocol/index.ts'
-import { type Intent, isRefusal, type LedgerValue } from '../../../../rollout/index.ts'
+import { IN_PLACE, type Intent, isRefusal, type LedgerValue } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
 import { applied, attempt, type Format, ledgerWith } from '../../../rollout/ledger/formats.ts'
 import { eventually } from '../../../support/wait.ts'
@@ -39,7 +39,11 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
         new Promise(done => signal.addEventListener('abort', () => done({ answer: 'busy', reason: '' }))),
     } as unknown as Driver
     const made = createLayer({
-      ...{ layer: name, node, driver, hostLock: turns },
+      layer: name,
+      node,
+      driver,
+      hostLock: turns,
+      strategy: IN_PLACE,
       ledger: {
         async propose(action) {
           if (action.type === 'grant') asked.push(name)

@@ -19,7 +19,7 @@ test('the replacement machine has the recorded effects on every seed, and the se
     advice,
   ).toEqual([])
   expect({ stages: stages.size, inputs: inputs.size, effects: effects.size }).toEqual({
-    stages: 20,
+    stages: 19,
     inputs: 34,
     effects: 18,
   })

@@ -2,7 +2,15 @@ import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { seededRandom } from '../../../../protocol/index.ts'
-import { createReplacement, type Replacement } from '../../../../rollout/index.ts'
+import {
+  AGENT,
+  APP,
+  createReplacement,
+  IN_PLACE,
+  type Replacement,
+  SURGE,
+  systemStrategy,
+} from '../../../../rollout/index.ts'
 import { type CreateMachine, Host } from './host.ts'
 
 export const GOLDEN_FILE = join(import.meta.dirname, 'effects.txt')
@@ -13,14 +21,13 @@ export function readGolden(): Map<number, string> {
   return new Map(entries.map(entry => [Number.parseInt(entry, 10), entry.split(':')[1]!]))
 }
 
+const STRATEGIES = { configured: IN_PLACE, app: APP, agent: AGENT, surge: SURGE }
+
 export const createCurrent: CreateMachine = (kind, system, init) =>
   createReplacement({
     ...init,
     random: seededRandom(init.seed),
-    system,
-    surges: kind === 'surge',
-    removable: kind === 'app',
-    hasFallback: kind === 'agent',
+    strategy: system ? systemStrategy(system) : STRATEGIES[kind],
   })
 
 type Step = Replacement['step']
