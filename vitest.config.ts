@@ -30,14 +30,14 @@ const SHARED: ProjectConfig = {
   env: { NODE_EXTRA_CA_CERTS: '' },
 }
 
-const SLOW: ProjectConfig = { setupFiles: [COMPARE_BYTES], testTimeout: 90_000, hookTimeout: 120_000 }
+const SLOW: ProjectConfig = { maxWorkers: 3, setupFiles: [COMPARE_BYTES], testTimeout: 90_000, hookTimeout: 120_000 }
 
 /** Defines a vitest project. Projects with different `groupOrder` values run one after another. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
   test: {
     name,
-    // Tests spend much of their time waiting, so it takes three workers to keep two cores busy.
-    maxWorkers: 3,
+    // Tests spend much of their time waiting, so it takes five workers to keep two cores busy.
+    maxWorkers: 5,
     sequence: { groupOrder },
     testTimeout: 30_000,
     hookTimeout: 60_000,

@@ -4,12 +4,22 @@ import { runInNewContext } from 'node:vm'
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
 
-/** Waits for `work` while forcing frequent garbage collections, as in a busy daemon. */
+/**
+ * Waits for `work` while forcing garbage collections, as in a busy daemon. The pauses between them grow, because each
+ * collection takes long in a process that has run many tests.
+ */
 export async function amongCollections<T>(work: Promise<T>): Promise<T> {
-  const timer = setInterval(collect, 20)
+  let timer: NodeJS.Timeout
+  const collectAfter = (ms: number): void => {
+    timer = setTimeout(() => {
+      collect()
+      collectAfter(4 * ms)
+    }, ms)
+  }
+  collectAfter(20)
   try {
     return await work
   } finally {
-    clearInterval(timer)
+    clearTimeout(timer!)
   }
 }

@@ -20,7 +20,7 @@ import {
   type NodeRecord,
   type Statement,
 } from '../../../protocol/index.ts'
-import { caseCount } from '../../sim/seeds.ts'
+import { caseCount, SWEEP } from '../../sim/seeds.ts'
 import { nodeNumber, record, T0 } from '../support.ts'
 
 const now = millis(T0)
@@ -110,7 +110,7 @@ test('any two member tables converge after one exchange', () => {
   )
 })
 
-test('sync traffic is proportional to the difference, not to fleet size', () => {
+test.runIf(SWEEP)('sync traffic is proportional to the difference, not to fleet size', () => {
   const said = new Map<string, Statement<NodeRecord>>()
   const nodeIndex = createNodeIndex()
   const [a, b] = [createTable(nodeIndex), createTable(nodeIndex)]
