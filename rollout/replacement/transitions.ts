@@ -334,13 +334,10 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
       if (m.health.state !== 'passing') return verify(m, stage.intent)
       if (answer === 'ok') return finish(m, stage)
       // This is retried forever: running both is harmless, and another replacement would not help.
-      const why = `this ${m.strategy.wording.subject} is still running alongside its replacement, because the drain hook`
-      return retryLater(
-        m,
-        'draining',
-        `${why} ${answer === 'busy' ? 'is busy' : 'failed'}: ${reason}`,
-        answer === 'busy',
-      )
+      const isBusy = answer === 'busy'
+      const what = `this ${m.strategy.wording.subject} is still running alongside its replacement`
+      const why = `the drain hook ${isBusy ? 'is busy' : 'failed'}: ${reason}`
+      return retryLater(m, 'draining', `${what}, because ${why}`, isBusy)
     },
     leaving: leave,
   },

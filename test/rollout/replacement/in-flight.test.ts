@@ -69,3 +69,16 @@ test.each([
   expect(step({ type: 'reread', asked: NOW, value })).toEqual(['undrain'])
   expect(machine.view().waitingFor).toContain('a newer plan has superseded the plan for this update')
 })
+
+test('nothing is done under a permit until its intent is on disk, whatever answers arrive meanwhile', () => {
+  const { step, observe } = stepper()
+  const ledger = group().roll('v1').start('v2')
+  observe(ledger)
+  step({ type: 'staged', image: image('v2') })
+  step({ type: 'ready', answer: 'ok', reason: '' })
+  expect(step({ type: 'granted', permit: ledger.act(grant(NODES[0]!)).value.permits[0]! })).toEqual(['persist-intent'])
+  expect(step({ type: 'drained', answer: 'ok', reason: '' })).toEqual([])
+  expect(step({ type: 'intent-not-persisted', reason: 'the disk is full' })).toEqual([])
+  expect(step({ type: 'wake' }, 1_000)).toEqual(['persist-intent'])
+  expect(step({ type: 'intent-persisted' }, 1_000)).toEqual(['drain'])
+})
