@@ -23,7 +23,9 @@ export function refusalToInstall(world: World, host: Host, layer: Layer): string
   const value = host.heard
   if (!world.schedule.data || !layer.isRelease || layer.current !== null || value === undefined) return undefined
   const app = appState(value, layer.name, world.plan)
-  const plan = ['canary', 'rolling'].includes(app.resumeTo ?? app.phase) ? world.plan(app.plan)?.body : undefined
+  const plan = ['canary', 'rolling', 'soaking'].includes(app.resumeTo ?? app.phase)
+    ? world.plan(app.plan)?.body
+    : undefined
   const isInRollout = plan?.roster.includes(host.node) === true
   if (isInRollout && plan.allowDataLoss) return undefined
   const local = layer.dataSince === undefined ? 'none' : 'own'

@@ -65,7 +65,7 @@ export function createDataCheck(world: () => World): DataCheck {
     },
     installs(host, layer, value) {
       const app = appOf(value, layer.name)
-      const plan = ['canary', 'rolling'].includes(app?.resumeTo ?? app?.phase ?? '')
+      const plan = ['canary', 'rolling', 'soaking'].includes(app?.resumeTo ?? app?.phase ?? '')
         ? world().plan(app!.plan)!.body
         : undefined
       const placed: App | Plan | undefined =
