@@ -32,8 +32,7 @@ interface Layer {
 }
 
 /** Whether an install would disrupt nothing. */
-export const runsNothing = ({ current, runsWithoutImage }: Layer): boolean =>
-  current === null && runsWithoutImage !== true
+const runsNothing = ({ current, runsWithoutImage }: Layer): boolean => current === null && runsWithoutImage !== true
 
 export function consentGate(
   situation: Layer & { readonly consent: Consent | null; readonly now: Millis },

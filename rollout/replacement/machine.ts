@@ -87,7 +87,8 @@ export function createReplacement(init: ReplacementInit): Replacement {
     step(now, input) {
       m.now = now
       m.ledger.findPlan()
-      strategy.observe(m, input)
+      m.permit.observe(input)
+      m.strategy.observe(m, input)
       handle(m, input)
       if (m.stage.at === 'idle' && (input.type === 'ledger' || input.type === 'health')) reportRelapse(m)
       const at = m.permit.saving === null ? (rowOf(m.stage).wakeAt?.(m, m.stage) ?? m.again) : m.permit.saving.again
@@ -110,11 +111,11 @@ function handle(m: ReplacementState, input: ReplacementInput): void {
     case 'intent-persisted':
       m.failures = 0
       if (permit.saving === null) return
-      permit.saving = null
+      permit.saved()
       return moveTo(m, (permit.isLeaving ? row.leaving?.(m, stage, { type: 'leaving' }) : undefined) ?? stage)
     case 'intent-not-persisted':
       if (permit.saving === null) return
-      permit.saving = { again: backoff(m) }
+      permit.saveFailed(backoff(m))
       m.waitingFor = `cannot save the update's progress to disk (permit ${permit.token}): ${input.reason}`
       return
     case 'health': {
@@ -159,13 +160,6 @@ function record(m: ReplacementState, input: ReplacementInput): void {
     case 'removed':
       m.current = null
       m.health = { state: 'unknown', reason: 'nothing is installed' }
-      return
-    case 'granted':
-    case 'not-granted':
-      m.permit.isAsking = false
-      return
-    case 'leaving':
-      m.permit.isLeaving = true
       return
     case 'cut-off':
     case 'contact-checked':

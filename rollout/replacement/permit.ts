@@ -2,7 +2,15 @@ import { type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import { coversApps } from '../ledger/state/state.ts'
 import type { LedgerValue, Permit } from '../ledger/state/value.ts'
 import type { ReplacementTarget } from './target.ts'
-import type { Input, Intent, Outcome, ReleaseIntent, ReplaceIntent, ReplacementEffect } from './types.ts'
+import type {
+  Input,
+  Intent,
+  Outcome,
+  ReleaseIntent,
+  ReplaceIntent,
+  ReplacementEffect,
+  ReplacementInput,
+} from './types.ts'
 
 /** How long a quorum read of the permit is valid. If the flip has not started by then, the permit is read again. */
 export const PERMIT_READ_VALID_MS = millis(5_000)
@@ -50,16 +58,19 @@ export class PermitHolder {
     this.effects.push({ type: 'ask-permit', converges, failing })
   }
 
+  observe({ type }: ReplacementInput): void {
+    if (type === 'granted' || type === 'not-granted') this.isAsking = false
+    if (type === 'leaving') this.isLeaving = true
+  }
+
   /** Whether a grant is a late reply to a duplicate request, and names the permit that was released last. */
   wasReleased({ token }: Permit): boolean {
     return token === this.lastReleased
   }
 
   /** Returns why a granted permit must be given back unused, or undefined if it is fit for this update. */
-  reasonToDecline(
-    { permit, apps = [], mayBeAbandoned }: Input<'granted'>,
-    wanted: ReplacementTarget,
-  ): string | undefined {
+  reasonToDecline(grant: Input<'granted'>, wanted: ReplacementTarget): string | undefined {
+    const { permit, apps = [], mayBeAbandoned } = grant
     if (this.isLeaving) return 'the host is leaving the fleet'
     if (mayBeAbandoned === true) return 'the permit is left over from an earlier request'
     // A `renew` permit is for changes outside a rollout, and the ledger does not record its result.
@@ -76,6 +87,14 @@ export class PermitHolder {
     this.intent = intent
     this.saving = { again: null }
     this.effects.push({ type: 'persist-intent', intent })
+  }
+
+  saved(): void {
+    this.saving = null
+  }
+
+  saveFailed(again: Millis): void {
+    this.saving = { again }
   }
 
   saveAgain(): void {

@@ -1,7 +1,7 @@
 import { type Digest, windowsAt } from '../../protocol/index.ts'
 import { activePhase, hasFailed } from '../ledger/rules/stages.ts'
 import type { AppState } from '../ledger/state/value.ts'
-import { hasConsent, runsNothing } from './gates.ts'
+import { hasConsent } from './gates.ts'
 import type { ReplacementState } from './state.ts'
 import { type Move, nextMove, type ReplacementTarget } from './target.ts'
 import type { Input, ReplaceIntent } from './types.ts'
@@ -44,11 +44,8 @@ export function unmetRequirement({ staged, beside }: ReplacementState): string |
   return undefined
 }
 
-export function intentFor(
-  m: ReplacementState,
-  wanted: ReplacementTarget,
-  { permit, before }: Input<'granted'>,
-): ReplaceIntent {
+export function intentFor(m: ReplacementState, wanted: ReplacementTarget, grant: Input<'granted'>): ReplaceIntent {
+  const { permit, before } = grant
   const kind = wanted.converges ? wanted.kind : permit.kind
   const strikes = m.strategy.strikes(m, wanted, permit.token)
   const reconfigures = m.mark?.reconfigures === true && kind === 'replace' && m.current === wanted.image
@@ -86,8 +83,8 @@ export function reasonToCancel(m: ReplacementState, intent: ReplaceIntent, value
   if (plan === undefined) return "this host no longer has the rollout's plan"
   if (hasFailed(value, plan)) return 'the rollout has reached its failure limit'
   const date = m.dateOf(m.now)
-  const isHarmless = runsNothing({ current: m.current, runsWithoutImage: m.strategy.withoutImage !== 'nothing' })
-  if (!isHarmless && !hasConsent(m.consent, intent.plan, date))
+  const disrupts = m.current !== null || m.strategy.withoutImage !== 'nothing'
+  if (disrupts && !hasConsent(m.consent, intent.plan, date))
     return 'operator consent expired before this node was updated'
   if (date > plan.notAfter) return `plan ${plan.generation} expired before this node was updated`
   if (!windowsAt(plan.windows, date).open) return 'the maintenance window closed before this node was updated'
