@@ -12,9 +12,7 @@ import type {
 } from '../../../../rollout/index.ts'
 import { NOW } from '../../ledger/fixtures.ts'
 import { labels } from '../../ledger/formats.ts'
-import { answerTo } from './answers.ts'
 import { Dice } from './dice.ts'
-import { EVENTS } from './events.ts'
 import { IMAGES, type Kind, Ledgers, SELF } from './ledgers.ts'
 
 const KINDS: readonly Kind[] = ['configured', 'app', 'agent', 'surge', 'system', 'trial']
@@ -25,6 +23,11 @@ const DATE_AHEAD_MS = 3_600_000
 
 type Common = Omit<ReplacementInit, 'random'> & { readonly seed: number }
 export type CreateMachine = (kind: Kind, system: SystemInit | undefined, init: Common) => Replacement
+
+interface Script {
+  answerTo(host: Host, effect: ReplacementEffect, token: number | null): ReplacementInput | undefined
+  readonly events: Record<string, (host: Host) => void>
+}
 
 type Program = 'good' | 'bad' | 'crashes' | 'flaps' | 'silent' | 'cuts the network'
 
@@ -57,6 +60,7 @@ export class Host {
   constructor(
     seed: number,
     private readonly create: CreateMachine,
+    private readonly script: Script,
   ) {
     const dice = new Dice(seed)
     this.dice = dice
@@ -65,7 +69,7 @@ export class Host {
     this.ledgers = new Ledgers(dice, this.kind, first, () => this.date())
     this.checked = dice.oneIn(6) ? null : first
     this.disk = { current: this.checked, intent: null, mark: null, attempts: null, report: null }
-    this.events = Object.values(EVENTS).filter(() => dice.oneIn(4))
+    this.events = Object.values(script.events).filter(() => dice.oneIn(4))
     const flaws = ['bad', 'crashes', 'flaps', 'silent', 'cuts the network'] as const
     for (const image of IMAGES) this.programs.set(image, dice.int(5) < 2 ? dice.pick(...flaws) : 'good')
   }
@@ -116,7 +120,7 @@ export class Host {
     // Most stages last only until their answer arrives, so an event has to be aimed at them.
     if (dice.oneIn(2) && dice.fault(`event during ${effect.type}`)) this.after(dice.int(delayMs), () => this.disturb())
     this.after(delayMs, () => {
-      const answer = answerTo(this, effect, token)
+      const answer = this.script.answerTo(this, effect, token)
       if (answer !== undefined) this.after(dice.int(2), () => this.input(answer))
     })
   }

@@ -11,6 +11,8 @@ import {
   SURGE,
   systemStrategy,
 } from '../../../../rollout/index.ts'
+import { answerTo } from './answers.ts'
+import { EVENTS } from './events.ts'
 import { type CreateMachine, Host } from './host.ts'
 
 export const GOLDEN_FILE = join(import.meta.dirname, 'effects.txt')
@@ -35,7 +37,7 @@ export type Observer = (machine: Replacement, ...step: [...Parameters<Step>, Ret
 
 /** Plays a seed, and shows each step of the machine to `observe`. */
 export function play(seed: number, observe: Observer, create: CreateMachine = createCurrent): void {
-  new Host(seed, (...setup) => {
+  const observed: CreateMachine = (...setup) => {
     const machine = create(...setup)
     const step: Step = (now, input) => {
       const effects = machine.step(now, input)
@@ -43,7 +45,8 @@ export function play(seed: number, observe: Observer, create: CreateMachine = cr
       return effects
     }
     return { step, view: machine.view }
-  }).run()
+  }
+  new Host(seed, observed, { answerTo, events: EVENTS }).run()
 }
 
 const WORDING = new Set(['reason', 'failure'])
