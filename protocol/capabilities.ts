@@ -14,6 +14,7 @@ export const FEATURES = [
   'app-data',
   'milestones',
   'retains-targets',
+  'supersede',
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -58,6 +59,7 @@ const FEATURE_FOR = {
   tracksAppData: 'app-data',
   followsMilestones: 'milestones',
   retainsTargets: 'retains-targets',
+  supersedesRollouts: 'supersede',
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

@@ -4,6 +4,7 @@ import {
   approvalsMissing,
   FleetError,
   isUndeployment,
+  type Order,
   type Plan,
   type RolloutStatusView,
   type Statement,
@@ -57,20 +58,26 @@ export function countSigned(authority: Authority, plan: Statement<Plan>): { sign
   return { signed: needed - approvalsMissing(authority, plan), needed }
 }
 
-const postPlan = ({ client }: Context, plan: Statement<Plan>): Promise<RolloutStatusView> =>
-  client.call('POST /v1/rollouts', { body: { statement: toDocument(plan.bytes) } })
+const postPlan = ({ client }: Context, plan: Statement<Plan>, abort?: Statement<Order>): Promise<RolloutStatusView> =>
+  client.call('POST /v1/rollouts', {
+    body: { statement: toDocument(plan.bytes), ...(abort && { abort: toDocument(abort.bytes) }) },
+  })
 
 /** Submits a plan. If the proposal times out, tries for a limited time to find out whether the plan started. */
-export async function submitPlan(context: Context, plan: Statement<Plan>): Promise<RolloutStatusView> {
+export async function submitPlan(
+  context: Context,
+  plan: Statement<Plan>,
+  abort?: Statement<Order>,
+): Promise<RolloutStatusView> {
   try {
-    return await postPlan(context, plan)
+    return await postPlan(context, plan, abort)
   } catch (error) {
     const { code, message, detail } = toFleetError(error)
     if (context.signal.aborted || (code !== 'timeout' && detail.proposed !== true)) throw error
     printWarnings(context, [
       `the voters have not confirmed the rollout, although it may have started; retrying for about ${RESUBMIT_FOR_MS / 1000} s`,
     ])
-    const status = await resubmit(context, plan)
+    const status = await resubmit(context, plan, abort)
     if (status !== undefined) return status
     const flags = flagsFor({ group: plan.body.group, app: plan.body.layer })
     const unknown = `${message}; the rollout may have started`
@@ -79,13 +86,17 @@ export async function submitPlan(context: Context, plan: Statement<Plan>): Promi
 }
 
 /** Returns undefined if the outcome stays unknown. Resubmitting is safe, because a ledger starts a plan only once. */
-async function resubmit(context: Context, plan: Statement<Plan>): Promise<RolloutStatusView | undefined> {
+async function resubmit(
+  context: Context,
+  plan: Statement<Plan>,
+  abort?: Statement<Order>,
+): Promise<RolloutStatusView | undefined> {
   const { group, layer: app, generation } = plan.body
   const deadline = performance.now() + RESUBMIT_FOR_MS
   while (performance.now() < deadline) {
     await wait(RESUBMIT_PAUSE_MS, undefined, { signal: context.signal })
     try {
-      return await postPlan(context, plan)
+      return await postPlan(context, plan, abort)
     } catch (error) {
       const { code, detail } = toFleetError(error)
       if (detail.refused === 'replayed') {

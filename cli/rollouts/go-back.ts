@@ -16,8 +16,9 @@ import { flagsFor, hasEnded, type RolloutRef } from './find.ts'
 import { follow, type Report, reportOr } from './follow.ts'
 import { giveOrder, saveOrder } from './order.ts'
 import { assertReversible } from './plan/compose.ts'
-import { draftPlan, hintAtRisks, type PlanScope, type RolloutStartOptions, warnOfDelays } from './start.ts'
+import { hintAtRisks, type PlanScope, type RolloutStartOptions, warnOfDelays } from './start.ts'
 import { signAndSubmit } from './submit.ts'
+import { draftToSupersede } from './supersede.ts'
 
 export type Image = AppView['earlier'][number]
 
@@ -58,14 +59,14 @@ export async function goBack(
     if (report === undefined) reportOr(context, report).detach(status)
     return 0
   }
-  // Validate before aborting anything, so that a refused rollback leaves the active rollout running.
   const { hosts, ...settings } = await way.prepare(await assertAllowed(context, signer, way, options))
-  if (way.replaces !== undefined && !hasEnded(way.replaces) && sign === undefined)
-    await giveOrder(context, { group, generation: way.replaces.generation, verb: 'abort', reason }, signer)
+  const { replaces } = way
+  const isActive = replaces !== undefined && !hasEnded(replaces)
   const request = { ...options, ...settings, group, layer: way.app, image: way.to.digest }
-  const drafted = await draftPlan(context, signer.authority, request, {
+  const drafted = await draftToSupersede(context, signer, request, {
     hosts,
     goesBack: true,
+    superseded: isActive && sign === undefined ? { generation: replaces.generation, reason } : undefined,
     ...(way.from && { purpose: 'rollback', forceIfDenied: true }),
   })
   if (report === undefined) hintAtRisks(context, signer.authority, drafted)

@@ -69,7 +69,11 @@ export async function saveOrder(
   return
 }
 
-async function signOrder(context: Context, order: OrderRequest, signer: Signer | undefined): Promise<Statement<Order>> {
+export async function signOrder(
+  context: Context,
+  order: OrderRequest,
+  signer: Signer | undefined,
+): Promise<Statement<Order>> {
   const { key: operator, authority } = signer ?? (await signerOf(context))
   // A deployer may sign rollout orders without being an operator. The daemon checks that the deployer's grant covers
   // the app.

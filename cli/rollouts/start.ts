@@ -2,6 +2,7 @@ import {
   type Authority,
   FleetError,
   isProtected,
+  type MemberView,
   type Millis,
   type NodeId,
   type Plan,
@@ -105,7 +106,7 @@ export interface PlanScope
   readonly forceIfDenied?: boolean
   /** Set when returning to an earlier image, so that its pre-deploy command is not run again. */
   readonly goesBack?: boolean
-  /** The generation that the caller aborts before it submits this plan. */
+  /** The generation that is aborted when this plan starts. */
   readonly supersedes?: number | undefined
 }
 
@@ -115,28 +116,53 @@ export interface Drafted extends Submission {
   readonly adjusted: readonly string[]
 }
 
+export type DraftRequest = RolloutStartOptions & {
+  readonly layer: string
+  readonly image: string
+  readonly group: string
+}
+
+interface DraftFacts {
+  readonly draft: RolloutDraft
+  readonly members: readonly MemberView[]
+}
+
 /** Builds the plan for these options and the group's current state. */
 export async function draftPlan(
   context: Context,
   authority: Authority,
-  options: RolloutStartOptions & { readonly layer: string; readonly image: string; readonly group: string },
+  options: DraftRequest,
   scope: PlanScope = {},
 ): Promise<Drafted> {
-  const { client } = context
-  const { hosts, rosterOnly, forceIfDenied, placement, purpose, onFailure, defaultFailover, supersedes } = scope
+  return {
+    ...planFrom(await readDraft(context, options, scope), authority, options, scope),
+    redraft: async () => (await draftPlan(context, authority, options, scope)).plan,
+  }
+}
+
+export async function readDraft({ client }: Context, options: DraftRequest, scope: PlanScope): Promise<DraftFacts> {
   const { layer, image, group, coordination, allowDataLoss } = options
   const select = Object.entries(options.select ?? {}).map(([key, pattern]) => `${key}=${pattern}`)
-  const [whole, { members }] = await Promise.all([
-    client.call('GET /v1/rollouts/:group/draft', {
-      params: { group },
-      query: { layer, image, select, coordination, ...placementQuery({ placement, allowDataLoss }) },
-    }),
+  const placed = placementQuery({ placement: scope.placement, allowDataLoss })
+  const query = { layer, image, select, coordination, supersedes: scope.supersedes?.toString(), ...placed }
+  const [draft, { members }] = await Promise.all([
+    client.call('GET /v1/rollouts/:group/draft', { params: { group }, query }),
     client.call('GET /v1/members'),
   ])
+  return { draft, members }
+}
+
+export function planFrom(
+  { draft: whole, members }: DraftFacts,
+  authority: Authority,
+  options: DraftRequest,
+  scope: PlanScope,
+): Omit<Drafted, 'redraft'> {
+  const { hosts, rosterOnly, forceIfDenied, purpose, onFailure, defaultFailover } = scope
+  const { group, allowDataLoss } = options
   const draft: RolloutDraft = {
     ...whole,
     ...(hosts !== undefined && { roster: whole.roster.filter(({ node }) => hosts.includes(node)) }),
-    ...(supersedes !== undefined && supersedes === whole.waitsFor?.generation && { phase: 'aborted' }),
   }
   // Unlike --force, this lifts only the ban on the image, and no barrier or irreversible image.
   const isForced = forceIfDenied === true && draft.denied.includes(draft.image.digest)
@@ -154,7 +180,10 @@ export async function draftPlan(
     },
     { ...request, ...window },
     {
-      ...{ policy: authority.policy, groupSize, appSize: scope.appSize, now },
+      policy: authority.policy,
+      groupSize,
+      appSize: scope.appSize,
+      now,
       tagOf: tag => node => known.get(node)?.tags[tag],
       classOf: node => known.get(node)?.class,
     },
@@ -178,7 +207,6 @@ export async function draftPlan(
     },
     draft,
     adjusted: adjustments(options, plan, node => known.get(node)?.tags ?? {}),
-    redraft: async () => (await draftPlan(context, authority, options, scope)).plan,
   }
 }
 

@@ -1,5 +1,15 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { FleetError, type Millis, markCritical, PLAN, type Plan, type Statement, sign } from '../../protocol/index.ts'
+import {
+  FleetError,
+  type Millis,
+  markCritical,
+  type Order,
+  PLAN,
+  type Plan,
+  type Statement,
+  sign,
+  toFleetError,
+} from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import type { Signer } from '../trust/signer.ts'
 import { saveStatement } from '../trust/statement-file.ts'
@@ -17,6 +27,8 @@ const MAX_JITTER_MS = 200
 
 export interface Submission {
   readonly plan: Plan
+  /** The order to abort the rollout that the plan supersedes. */
+  readonly abort?: Statement<Order>
   /** Drafts the plan again, from the same request and the group's current state. */
   redraft(): Promise<Plan>
 }
@@ -55,9 +67,8 @@ export async function signAndSubmit(
     )
   await ensureSpareCopy(context, submission.plan, options)
   for (let attempt = 1; ; attempt++) {
-    const status = await submitPlan(context, signed).catch(async (error: unknown) => {
-      const isStale = error instanceof FleetError && error.detail?.refused === 'stale'
-      const plan = isStale && attempt < MAX_ATTEMPTS ? await redraftIfUnchanged(context, submission) : undefined
+    const status = await submitPlan(context, signed, submission.abort).catch(async (error: unknown) => {
+      const plan = attempt < MAX_ATTEMPTS ? await redraftAfter(context, error, signed.body, submission) : undefined
       if (plan === undefined) throw error
       signed = signPlan(signer, plan)
       return undefined
@@ -67,12 +78,20 @@ export async function signAndSubmit(
 }
 
 /**
- * Redrafts a stale plan. Returns undefined if the plan's app has changed since the first draft, so that the change is
- * not overwritten.
+ * Redrafts a refused plan if another app's plan has taken its generation, or if the rollout that it supersedes has
+ * completed. Returns undefined if the plan's app has changed in any other way, so that the change is not overwritten.
  */
-async function redraftIfUnchanged(context: Context, { plan, redraft }: Submission): Promise<Plan | undefined> {
+async function redraftAfter(
+  context: Context,
+  error: unknown,
+  plan: Plan,
+  { abort, redraft }: Submission,
+): Promise<Plan | undefined> {
+  const { refused } = toFleetError(error).detail
+  if (refused !== 'stale' && (refused !== 'conflict' || abort === undefined)) return undefined
   await wait(Math.random() * MAX_JITTER_MS, undefined, { signal: context.signal })
   const next = await redraft()
   const { generation } = await readRollout(context, { group: plan.group, app: plan.layer })
-  return generation < plan.generation && next.previous === plan.previous ? next : undefined
+  if (next.previous !== plan.previous) return generation === abort?.body.generation ? next : undefined
+  return refused === 'stale' && generation < plan.generation ? next : undefined
 }

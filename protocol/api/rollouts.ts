@@ -5,7 +5,7 @@ import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { recoverySchema } from '../statements/recovery.ts'
 import { coordination, milestoneSchema, placementSchema, selectorSchema, strategy } from '../statements/rollout.ts'
 import { missingImageSchema } from './explanation.ts'
-import { imageRef, list } from './fields.ts'
+import { document, imageRef, list } from './fields.ts'
 import { jobRunSchema } from './jobs.ts'
 
 const phase = z.enum(PHASES)
@@ -285,6 +285,12 @@ const pattern = z.string().refine(text => text.indexOf('=') > 0, 'expected TAG=R
 export const allowDataLossQuery = z.literal('true').optional()
 
 /** `select` may be given several times: every one must match. */
+export const submissionSchema = z.strictObject({
+  statement: document(LIMITS.plan),
+  /** A signed order to abort the layer's unfinished rollout. It takes effect only if the plan starts. */
+  abort: document(LIMITS.order).optional(),
+})
+
 export const draftQuerySchema = z.strictObject({
   layer: label,
   image: imageRef,
@@ -296,6 +302,12 @@ export const draftQuerySchema = z.strictObject({
   /** The requested placement. Defaults to the app's current placement. */
   placement: placementQuery.optional(),
   allowDataLoss: allowDataLossQuery,
+  /** Drafts the plan as if this generation, the layer's unfinished rollout, had been aborted. */
+  supersedes: z
+    .string()
+    .regex(/^\d{1,15}$/)
+    .transform(Number)
+    .optional(),
   select: z
     .union([pattern, z.array(pattern).max(LIMITS.tags)])
     .default([])

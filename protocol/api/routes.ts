@@ -226,8 +226,9 @@ export const ROUTES = {
   },
   'GET /v1/rollouts': { summary: 'List the newest rollout of each group', result: rollouts.rolloutsSchema },
   'POST /v1/rollouts': {
-    summary: 'Start a rollout from a signed plan',
-    ...sized(LIMITS.plan),
+    summary: 'Start a rollout from a signed plan, and optionally abort the rollout that it supersedes',
+    body: rollouts.submissionSchema,
+    maxBody: sized(LIMITS.plan + LIMITS.order).maxBody,
     result: rollouts.rolloutStatusSchema,
   },
   'POST /v1/orders': {

@@ -1,11 +1,8 @@
 // Helpers for deploying to devices (hosts of class `intermittent`), where a rollout may wait weeks for offline hosts.
-import { type AppHost, type AppView, type Plan, toFleetError } from '../../../protocol/index.ts'
+import type { AppHost, AppView } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { hasEnded, readRollout } from '../../rollouts/find.ts'
-import { giveOrder } from '../../rollouts/order.ts'
-import type { Signer } from '../../trust/signer.ts'
 import type { Host } from './preflight.ts'
-import { announce } from './report.ts'
 
 export const areDevices = (hosts: readonly Host[]): boolean => hosts.every(({ intermittent }) => intermittent)
 
@@ -31,18 +28,4 @@ export async function rolloutToSupersede(
   // starts.
   const endsByItself = app.rollout.local === true && (phase === 'rolling' || phase === 'soaking')
   return hasEnded(status) || endsByItself || (phase === 'paused' && cause?.code !== 'stalled') ? undefined : generation
-}
-
-/**
- * Aborts the earlier rollout if it has not ended in the meantime. That rollout's hosts then update directly to the
- * image of `plan`.
- */
-export async function supersede(context: Context, signer: Signer, plan: Plan, generation: number): Promise<void> {
-  const order = { group: plan.group, generation, verb: 'abort', reason: `superseded by ${plan.version}` } as const
-  try {
-    const { image } = await giveOrder(context, order, signer)
-    announce(context, `this supersedes the unfinished rollout of ${image?.version ?? `generation ${generation}`}`)
-  } catch (error) {
-    if (toFleetError(error).detail?.refused !== 'phase') throw error
-  }
 }

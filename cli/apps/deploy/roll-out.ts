@@ -1,11 +1,12 @@
 import type { AppView, Digest } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
+import { readRollout } from '../../rollouts/find.ts'
 import { PAUSED } from '../../rollouts/follow.ts'
-import { draftPlan, type PlanScope, type RolloutStartOptions, warnOfDelays } from '../../rollouts/start.ts'
+import { type PlanScope, type RolloutStartOptions, warnOfDelays } from '../../rollouts/start.ts'
 import { signAndSubmit } from '../../rollouts/submit.ts'
+import { draftToSupersede } from '../../rollouts/supersede.ts'
 import { type Signer, signsAlone } from '../../trust/signer.ts'
 import { endFailedFirstRollout } from '../legacy/failed-first-rollout.ts'
-import { supersede } from './devices.ts'
 import { listed, warn } from './preflight.ts'
 import { type Action, announce, appReport } from './report.ts'
 
@@ -35,12 +36,15 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
   const { action, group, layer, image, options, supersedes, ...scope } = rollout
   await endFailedFirstRollout(context, signer, group, layer)
   const request = { ...withQuickPace(options), group, layer, image }
-  if (supersedes !== undefined && options.sign === undefined && signsAlone(signer)) {
-    // Draft the new plan before aborting the earlier rollout, so that a refused draft leaves that rollout running.
-    const { plan } = await draftPlan(context, signer.authority, request, { ...scope, supersedes })
-    await supersede(context, signer, plan, supersedes)
+  const superseded =
+    supersedes !== undefined && options.sign === undefined && signsAlone(signer)
+      ? { generation: supersedes }
+      : undefined
+  const drafted = await draftToSupersede(context, signer, request, { ...scope, superseded })
+  if (superseded !== undefined) {
+    const { image } = await readRollout(context, { group, app: layer })
+    announce(context, `this supersedes the unfinished rollout of ${image?.version ?? `generation ${supersedes}`}`)
   }
-  const drafted = await draftPlan(context, signer.authority, request, scope)
   warnOfDelays(context, drafted)
   const stopping = drafted.draft.stopping?.map(({ name }) => name)
   if (stopping !== undefined && scope.placement !== undefined)

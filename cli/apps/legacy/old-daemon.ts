@@ -1,11 +1,14 @@
 import { FleetError } from '../../../protocol/errors.ts'
-import { capabilitiesOf } from '../../../protocol/index.ts'
+import { type Capability, capabilitiesOf } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 
-/** Returns the connected daemon's name and version if it runs 0.1 or 0.2, and otherwise undefined. */
-export async function oldDaemon({ client }: Context): Promise<{ name: string; version: string } | undefined> {
+/** Returns the connected daemon's name and version if it lacks a capability, by default if it runs 0.1 or 0.2. */
+export async function oldDaemon(
+  { client }: Context,
+  capability: Capability = 'readsPerAppLedger',
+): Promise<{ name: string; version: string } | undefined> {
   const [info, { members }] = await Promise.all([client.call('GET /v1/info'), client.call('GET /v1/members')])
-  return capabilitiesOf(members.find(({ id }) => id === info.id)).readsPerAppLedger ? undefined : info
+  return capabilitiesOf(members.find(({ id }) => id === info.id))[capability] ? undefined : info
 }
 
 export async function requireCurrentDaemon(context: Context, feature: string): Promise<void> {

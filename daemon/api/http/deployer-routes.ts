@@ -74,9 +74,10 @@ const DEPLOYING: DeployerRoutes = {
       const received = { params, query: { ...query, deployer: scope.key }, body }
       return all['POST /v1/rollouts/:group/preflight'](received, update, signal)
     },
-  ...guarded('POST /v1/rollouts', (delegation, { body }, signal) =>
-    assertSigner(delegation, PLAN, body.statement, signal),
-  ),
+  ...guarded('POST /v1/rollouts', async (delegation, { body }, signal) => {
+    await assertSigner(delegation, PLAN, body.statement, signal)
+    if (body.abort !== undefined) await assertSigner(delegation, ORDER, body.abort, signal)
+  }),
   ...guarded('POST /v1/orders', (delegation, { body }, signal) =>
     assertSigner(delegation, ORDER, body.statement, signal),
   ),

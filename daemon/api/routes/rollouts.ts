@@ -18,6 +18,7 @@ import type { ApiHandlers } from '../http/index.ts'
 import { assertDeployerMayRun } from './deployer-checks.ts'
 import { memberFinder } from './member-finder.ts'
 
+const SUPERSEDE_TIMEOUT_MS = 60_000
 /** How often a watch polls the ledger cache for a newer value. */
 const POLL_INTERVAL_MS = 25
 /** The minimum time between status updates of a watch, however fast the ledger changes. */
@@ -98,13 +99,15 @@ export function rolloutHandlers(deps: Deps) {
         roster: roster.map(({ layers: _, ...entry }) => entry),
       }
     },
-    async 'POST /v1/rollouts'({ body: { statement } }, signal) {
+    async 'POST /v1/rollouts'({ body: { statement, abort } }, caller) {
+      // With old voters, superseding takes two ledger writes, and a caller that leaves must not cancel the second.
+      const signal = abort === undefined ? caller : timeLimit(SUPERSEDE_TIMEOUT_MS)
       await yieldIfBusy()
       const { groups, appPeers } = deps.rollouts
       const services = { members: () => members().members(), ledger: groups.known, manifest: appPeers.manifest }
       await assertDeployerMayRun(deps.cluster, images, services, statement, signal)
       trust.demand()
-      return rollouts.submit(statement, signal)
+      return rollouts.submit(statement, signal, abort)
     },
     'POST /v1/orders': ({ body }, signal) => rollouts.order(body.statement, signal),
     async 'GET /v1/rollouts'(_request, signal) {

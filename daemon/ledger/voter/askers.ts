@@ -51,7 +51,8 @@ export function createAskerCheck(
   }
 
   return async (from, group, action, read) => {
-    const value = 'order' in action && action.order !== undefined ? await read() : null
+    const signed = (action.type === 'start' && action.supersedes) || action
+    const value = 'order' in signed && signed.order !== undefined ? await read() : null
     const reason = forbidden(group, action, askerOf(from, group, value))
     if (reason !== undefined)
       log.debug(

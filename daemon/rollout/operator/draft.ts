@@ -14,11 +14,14 @@ import {
 import { compileFilter, filterInTurns, tagConditions } from '../../../protocol/patterns/index.ts'
 import {
   type AppState,
+  afterAbort,
   appState,
   capabilitiesOfLedger,
   failingLayers,
   isDenied,
   isFenced,
+  type LedgerValue,
+  type PlanLookup,
   rolloutBefore,
   settled,
 } from '../../../rollout/index.ts'
@@ -79,6 +82,18 @@ export interface DraftScope {
   readonly allowDataLoss?: 'true' | undefined
   /** Set when deploying a release, in which case the layer is created on selected hosts that lack it. */
   readonly release?: ReleaseNeeds | undefined
+  /** The generation of the layer's rollout that is to be aborted when the plan starts. */
+  readonly supersedes?: number | undefined
+}
+
+/**
+ * Returns the value that a superseding plan will start from. An abort changes more than the phase: the next plan must
+ * not fall back past an irreversible image, and a local rollout no longer counts as completed.
+ */
+export function asIfAborted(value: LedgerValue, { layer, supersedes }: DraftScope, plans: PlanLookup): LedgerValue {
+  const { generation, wave, progressAt: now } = appState(value, layer, plans)
+  if (generation !== supersedes) return value
+  return afterAbort(value, { type: 'abort', reason: '', now, meant: { generation, wave } }, plans)
 }
 
 const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges' | 'restorable'> = { digest: null, version: null }

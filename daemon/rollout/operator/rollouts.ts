@@ -28,7 +28,6 @@ import {
 } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
-import { timeLimit } from '../../base/time-limit.ts'
 import { nextTurn } from '../../base/turns.ts'
 import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
@@ -38,20 +37,14 @@ import { orderAccepted, orderRefused, planRefused } from '../../ledger/plans/aud
 import type { AppPeers } from '../apps/peers.ts'
 import { labelsOf } from '../host-labels.ts'
 import { serveConfirmations } from '../layer/confirmation.ts'
-import { assertKeepsPreDeploy } from '../legacy/pre-deploy.ts'
 import { createLedgerObserver, type LedgerObserverInit } from '../observer.ts'
 import { draftPlacement, type PlacementDraft } from '../placement/draft.ts'
 import { hostsWithRestoredData } from '../placement/restored-data.ts'
-import { type Draft, type DraftScope, draftOf, selectedAmong } from './draft.ts'
+import { asIfAborted, type Draft, type DraftScope, draftOf, selectedAmong } from './draft.ts'
 import { findManifest } from './lineage.ts'
-import {
-  createRolloutReports,
-  OPTIONAL_READ_TIMEOUT_MS,
-  type RolloutReports,
-  type RolloutReportsInit,
-  readOrThrow,
-} from './reports.ts'
+import { createRolloutReports, type RolloutReports, type RolloutReportsInit, readOrThrow } from './reports.ts'
 import { repeatOf } from './status.ts'
+import { startPlan } from './submit.ts'
 
 /** A plan that arrives already expired gets an audit entry only if it was signed less than this long ago. */
 const RECENT_MS = 60 * 60_000
@@ -61,7 +54,8 @@ type PlacementScope = Pick<DraftScope, 'layer' | 'placement' | 'release' | 'allo
 /** The operator's interface to rollouts: submitting plans and orders (such as pause or undo), and reading status. */
 export interface Rollouts extends RolloutReports {
   draft(group: string, scope: DraftScope, signal: AbortSignal): Promise<Draft>
-  submit(plan: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
+  /** Starts a signed plan. `abort` is a signed order to abort the rollout that the plan supersedes. */
+  submit(plan: Uint8Array, signal: AbortSignal, abort?: Uint8Array): Promise<RolloutStatusView>
   order(order: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
   /**
    * Computes the hosts that an app would run on under this placement. Throws `refused` if the placement cannot be met,
@@ -89,9 +83,9 @@ export interface RolloutsInit extends LedgerObserverInit, RolloutReportsInit {
 }
 
 export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts {
-  const { trust, network, directory: members, latest, log } = node
+  const { trust, network, directory: members, latest } = node
   const { ledger } = init
-  const { plans, validator, host } = ledger
+  const { plans, validator } = ledger
   const { note } = node.audit
   const reports = createRolloutReports(node, init)
   const observer = createLedgerObserver(node, init)
@@ -151,45 +145,6 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
 
   serveConfirmations(network, members)
 
-  const submit = async (plan: Statement<Plan>, signal: AbortSignal): Promise<RolloutStatusView> => {
-    const { group } = plan.body
-    // Validate before the plan is gossiped. The voters validate it again.
-    const value = await (validator.runsLocally(plan)
-      ? ledger.read(group, timeLimit(OPTIONAL_READ_TIMEOUT_MS, signal))
-      : readOrThrow(ledger, group, signal))
-    if (value === null) return submitLocally(plan)
-    await yieldIfBusy()
-    const rejection = validator.check(plan, value, true)
-    if (rejection !== undefined) {
-      validator.logRefusal(plan, rejection)
-      throw rejectionError(rejection, newestRollout(value))
-    }
-    assertKeepsPreDeploy(plan.body, init.images.get(plan.body.image)?.manifest, appState(value, plan.body.layer))
-    // Store and gossip the plan first, so that it is available by the time the ledger refers to it.
-    plans.add(plan)
-    await members.spread('plan', plan.bytes)
-    const answer = await ledger.propose(group, { type: 'start', plan, now: wallClock() }, signal)
-    log.info(
-      { group, generation: plan.body.generation, image: plan.body.version, result: answer.type },
-      `plan ${plan.body.generation} for group ${group} was submitted`,
-    )
-    await nextTurn()
-    return statusOrThrow(answer, `plan ${plan.body.generation} for group ${group}`, plan.body.layer)
-  }
-
-  /** Starts a plan with `coordination: local` when no voter can be reached. */
-  const submitLocally = async (plan: Statement<Plan>): Promise<RolloutStatusView> => {
-    const rejection = validator.check(plan, undefined)
-    if (rejection !== undefined) {
-      validator.logRefusal(plan, rejection)
-      throw new FleetError('refused', rejection.reason, { detail: { refused: rejection.refused } })
-    }
-    plans.add(plan)
-    await members.spread('plan', plan.bytes)
-    const answer = await host.begin(plan)
-    return statusOrThrow(answer, `plan ${plan.body.generation} for group ${plan.body.group}`, plan.body.layer)
-  }
-
   const executeOrder = async (order: Statement<Order>, signal: AbortSignal): Promise<RolloutStatusView> => {
     const { group, generation, verb } = order.body
     const whole = await readOrThrow(ledger, group, signal)
@@ -233,7 +188,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     },
 
     async draft(group, scope, signal) {
-      const value = await readOrThrow(ledger, group, signal)
+      const value = asIfAborted(await readOrThrow(ledger, group, signal), scope, plans.get)
       const all = members.all()
       const selected = await selectedAmong(
         all.filter(member => member.group === group),
@@ -248,7 +203,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       })
     },
 
-    async submit(bytes, signal) {
+    async submit(bytes, signal, abortBytes) {
       await yieldIfBusy()
       let plan: Statement<Plan> | undefined
       try {
@@ -258,7 +213,10 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
         // trusted clock. Otherwise a series of plans, each dated slightly ahead, could keep pushing the trusted clock
         // forward.
         assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? wallClock() : latest())
-        return await submit(plan, signal)
+        const abort = abortBytes && openOrder(trust.demand(), abortBytes)
+        const answer = await startPlan(node, init, { plan, abort }, signal)
+        await nextTurn()
+        return statusOrThrow(answer, `plan ${plan.body.generation} for group ${plan.body.group}`, plan.body.layer)
       } catch (error) {
         planRefused(note, bytes, plan, error)
         throw error
@@ -306,9 +264,4 @@ function actionOf(order: Statement<Order>, { generation, wave }: AppState, now: 
   if (!isNodeVerb(verb)) return { type: verb, ...signed, meant: { generation, wave } }
   if (node === undefined) throw new FleetError('bad-input', `a ${verb} order must name a node`)
   return { type: verb, node, ...signed }
-}
-
-function rejectionError({ refused, reason }: PlanRejection, { generation, phase }: AppState): FleetError {
-  const conflict = refused === 'stale' || refused === 'replayed'
-  return new FleetError(conflict ? 'conflict' : 'refused', reason, { detail: { generation, phase, refused } })
 }

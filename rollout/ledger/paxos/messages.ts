@@ -127,6 +127,7 @@ const actionSchema = z.discriminatedUnion('type', [
     type: z.literal('start'),
     plan: z.custom<Uint8Array>(value => value instanceof Uint8Array),
     convert: planSummaries.optional(),
+    supersedes: ordered('abort').optional(),
     now: time,
   }),
   grantSchema,
@@ -225,7 +226,7 @@ type OpenPlan = (plan: Uint8Array) => Statement<Plan>
 const packAction = (action: LedgerAction): object =>
   action.type === 'start' ? { ...action, plan: action.plan.bytes } : action
 const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): LedgerAction =>
-  action.type === 'start' ? { ...action, plan: open(action.plan) } : (action as LedgerAction)
+  action.type === 'start' ? ({ ...action, plan: open(action.plan) } as LedgerAction) : (action as LedgerAction)
 
 /**
  * Picks the field of an `accept` request that carries the action. Actions unknown to fleetd 0.2 go in a separate field,

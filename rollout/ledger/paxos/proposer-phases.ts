@@ -2,6 +2,7 @@ import type { Digest, NodeId, Plan, Statement } from '../../../protocol/index.ts
 import type { Decision } from '../reducer/decide.ts'
 import type { LedgerValue } from '../state/value.ts'
 import { majorityOf } from '../voters/selection.ts'
+import { actionsOf } from './batch.ts'
 import { type Ballot, compareBallots, nextBallot, type VoterReply, type VoterRequest } from './messages.ts'
 
 type AcceptRequest = Extract<VoterRequest, { type: 'accept' }>
@@ -92,7 +93,9 @@ export function acceptPhase(
     if (reply.type === 'rejected') return { type: 'preempted', round: reply.promised.round }
     if (reply.type === 'illegal') return failedWithout(against.add(from), voters)
     if (reply.type === 'need-plan') {
-      const plan = value.plan === null ? undefined : planOf(value.plan)
+      // A voter does not look for the plan inside a batch, and gossip may not have brought it to this node either.
+      const started = change && actionsOf(change.action).find(action => action.type === 'start')
+      const plan = started?.plan ?? (value.plan === null ? undefined : planOf(value.plan))
       return plan && { type: 'resend', request: { ...request, plan } }
     }
     if (reply.type !== 'accepted') return undefined

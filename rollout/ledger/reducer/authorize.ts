@@ -34,7 +34,7 @@ export interface Asker {
 export function forbidden(group: string, action: LedgerAction, asker: Asker): string | undefined {
   switch (action.type) {
     case 'start':
-      return undefined
+      return action.supersedes && unordered(group, action.supersedes, asker)
     case 'release':
       return action.node === asker.node ? undefined : 'a member may release only its own permit'
     case 'finish':

@@ -1,9 +1,10 @@
 import { isSoaking } from '../apps/soak.ts'
+import { capabilitiesOfLedger } from '../formats.ts'
 import { actionsOf, type Change } from '../paxos/batch.ts'
 import type { ProposerOutcome } from '../paxos/messages.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { rolloutsIn } from '../state/read.ts'
-import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
+import type { ActionOf, LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
 import { apply, type GroupRules, plansNeeded, withRules } from './apply.ts'
 
 /** The result of applying a change to a ledger value. */
@@ -39,14 +40,32 @@ export function decide(
       continue
     }
     if (plansNeeded(value, asked).some(id => plan(id) === undefined)) return undefined
-    const action = withRules(value, asked, rules, plan)
-    const result = refuseIfOtherSoak(value, action) ?? apply(value, action, plan)
+    const { abort, rest } = splitAbort(value, asked)
+    const before = afterAbort(value, abort, plan)
+    const action = withRules(before, rest, rules, plan)
+    const result = refuseIfOtherSoak(before, action) ?? apply(before, action, plan)
     refusals.push(isRefusal(result) ? result : undefined)
     if (isRefusal(result)) continue
+    if (abort !== undefined && before !== value) actions.push(abort)
     actions.push(action)
     value = result
   }
   return { value, refusals, applied: actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null) }
+}
+
+/** Separates a start from the abort that comes with it. The abort is dropped if the ledger takes no batches. */
+function splitAbort(value: LedgerValue, action: LedgerAction): { abort?: ActionOf<'abort'>; rest: LedgerAction } {
+  if (action.type !== 'start') return { rest: action }
+  const { supersedes, ...rest } = action
+  return supersedes !== undefined && capabilitiesOfLedger(value).batches
+    ? { abort: { ...supersedes, now: rest.now }, rest }
+    : { rest }
+}
+
+/** Applies an abort. Returns `value` itself if there is none, or if the rollout has already ended. */
+export function afterAbort(value: LedgerValue, abort: ActionOf<'abort'> | undefined, plan: PlanLookup): LedgerValue {
+  const result = abort === undefined ? value : apply(value, abort, plan)
+  return isRefusal(result) ? value : result
 }
 
 /**

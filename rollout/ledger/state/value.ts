@@ -116,6 +116,8 @@ export type LedgerAction =
       readonly plan: Statement<Plan>
       /** Set by the proposing voter to convert a single-rollout ledger to the per-app format in the same write. */
       readonly convert?: readonly PlanSummary[] | undefined
+      /** An abort that the proposing voter writes in one batch with the start, and only if the plan then starts. */
+      readonly supersedes?: ({ readonly type: 'abort' } & OperatorCommand) | undefined
       readonly now: Millis
     }
   | PermitRequest

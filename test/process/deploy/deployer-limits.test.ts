@@ -232,6 +232,14 @@ describe("a deployer's signature", () => {
     },
   )
 
+  test("a deployer's plan cannot supersede another app's rollout", async () => {
+    const abort = signed(ORDER, { ...web, generation: 3, verb: 'abort', reason: '' }).body.statement
+    const { body } = signed(PLAN, await planOf({}))
+    await expect(remote.call('POST /v1/rollouts', { body: { ...body, abort } })).rejects.toEqual(
+      refusal('bad-input', /can only supersede a rollout of shop/),
+    )
+  })
+
   test('a deployer can neither sign nor roll out a release that uses a forbidden secret', async () => {
     const image = await upload(remote, { version: 'curious' }, { secrets: { ROOT_TOKEN: sha256(Buffer.from('v')) } })
     await expect(endorse(remote, image)).rejects.toEqual(refusal('unauthorized'))
@@ -258,10 +266,11 @@ test('a deployer can list and use only its own secrets', async () => {
   expect([own?.name, others]).toEqual(['SHOP_TOKEN', []])
   const root = (await secretsOf(local)).find(({ name }) => name === 'ROOT_TOKEN')!
 
-  const deploy = async (version: string, secret: Digest): Promise<Digest> => {
+  const deploy = async (version: string, secret: Digest, more: { abort?: string } = {}): Promise<Digest> => {
     const image = await upload(remote, { version }, { secrets: { SHOP_TOKEN: secret } })
     await endorse(remote, image)
-    await remote.call('POST /v1/rollouts', signed(PLAN, await planOf({ image })))
+    const { body } = signed(PLAN, await planOf({ image }))
+    await remote.call('POST /v1/rollouts', { body: { ...body, ...more } })
     return image
   }
   await deploy('renamed', root.version)
@@ -269,8 +278,9 @@ test('a deployer can list and use only its own secrets', async () => {
     const { hosts } = await remote.call('GET /v1/rollouts/:group/hosts', { params: web })
     return hosts[0]?.problem?.includes('SHOP_TOKEN')
   })
-  await remote.call('POST /v1/orders', signed(ORDER, { ...web, generation: 4, verb: 'abort', reason: '' }))
-  const image = await deploy('granted', own!.version)
+  await remote.call('POST /v1/orders', signed(ORDER, { ...web, generation: 4, verb: 'pause', reason: '' }))
+  const abort = signed(ORDER, { ...web, generation: 4, verb: 'abort', reason: '' }).body.statement
+  const image = await deploy('granted', own!.version, { abort })
   await eventually('the rollout to complete', async () => (await targetOf('shop')) === image)
 }, 120_000)
 

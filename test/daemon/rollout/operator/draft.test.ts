@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { draftOf, type Member } from '../../../../daemon/rollout/operator/draft.ts'
+import { asIfAborted, draftOf, type Member } from '../../../../daemon/rollout/operator/draft.ts'
 import { type Digest, LIMITS, type Plan } from '../../../../protocol/index.ts'
 import { nextOnUpgradePath } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES } from '../../../rollout/ledger/fixtures.ts'
@@ -159,4 +159,19 @@ describe('after the rollout of an irreversible image was aborted', () => {
     expect((await draftFor(await aborted(), 'v1', [device('v2')])).goesBackPast).toBe('v2')
     expect((await draftFor(await aborted(), 'v1', [device('v1')])).goesBackPast).toBeUndefined()
   })
+})
+
+test.each<[string, Partial<Plan>]>([
+  ['an irreversible rollout', { reversible: false }],
+  ['a local rollout', { coordination: 'local', strategy: 'at-once' }],
+])('a plan that supersedes %s is drafted as it would be after the abort', async (_, settings) => {
+  const ledger = (await roll(group(), 'v1')).start('v2', settings)
+  const scope = { layer: 'app', coordination: 'group', select: {} } as const
+  expect(asIfAborted(ledger.value, { ...scope, supersedes: 1 }, knownPlans)).toBe(ledger.value)
+  const drafted = await draftFor(
+    { ...ledger, value: asIfAborted(ledger.value, { ...scope, supersedes: 2 }, knownPlans) },
+    'v3',
+  )
+  expect(drafted).toMatchObject({ phase: 'aborted', previous: image('v1') })
+  expect(drafted).toEqual(await draftFor(ledger.order('abort'), 'v3'))
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { millis, type NodeId, seededRandom } from '../../../../protocol/index.ts'
+import { idOf, millis, type NodeId, seededRandom } from '../../../../protocol/index.ts'
 import {
   createLedgerClient,
   decodeReply,
@@ -7,6 +7,7 @@ import {
   encodeReply,
   encodeRequest,
   encodeValue,
+  forbidden,
   gossipDelayMs,
   installedIn,
   KnownEpoch,
@@ -14,6 +15,7 @@ import {
   type LedgerValue,
   lingerMs,
   nextWrite,
+  type PlanLookup,
   type VoterRequest,
   vote,
 } from '../../../../rollout/index.ts'
@@ -47,17 +49,17 @@ const release = (at: number, token: number): LedgerAction => ({
  * Creates a ledger of three real voters whose requests pass through the wire encoding. `rounds` lists the types of the
  * requests that the first voter received.
  */
-function register(first: LedgerValue, { isOld = false, votersNow = NOW } = {}) {
+function register(first: LedgerValue, { isOld = false, votersNow = NOW, plans = knownPlans } = {}) {
   const states = new Map(VOTERS.map(node => [node, installedIn(first, null)]))
   const rounds: string[] = []
   const link = { onRequest: (_type: string) => {} }
   async function send(self: NodeId, sent: VoterRequest) {
-    const request = decodeRequest(encodeRequest(sent), () => rollout)
+    const request = decodeRequest(encodeRequest(sent), bytes => knownPlans(idOf(bytes))!)
     if (self === VOTERS[0]) rounds.push(request.type)
     link.onRequest(request.type)
     const context = {
       self,
-      plan: knownPlans,
+      plan: plans,
       planRejection: () => undefined,
       recovered: () => undefined,
       now: () => votersNow,
@@ -287,4 +289,50 @@ test('skips the batching delay for operator commands, for retries, and when ther
 test.each([0, 15, 16, 300])('computes the exact encoded size of a value with %i permits', count => {
   const value = withPermits(count)
   expect(encodedBytes(value as never)).toBe(encodeValue(value).byteLength)
+})
+
+const superseding = (next: Parameters<typeof plan>[0] = {}) =>
+  ({
+    type: 'start',
+    plan: plan({ generation: 2, ...next }),
+    now: NOW,
+    supersedes: { type: 'abort', reason: 'superseded', now: NOW, meant: { generation: 1, wave: 0 } },
+  }) as const
+
+test('a start that supersedes a rollout is one write, with the result of an abort and a plain start', async () => {
+  const { rounds, clientAt } = register(started())
+  const { supersedes, ...start } = superseding()
+  const outcome = await clientAt(0).propose({ ...start, supersedes }, signal)
+  expect(outcome).toEqual({ type: 'committed', value: applied(started(), supersedes, start) })
+  expect(rounds).toEqual(['read', 'prepare', 'accept'])
+})
+
+test('voters get a superseding plan from the proposer if gossip has not brought it to any of them', async () => {
+  const action = superseding()
+  const plans: PlanLookup = id => (id === action.plan.id ? undefined : knownPlans(id))
+  const { clientAt } = register(started(), { plans })
+  expect(await clientAt(0, plans).propose(action, signal)).toMatchObject({ value: { plan: action.plan.id } })
+})
+
+test.each([
+  ['the plan is refused', 'per-app', { notAfter: millis(NOW - 1) }, 'expired'],
+  ['the ledger takes no batches', 'legacy', {}, 'conflict'],
+] as const)('a superseded rollout is not aborted if %s', async (_, format, next, refused) => {
+  const outcome = await register(started(format)).clientAt(0).propose(superseding(next), signal)
+  expect(outcome).toEqual({ type: 'refused', refusal: expect.objectContaining({ refused }), value: started(format) })
+})
+
+test('a superseding plan starts by itself if the rollout has already ended', async () => {
+  const { supersedes, ...start } = superseding()
+  const ended = applied(started(), { ...supersedes, reason: 'by hand' })
+  const outcome = await register(ended)
+    .clientAt(0)
+    .propose({ ...start, supersedes }, signal)
+  expect(outcome).toEqual({ type: 'committed', value: applied(ended, start) })
+})
+
+test('a voter does not propose a start for another member if the abort that comes with it is unsigned', () => {
+  expect(forbidden('web', superseding(), { mayOmitSignature: false } as never)).toMatch(
+    /abort .* without its signature/,
+  )
 })

@@ -1,0 +1,106 @@
+import { once } from 'node:events'
+import { createServer, request } from 'node:http'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { createContext } from '../../../cli/context.ts'
+import { submitPlan } from '../../../cli/rollouts/approval.ts'
+import { signOrder } from '../../../cli/rollouts/order.ts'
+import { signerOf } from '../../../cli/trust/signer.ts'
+import { millis, type Order, PLAN, type Plan, type RolloutHistory, sign } from '../../../protocol/index.ts'
+import { type Daemon, fleetctl, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { getJson } from '../../support/http.ts'
+import { deployOf, POLL, running } from '../apps/support.ts'
+import { expectExit, untilAlive } from './fleet.ts'
+
+// The group's only host is a device. `shore` is its voter, and `office` has to forward what it is asked to write.
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
+
+let box: Sandbox
+let shore: Daemon
+let office: Daemon
+let device: Daemon
+
+beforeAll(async () => {
+  box = await sandbox()
+  shore = await box.start({ name: 'shore', group: 'shore', init: true })
+  const { token } = await shore.json<{ token: string }>('invite')
+  office = await box.start({ name: 'office', group: 'office', join: [token] })
+  device = await box.start({ name: 'device', group: 'web', class: 'intermittent', join: [token] })
+  await Promise.all([shore, office].map(daemon => untilAlive(daemon, 3)))
+})
+afterAll(() => box?.close())
+
+async function historyOf(app: string): Promise<string[]> {
+  const { generations } = await getJson<RolloutHistory>(shore, `/v1/rollouts/web/history?app=${app}`)
+  return generations.filter(({ layer }) => layer === app).map(({ image, phase }) => `${image.version} ${phase}`)
+}
+
+/** Runs fleetctl through a proxy that goes away once it has passed on the first order or plan. */
+async function cutOff(daemon: Daemon, ...args: string[]): Promise<void> {
+  const proxy = createServer((asked, reply) => {
+    const { method, url: path, headers } = asked
+    const passed = request({ socketPath: daemon.socket, method, path, headers, agent: false })
+    asked.pipe(passed.on('error', () => reply.destroy()))
+    passed.once('response', answer => {
+      if (method === 'POST' && (path === '/v1/orders' || path === '/v1/rollouts')) proxy.close().closeAllConnections()
+      answer.pipe(reply.writeHead(answer.statusCode!, answer.headers))
+    })
+  })
+  const socket = join(box.dir, 'proxy.sock')
+  await once(proxy.listen(socket), 'listening')
+  const { code, stderr } = await fleetctl(['--api', `unix:${socket}`, '--key', box.operatorKey, ...args])
+  expect(proxy.listening, stderr).toBe(false)
+  expect(code).not.toBe(0)
+}
+
+test('a rollback that replaces a repeated rollout goes ahead if fleetctl is cut off', async () => {
+  for (const version of ['v1', 'v2']) expectExit(await shore.ctl(...deployOf(box, 'radio', version)), 0)
+  const again = ['--group', 'web', '--layer', 'radio', '--image', 'radio:v2', '--analysis', '1h', '--detach']
+  expectExit(await shore.ctl('rollout', 'start', ...again), 0)
+  await cutOff(shore, 'rollback', 'radio')
+  expect((await historyOf('radio')).slice(0, 2)).toEqual([expect.stringMatching(/^radio:v1/), 'radio:v2 aborted'])
+  await expect.poll(() => running([device], 'radio'), POLL).toEqual(['v1'])
+})
+
+test('a deploy that supersedes a rollout goes ahead if fleetctl is cut off', async () => {
+  expectExit(await shore.ctl(...deployOf(box, 'nav', 'v1')), 0)
+  device.kill('SIGKILL')
+  await device.exited()
+  expectExit(await shore.ctl(...deployOf(box, 'nav', 'v2'), '--detach'), 0)
+  await cutOff(office, ...deployOf(box, 'nav', 'v3'), '--detach')
+  expect(await historyOf('nav')).toEqual(['nav:v3 rolling', 'nav:v2 aborted', 'nav:v1 done'])
+  device = await device.restart()
+  await expect.poll(() => running([device], 'nav'), POLL).toEqual(['v3'])
+})
+
+test('the daemon aborts nothing if it refuses the plan, and starts a superseding plan only once', async () => {
+  const again = ['--group', 'web', '--layer', 'nav', '--image', 'nav:v3', '--analysis', '1h']
+  await expect.poll(() => historyOf('nav'), POLL).toContain('nav:v3 done')
+  const { plan } = await shore.json<{ plan: Plan }>('rollout', 'start', ...again, '--dry-run')
+  expectExit(await shore.ctl('rollout', 'start', ...again, '--detach'), 0)
+  const { generation } = plan
+  const context = createContext(
+    { api: `unix:${office.socket}`, key: box.operatorKey, format: 'json', color: false },
+    process,
+    new AbortController().signal,
+  )
+  onTestFinished(() => context.close())
+  const signer = await signerOf(context)
+  const orderTo = (verb: Order['verb']) => signOrder(context, { group: 'web', generation, verb, reason: '' }, signer)
+  const next = (change: Partial<Plan> = {}) =>
+    sign(PLAN, signer.authority.fleet, millis(Date.now()), { ...plan, generation: generation + 1, ...change }, [
+      signer.key,
+    ])
+
+  const abort = await orderTo('abort')
+  await expect(submitPlan(context, next({ previous: null }), abort)).rejects.toThrow('ran a different image')
+  await expect(submitPlan(context, next({ notAfter: millis(1) }), abort)).rejects.toThrow('expired')
+  await expect(submitPlan(context, next(), await orderTo('undo'))).rejects.toThrow('can only supersede')
+  expect((await historyOf('nav'))[0]).toMatch(/rolling|soaking/)
+
+  const accepted = next()
+  for (const _ of ['first', 'again'])
+    expect(await submitPlan(context, accepted, abort)).toMatchObject({ generation: generation + 1 })
+  expect((await historyOf('nav')).slice(1, 3)).toEqual(['nav:v3 aborted', 'nav:v3 done'])
+})
