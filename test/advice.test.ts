@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { releaseOf } from '../cli/apps/deploy/candidate.ts'
+import { releaseOf } from '../cli/apps/deploy/secret-versions.ts'
 import { diagnose } from '../cli/doctor/diagnose.ts'
 import type { Facts } from '../cli/doctor/types.ts'
 import { assertLost } from '../daemon/ledger/recovery/draft.ts'

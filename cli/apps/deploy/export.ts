@@ -9,8 +9,8 @@ import type { Signer } from '../../trust/signer.ts'
 import type { DeployFile } from '../file/file.ts'
 import { findApp } from '../group.ts'
 import { requireCurrentDaemon } from '../legacy/old-daemon.ts'
-import type { Deployment } from './candidate.ts'
 import { areDevices, isOffline, rolloutToSupersede } from './devices.ts'
+import type { Facts } from './facts.ts'
 import { type Host, listed, takingPart, warn } from './preflight.ts'
 import { digestOf } from './release.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
@@ -48,37 +48,47 @@ export async function assertExportable(
  * the hosts must share a limit on how many are down. The exported bundle can then carry the same plan that the online
  * devices follow.
  */
-export function paceForExport(
+export const paceForExport = (asked: RolloutStartOptions, hosts: readonly Host[]): RolloutStartOptions =>
+  goesLocal(asked, hosts) ? localPace(asked) : asked
+
+function goesLocal(asked: RolloutStartOptions, hosts: readonly Host[]): boolean {
+  const sharesBudget = asked.coordination === 'group' || SHARED.some(name => asked[name] !== undefined)
+  return asked.coordination === 'local' || (areDevices(hosts) && !sharesBudget)
+}
+
+/** Returns the reason, if any, why a release for these hosts cannot be exported. */
+export function exportRefusal(
   asked: RolloutStartOptions,
   hosts: readonly Host[],
   isDeployed: boolean,
-): RolloutStartOptions {
-  const sharesBudget = asked.coordination === 'group' || SHARED.some(name => asked[name] !== undefined)
-  if (asked.coordination === 'local' || (areDevices(hosts) && !sharesBudget)) return localPace(asked)
+): FleetError | undefined {
+  if (goesLocal(asked, hosts)) return undefined
   if (!hosts.some(({ intermittent }) => intermittent))
-    throw new FleetError(
+    return new FleetError(
       'refused',
       '--export is for hosts that are often offline (class intermittent), but this app has no such hosts; if the group has only one host, set rollout.coordination to local to export anyway',
     )
-  if (asked.detach === true && !isDeployed)
-    throw new FleetError(
-      'bad-input',
-      '--export cannot be used with --detach when the hosts share a max-unavailable budget: fleetctl must wait for the rollout to finish before it writes the bundle',
-    )
-  return asked
+  if (asked.detach !== true || isDeployed) return undefined
+  return new FleetError(
+    'bad-input',
+    '--export cannot be used with --detach when the hosts share a max-unavailable budget: fleetctl must wait for the rollout to finish before it writes the bundle',
+  )
 }
 
 /**
  * A local plan cannot run a pre-deploy command, so a release that has one must complete an ordinary rollout before it
- * is exported. Throws `refused` if that rollout would be skipped, or would have to wait for an offline device.
+ * is exported. Returns an error if that rollout would be skipped, or would have to wait for an offline device.
  */
-export function assertPreDeployCanRun({ candidate, hosts, pace }: Omit<Deployment, 'signer'>): void {
-  const { app, manifest, release } = candidate
-  if (release.run.preDeploy === undefined || app?.target?.digest === digestOf(manifest)) return
+export function preDeployRefusal(
+  { app, manifest, release }: Facts,
+  hosts: readonly Host[],
+  pace: RolloutStartOptions,
+): FleetError | undefined {
+  if (release.run.preDeploy === undefined || app?.target?.digest === digestOf(manifest)) return undefined
   const areAllOffline = takingPart(hosts).some(({ leftOut }) => leftOut === 'down' || leftOut === 'out-of-range')
-  if (!areAllOffline && pace.coordination !== 'local') return
+  if (!areAllOffline && pace.coordination !== 'local') return undefined
   const why = areAllOffline ? 'no host of the app is online' : 'it cannot run with local coordination'
-  throw new FleetError(
+  return new FleetError(
     'refused',
     `cannot export ${release.layer}: its preDeploy command must run first, but ${why}; deploy without --export, and export once that rollout has finished`,
   )
@@ -98,10 +108,12 @@ function expiryOf(app: AppView | undefined, image: Digest): number | undefined {
 }
 
 /** A release that has been rolled out, or is being rolled out. */
-export interface Exported extends Omit<Deployment, 'candidate'>, Pick<PlanScope, 'purpose'> {
+export interface Exported extends Pick<PlanScope, 'purpose'> {
   readonly group: string
   readonly layer: string
   readonly manifest: Manifest
+  readonly hosts: readonly Host[]
+  readonly pace: RolloutStartOptions
   /** When the release's plan expires, if the caller has just started it with `coordination: local`. */
   readonly expires?: number | undefined
 }
@@ -110,11 +122,16 @@ export interface Exported extends Omit<Deployment, 'candidate'>, Pick<PlanScope,
  * Writes the release and its plan to a bundle file. First starts a plan with `coordination: local` if the release has
  * none in progress. Returns the exit code.
  */
-export async function exportRelease(context: Context, exported: Exported, output: string): Promise<number> {
+export async function exportRelease(
+  context: Context,
+  signer: Signer,
+  exported: Exported,
+  output: string,
+): Promise<number> {
   const { group, layer, manifest } = exported
   const image = digestOf(manifest)
   const app = await findApp(context, layer, group)
-  const expires = exported.expires ?? expiryOf(app, image) ?? (await startLocalPlan(context, exported, app))
+  const expires = exported.expires ?? expiryOf(app, image) ?? (await startLocalPlan(context, signer, exported, app))
   await writeBundle(context, image, output, expires)
   const secrets = Object.keys(manifest.release?.secrets ?? {})
   if (secrets.length > 0)
@@ -128,7 +145,8 @@ export async function exportRelease(context: Context, exported: Exported, output
 /** Starts a locally coordinated plan for the release, and returns the plan's expiry time. */
 async function startLocalPlan(
   context: Context,
-  { signer, group, layer, manifest, hosts, pace, purpose }: Exported,
+  signer: Signer,
+  { group, layer, manifest, hosts, pace, purpose }: Exported,
   app: AppView | undefined,
 ): Promise<number> {
   const image = digestOf(manifest)
@@ -159,10 +177,15 @@ async function startLocalPlan(
   } as const
   const expires = Date.now() + options.expires!
   await rollOut(context, signer, {
-    ...{ action: 'local plan', group, layer, image, options, onFailure: 'stop' },
+    action: 'local plan',
+    group,
+    layer,
+    image,
+    options,
+    onFailure: 'stop',
     ...(purpose && { purpose, forceIfDenied: true }),
     ...((isMixed || purpose === 'restart') && { hosts: missed.length > 0 ? missed : devices, rosterOnly: true }),
-    supersedes: await rolloutToSupersede(context, app, hosts),
+    superseded: await rolloutToSupersede(context, signer, options, { app, hosts }),
   })
   return expires
 }

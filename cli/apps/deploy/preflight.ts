@@ -18,29 +18,39 @@ interface PreflightScope extends PlacementRequest {
 
 export type Host = Omit<CheckedHost, 'problem' | 'notes'>
 
-/**
- * Asks the target hosts whether they can run an image, and prints their notes. If any host cannot run it, throws a
- * `refused` error that names those hosts.
- */
-export async function preflight(
+/** Like `askHosts`, but prints the hosts' notes, and throws if any of them cannot run the image. */
+export async function preflight(context: Context, scope: PreflightScope, manifest: Manifest): Promise<readonly Host[]> {
+  const hosts = await askHosts(context, scope, manifest)
+  for (const note of hostNotes(hosts)) warn(context, note)
+  const refusal = hostRefusal(hosts)
+  if (refusal !== undefined) throw refusal
+  return hosts
+}
+
+/** Asks the target hosts whether they can run an image. */
+export async function askHosts(
   context: Context,
   { group, layer, restart = false, only, deployer, ...placed }: PreflightScope,
   { kind, release }: Pick<Manifest, 'kind' | 'release'>,
-): Promise<readonly Host[]> {
+): Promise<readonly CheckedHost[]> {
   const body = { layer, kind, restart, ...(release === undefined ? {} : { release }) }
   const answer = await context.client.stream(
     'POST /v1/rollouts/:group/preflight',
     { params: { group }, query: { ...placementQuery(placed), deployer }, body },
     () => undefined,
   )
-  const hosts = answer.hosts.filter(({ node }) => node === (only ?? node))
-  for (const note of byText(hosts.flatMap(({ name, notes }) => notes.map(text => ({ name, text })))))
-    warn(context, note)
+  return answer.hosts.filter(({ node }) => node === (only ?? node))
+}
+
+export const hostNotes = (hosts: readonly CheckedHost[]): string[] =>
+  byText(hosts.flatMap(({ name, notes }) => notes.map(text => ({ name, text }))))
+
+/** Returns an error that names the hosts that cannot run the image, if there are any. */
+export function hostRefusal(hosts: readonly CheckedHost[]): FleetError | undefined {
   const [first, ...more] = byText(
     hosts.flatMap(({ name, problem }) => (problem === null ? [] : [{ name, text: problem }])),
   )
-  if (first !== undefined) throw new FleetError('refused', first, more.length > 0 ? { detail: { more } } : {})
-  return hosts
+  return first === undefined ? undefined : new FleetError('refused', first, more.length > 0 ? { detail: { more } } : {})
 }
 
 /**

@@ -5,8 +5,9 @@ import { PAUSED } from '../../rollouts/follow.ts'
 import { type PlanScope, type RolloutStartOptions, warnOfDelays } from '../../rollouts/start.ts'
 import { signAndSubmit } from '../../rollouts/submit.ts'
 import { draftToSupersede } from '../../rollouts/supersede.ts'
-import { type Signer, signsAlone } from '../../trust/signer.ts'
+import type { Signer } from '../../trust/signer.ts'
 import { endFailedFirstRollout } from '../legacy/failed-first-rollout.ts'
+import { isSupersedable, type UnfinishedRollout } from './devices.ts'
 import { listed, warn } from './preflight.ts'
 import { type Action, announce, appReport } from './report.ts'
 
@@ -14,12 +15,13 @@ import { type Action, announce, appReport } from './report.ts'
 const MIN_HEALTHY_MS = 10_000
 const DEADLINE_MS = 2 * 60_000
 
-export interface Rollout extends PlanScope {
+export interface Rollout extends Omit<PlanScope, 'supersedes'> {
   readonly action: Action
   readonly group: string
   readonly layer: string
   readonly image: Digest
   readonly options: RolloutStartOptions
+  readonly superseded?: UnfinishedRollout | undefined
 }
 
 /** Fills in the rollout defaults for apps, which are shorter than those for whole-system updates. */
@@ -33,18 +35,15 @@ export function withQuickPace(options: RolloutStartOptions): RolloutStartOptions
 
 /** Signs and submits the plan, and follows it unless `options.detach` is set. Returns the exit code. */
 export async function rollOut(context: Context, signer: Signer, rollout: Rollout): Promise<number> {
-  const { action, group, layer, image, options, supersedes, ...scope } = rollout
-  await endFailedFirstRollout(context, signer, group, layer)
+  const { action, group, layer, image, options, superseded: chosen, ...scope } = rollout
+  const ref = { group, app: layer }
+  const before = await readRollout(context, ref)
+  await endFailedFirstRollout(context, signer, before, layer)
+  // An upload can take minutes, in which the rollout may end or be paused.
+  const superseded = chosen?.generation === before.generation && isSupersedable(before) ? chosen : undefined
   const request = { ...withQuickPace(options), group, layer, image }
-  const superseded =
-    supersedes !== undefined && options.sign === undefined && signsAlone(signer)
-      ? { generation: supersedes }
-      : undefined
   const drafted = await draftToSupersede(context, signer, request, { ...scope, superseded })
-  if (superseded !== undefined) {
-    const { image } = await readRollout(context, { group, app: layer })
-    announce(context, `this supersedes the unfinished rollout of ${image?.version ?? `generation ${supersedes}`}`)
-  }
+  if (superseded !== undefined) announce(context, `this supersedes the unfinished rollout of ${superseded.version}`)
   warnOfDelays(context, drafted)
   const stopping = drafted.draft.stopping?.map(({ name }) => name)
   if (stopping !== undefined && scope.placement !== undefined)
@@ -53,7 +52,8 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
       `${layer} will be stopped on ${listed(stopping)} once the other hosts are healthy; its data will not be moved or deleted`,
     )
   const code = await signAndSubmit(context, signer, drafted, { ...options, report: appReport(context, layer, action) })
-  if (code !== PAUSED || !(await endFailedFirstRollout(context, signer, group, layer))) return code
+  if (code !== PAUSED || !(await endFailedFirstRollout(context, signer, await readRollout(context, ref), layer)))
+    return code
   warn(
     context,
     `there is no earlier release to go back to, so the rollout was aborted; deploy a fixed release, or run "fleetctl undeploy ${layer}"`,

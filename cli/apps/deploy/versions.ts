@@ -1,9 +1,15 @@
 // Detects conflicting uses of a version name. A version must have the same files in every group, but each group may
 // combine them with its own settings and secrets.
-import { type Digest, FleetError, hasSameFiles, type Manifest, toFleetError } from '../../../protocol/index.ts'
+import {
+  type AppView,
+  type Digest,
+  FleetError,
+  hasSameFiles,
+  type Manifest,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { short } from '../../output/text.ts'
-import type { Candidate } from './candidate.ts'
 import { changesBetween } from './changes.ts'
 import { listed } from './preflight.ts'
 import { digestOf, labelOf, manifestOf } from './release.ts'
@@ -18,14 +24,21 @@ export interface Namesake {
   readonly isOwn: boolean
 }
 
+/** A release that is about to be deployed to a group. */
+interface Candidate {
+  readonly group: string
+  readonly manifest: Manifest
+  readonly app?: AppView | undefined
+}
+
 /** Finds images with the candidate's name and version, in the daemon's store and in the group's rollout history. */
-export async function namesakesOf(context: Context, { group, manifest, release, app }: Candidate): Promise<Namesake[]> {
+export async function namesakesOf(context: Context, { group, manifest, app }: Candidate): Promise<Namesake[]> {
   const [{ images }, { generations }] = await Promise.all([
     context.client.call('GET /v1/images'),
     context.client.call('GET /v1/rollouts/:group/history', { params: { group } }),
   ])
   const own = [
-    ...generations.filter(({ layer }) => layer === release.layer).map(({ image }) => image),
+    ...generations.filter(({ layer }) => layer === manifest.release?.layer).map(({ image }) => image),
     ...(app === undefined ? [] : [...app.earlier, ...(app.target === null ? [] : [app.target])]),
   ]
   const stored = images.map(({ digest, name, version }) => ({ digest, version: `${name}:${version}` }))
@@ -47,22 +60,26 @@ const readableManifest = (context: Context, digest: Digest): Promise<Manifest | 
   })
 
 /**
- * Throws `conflict` if reusing the version name would make `rollback --to` ambiguous. A release that differs only in
+ * Returns an error if reusing the version name would make `rollback --to` ambiguous. A release that differs only in
  * its secret values may reuse the name.
  */
-export function assertVersionFree({ manifest, group }: Candidate, namesakes: readonly Namesake[]): void {
+export function versionConflict(
+  { manifest, group }: Candidate,
+  namesakes: readonly Namesake[],
+): FleetError | undefined {
   const same = namesakes.find(({ digest }) => digest === digestOf(manifest))
-  if (same?.isOwn === true) return
+  if (same?.isOwn === true) return undefined
   // If this exact image already exists, deploying it creates no new conflict with other groups, so compare it only with
   // this group's releases.
   for (const other of namesakes.filter(({ isOwn }) => same === undefined || isOwn)) {
     const difference = differenceTo(manifest, other, group)
     if (difference !== undefined)
-      throw new FleetError(
+      return new FleetError(
         'conflict',
         `${labelOf(manifest)} already exists with different files or settings (image ${short(other.digest)}): ${difference}; use a different --version, or omit the flag to generate a unique version`,
       )
   }
+  return undefined
 }
 
 function differenceTo(manifest: Manifest, other: Namesake, group: string): string | undefined {

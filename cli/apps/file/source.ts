@@ -15,7 +15,7 @@ import {
 } from '../../images/build/index.ts'
 import { fleetKeys } from '../../trust/authority.ts'
 import { buildImage } from '../deploy/build.ts'
-import { imageTargetOf } from '../deploy/image-target.ts'
+import { imageTargetOf } from '../deploy/image-facts.ts'
 import { warn } from '../deploy/preflight.ts'
 import { packageUse } from '../legacy/unpacked-package.ts'
 import type { DeployFile } from './file.ts'
@@ -40,18 +40,24 @@ const isImageName = async ({ path, source }: DeployFile): Promise<boolean> =>
 export const isTree = async (file: DeployFile): Promise<boolean> =>
   file.build === undefined && !isInFleet(file.source) && !isContainerSource(file.source) && !(await isImageName(file))
 
-/** Reads and hashes a deploy file's source, calls `use` to upload it, and then removes the temporary files. */
+export interface Source {
+  readonly measured: Measured
+  /** Removes the temporary files, after which the source cannot be uploaded. */
+  close(): Promise<void>
+}
+
+/** Reads and hashes a deploy file's source, and calls `use`. Removes the temporary files unless `use` already has. */
 export async function withSource<T>(
   context: Context,
   file: DeployFile,
   { group, ...options }: { readonly group: string } & MeasureOptions,
-  use: (measured: Measured) => Promise<T>,
+  use: (measured: Measured, close: Source['close']) => Promise<T>,
 ): Promise<T> {
   const { source } = file
   if (isInFleet(source)) {
     const measured = await measureStored(context, source.slice(IN_FLEET.length))
     file.assertRunnable(measured.fields.kind === 'oci')
-    return use(measured)
+    return use(measured, async () => undefined)
   }
   const isProgram = await isTree(file)
   file.assertRunnable(!isProgram)
@@ -63,12 +69,14 @@ export async function withSource<T>(
         dirname(file.path),
         await imageTargetOf(context, file, group),
       )
+  let closed: Promise<void> | undefined
+  const close = (): Promise<void> => (closed ??= content.close())
   try {
     const measured = await measure(context, content, options)
     for (const warning of content.warnings) warn(context, warning)
-    return await use(measured)
+    return await use(measured, close)
   } finally {
-    await content.close()
+    await close()
   }
 }
 

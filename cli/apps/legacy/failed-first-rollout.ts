@@ -1,5 +1,5 @@
+import type { RolloutStatusView } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
-import { readRollout } from '../../rollouts/find.ts'
 import { giveOrder } from '../../rollouts/order.ts'
 import type { Signer } from '../../trust/signer.ts'
 
@@ -11,10 +11,9 @@ import type { Signer } from '../../trust/signer.ts'
 export async function endFailedFirstRollout(
   context: Context,
   signer: Signer,
-  group: string,
+  { group, phase, failed, target, generation, reason }: RolloutStatusView,
   app: string,
 ): Promise<boolean> {
-  const { phase, failed, target, generation, reason } = await readRollout(context, { group, app })
   if (phase !== 'paused' || failed === 0 || target !== null) return false
   const [found] = (await context.client.call('GET /v1/apps', { query: { app, group } })).apps
   if (found?.rollout?.generation !== generation) return false

@@ -24,7 +24,7 @@ import { labelOf, manifestOf, publish, releaseManifest } from '../deploy/release
 import { announce, appReport } from '../deploy/report.ts'
 import { isUnderWay, rollOut, withQuickPace } from '../deploy/roll-out.ts'
 import { endsByItself, findApp, requireApp, settledTarget } from '../group.ts'
-import { carryOut, checkExport, isLocal } from './operation.ts'
+import { carryOut, checkExport, isLocal } from './carry-out.ts'
 
 // The restart, rollback and undeploy commands. Each runs as a rollout, and so respects the app's max-unavailable limit.
 
@@ -62,12 +62,12 @@ export async function restart(
       `no rollout of ${name} has completed in group ${group}; run "fleetctl deploy" first`,
     )
   const only = node === undefined ? undefined : await findNode(context, node)
-  const operation = { app, signer: await signerFor(context, app), flags }
-  await checkExport(context, operation)
+  const command = { app, signer: await signerFor(context, app), flags }
+  await checkExport(context, command)
   // An offline device may have imported the target since it last reported, so a plan that it follows by itself lists it.
   const mayRun = (host: AppHost): boolean =>
     host.digest === target.digest ||
-    ((isLocal(operation) || flags.export !== undefined) && isOffline(host) && host.standing?.state !== 'unselected')
+    ((isLocal(command) || flags.export !== undefined) && isOffline(host) && host.standing?.state !== 'unselected')
   const running = app.hosts.filter(host => mayRun(host) && host.node === (only?.id ?? host.node))
   if (running.length === 0)
     throw new FleetError(
@@ -78,12 +78,12 @@ export async function restart(
   const scope = { group, layer: name, restart: true, only: only?.id, allowDataLoss: flags.allowDataLoss }
   const asked = await preflight(context, scope, manifest)
   const hosts = asked.filter(({ node }) => running.some(host => host.node === node))
-  return carryOut(context, { ...operation, manifest, hosts, purpose: 'restart' }, options => {
+  return carryOut(context, { ...command, manifest, hosts, purpose: 'restart' }, options => {
     announce(
       context,
       `restarting ${labelOf(manifest)} on ${only?.name ?? `${plural(running.length, 'host')} of group ${group}`}`,
     )
-    return rollOut(context, operation.signer, {
+    return rollOut(context, command.signer, {
       group,
       layer: name,
       image: target.digest,
@@ -108,11 +108,11 @@ export async function rollback(
   const app = await requireApp(context, name, flags.group)
   const { group, rollout, target } = app
   const signer = await signerFor(context, app)
-  const operation = { app, signer, flags }
-  await checkExport(context, operation)
+  const command = { app, signer, flags }
+  await checkExport(context, command)
   const report = appReport(context, name, 'rollback')
   // An undo order reaches a device only through the voters, whereas a local plan reaches it by any route.
-  const wantsLocalPlan = isLocal(operation) && flags.sign === undefined && signsAlone(signer)
+  const wantsLocalPlan = isLocal(command) && flags.sign === undefined && signsAlone(signer)
   const isActive = to === undefined && isUnderWay(rollout) && target !== null && !(wantsLocalPlan && endsByItself(app))
   const active = isActive ? await readRollout(context, app) : undefined
   if (isActive && active!.repeat == null && active!.irreversible === undefined && flags.export === undefined) {
@@ -134,7 +134,7 @@ export async function rollback(
   }
   const manifest = await requireManifest(context, image)
   const hosts = await preflight(context, { group, layer: name }, manifest)
-  return carryOut(context, { ...operation, manifest, hosts, purpose: 'rollback' }, pace => {
+  return carryOut(context, { ...command, manifest, hosts, purpose: 'rollback' }, pace => {
     const isForAll = pace.coordination === 'local'
     const prepare = (): Prepared => {
       const count = (isForAll ? hosts : takingPart(hosts)).length
@@ -191,8 +191,8 @@ export async function undeploy(
     (await findApp(context, name, flags.group, purge === true)) ?? (await requireApp(context, name, flags.group))
   const { group } = app
   const signer = await signerFor(context, app)
-  const operation = { app, signer, flags }
-  await checkExport(context, operation)
+  const command = { app, signer, flags }
+  await checkExport(context, command)
   const empty = openTree([], new Warnings())
   const measured = await measure(context, { kind: 'tree', ...empty, close: async () => undefined })
   const release = {
@@ -214,7 +214,7 @@ export async function undeploy(
   // An offline device may have imported the app since it last reported.
   const involved = asked.filter(host => host.intermittent === true || host.hasLayer)
   const reached = involved.length > 0 ? involved : chosen
-  return carryOut(context, { ...operation, manifest, hosts: reached }, async pace => {
+  return carryOut(context, { ...command, manifest, hosts: reached }, async pace => {
     const roster = pace.coordination === 'local' ? reached.map(({ node }) => node) : hosts
     announce(
       context,
@@ -226,7 +226,7 @@ export async function undeploy(
       action: 'removal',
       image,
       hosts: roster,
-      supersedes: await rolloutToSupersede(context, app, chosen),
+      superseded: await rolloutToSupersede(context, signer, pace, { app, hosts: chosen }),
       options: { ...pace, minHealthy: 0 },
     })
   })

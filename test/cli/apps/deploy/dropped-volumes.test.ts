@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { droppedVolumes } from '../../../../cli/apps/deploy/dropped-volumes.ts'
+import { droppedVolumes } from '../../../../cli/apps/deploy/warnings.ts'
 
 const warningsFor = (before: string[], after: string[]) =>
   droppedVolumes({ run: { volumes: before } }, { run: { volumes: after } })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { digestOf, releaseManifest } from '../../../../cli/apps/deploy/release.ts'
-import { assertVersionFree } from '../../../../cli/apps/deploy/versions.ts'
+import { versionConflict } from '../../../../cli/apps/deploy/versions.ts'
 
 function namesake(MODE: string, isOwn: boolean) {
   const content = { kind: 'tree', size: 0, index: 'a'.repeat(64) }
@@ -17,7 +17,7 @@ test('refuses to reuse a deployed version with different settings', () => {
   const staging = namesake('a', false)
   const prod = namesake('b', true)
   const candidate = { manifest: staging.manifest, group: 'prod' }
-  expect(() => assertVersionFree(candidate, [staging])).not.toThrow()
-  expect(() => assertVersionFree(candidate, [namesake('a', true), prod])).not.toThrow()
-  expect(() => assertVersionFree(candidate, [staging, prod])).toThrow(/different run.env.MODE/)
+  expect(versionConflict(candidate, [staging])).toBeUndefined()
+  expect(versionConflict(candidate, [namesake('a', true), prod])).toBeUndefined()
+  expect(versionConflict(candidate, [staging, prod])?.message).toMatch(/different run.env.MODE/)
 })

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { imageTargetOf } from '../../../../cli/apps/deploy/image-target.ts'
+import { imageTargetOf } from '../../../../cli/apps/deploy/image-facts.ts'
 import { readDeployFile } from '../../../../cli/apps/file/file.ts'
 import { withSource } from '../../../../cli/apps/file/source.ts'
 import type { Context } from '../../../../cli/context.ts'

@@ -5,26 +5,26 @@ import { assertCanExport, cannotExport, type ExportOptions, fetchForExport } fro
 import type { PlanScope, RolloutStartOptions } from '../../rollouts/start.ts'
 import type { Signer } from '../../trust/signer.ts'
 import { areDevices, isOffline } from '../deploy/devices.ts'
-import { exportRelease, paceForExport } from '../deploy/export.ts'
+import { exportRefusal, exportRelease, paceForExport } from '../deploy/export.ts'
 import { type Host, warn } from '../deploy/preflight.ts'
 import { digestOf } from '../deploy/release.ts'
 import { paceOf } from '../deploy/roll-out.ts'
 import { requireCurrentDaemon } from '../legacy/old-daemon.ts'
 
-export interface Operation {
+export interface AppCommand {
   readonly app: AppView
   readonly signer: Signer
   readonly flags: ExportOptions
 }
 
-/** Whether the operation's plan lets each host update by itself, as the app's last deploy did. */
-export const isLocal = ({ app, signer: { authority, key }, flags }: Operation): boolean =>
+/** Whether the command's plan lets each host update by itself, as the app's last deploy did. */
+export const isLocal = ({ app, signer: { authority, key }, flags }: AppCommand): boolean =>
   app.pace?.coordination === 'local' &&
   flags.maxUnavailable === undefined &&
   authority.policy.operators.includes(key.publicKey)
 
 /** Throws if `--export` was given and cannot work. */
-export async function checkExport(context: Context, { app, signer, flags }: Operation): Promise<void> {
+export async function checkExport(context: Context, { app, signer, flags }: AppCommand): Promise<void> {
   if (flags.export === undefined) return
   await requireCurrentDaemon(context, '--export')
   await assertCanExport(context, signer, flags.export, flags)
@@ -33,32 +33,35 @@ export async function checkExport(context: Context, { app, signer, flags }: Oper
 }
 
 /**
- * Calls `start` with the options for the operation's plan, and then writes the bundle for `--export`. `hosts` are the
- * hosts that the operation is for. Returns the exit code.
+ * Calls `start` with the options for the command's plan, and then writes the bundle for `--export`. `hosts` are the
+ * hosts that the command is for. Returns the exit code.
  */
 export async function carryOut(
   context: Context,
-  operation: Operation & Pick<PlanScope, 'purpose'> & { readonly manifest: Manifest; readonly hosts: readonly Host[] },
+  command: AppCommand & Pick<PlanScope, 'purpose'> & { readonly manifest: Manifest; readonly hosts: readonly Host[] },
   start: (pace: RolloutStartOptions) => Promise<number>,
 ): Promise<number> {
-  const { app, signer, manifest, hosts, purpose } = operation
-  const { export: output, ...flags } = operation.flags
+  const { app, signer, manifest, hosts, purpose } = command
+  const { export: output, ...flags } = command.flags
   // Devices that are all offline cannot take turns, so a bundle need not wait for an ordinary rollout.
   const areAllOffline = areDevices(hosts) && app.hosts.every(isOffline)
-  const pace = paceOf(app, flags, isLocal(operation) || (output !== undefined && areAllOffline))
+  const pace = paceOf(app, flags, isLocal(command) || (output !== undefined && areAllOffline))
   if (output === undefined) {
-    if (app.pace?.coordination === 'local' && !isLocal(operation))
+    if (app.pace?.coordination === 'local' && !isLocal(command))
       warn(
         context,
         `${flags.maxUnavailable === undefined ? 'with a deployer key' : 'with --max-unavailable'}, the hosts of ${app.app} take turns, and each must reach the voters`,
       )
     return start(pace)
   }
-  const exported = paceForExport({ coordination: 'group', ...pace }, hosts, false)
+  const asked = { coordination: 'group', ...pace } as const
+  const refusal = exportRefusal(asked, hosts, false)
+  if (refusal !== undefined) throw refusal
+  const exported = paceForExport(asked, hosts)
   await fetchForExport(context, digestOf(manifest))
   const expires = exported.coordination === 'local' ? Date.now() + exported.expires! : undefined
   const code = await start(exported)
   if (code !== 0) return code
-  const release = { signer, group: app.group, layer: app.app, manifest, hosts, pace: exported, purpose, expires }
-  return exportRelease(context, release, output)
+  const release = { group: app.group, layer: app.app, manifest, hosts, pace: exported, purpose, expires }
+  return exportRelease(context, signer, release, output)
 }

@@ -1,14 +1,11 @@
 import { Readable } from 'node:stream'
-import { expect, it, vi } from 'vitest'
-import { warn } from '../../../../cli/apps/deploy/preflight.ts'
-import { warnIfUnchecked } from '../../../../cli/apps/deploy/unchecked.ts'
+import { expect, it } from 'vitest'
+import { healthcheckOf } from '../../../../cli/apps/deploy/image-facts.ts'
+import { uncheckedWarnings } from '../../../../cli/apps/deploy/warnings.ts'
 import type { DeployFile } from '../../../../cli/apps/file/file.ts'
-import type { Context } from '../../../../cli/context.ts'
 import type { Measured } from '../../../../cli/images/build/index.ts'
 import { settings } from '../../../../protocol/index.ts'
 import { Layout } from '../../../support/containers.ts'
-
-vi.mock('../../../../cli/apps/deploy/preflight.ts', () => ({ warn: vi.fn() }))
 
 const CHECKED = { Healthcheck: { Test: ['CMD', 'true'] } }
 const WARNING = 'deploy.yaml has no run.checks, so the release counts as healthy as long as it keeps running'
@@ -24,10 +21,8 @@ async function imageOf(...configs: object[]): Promise<object> {
 }
 
 async function warningFor(measured: object, run: object = {}): Promise<string | undefined> {
-  vi.mocked(warn).mockClear()
   const file = { path: 'deploy.yaml', run: settings.runSchema.parse(run) }
-  await warnIfUnchecked({} as Context, file as DeployFile, measured as Measured)
-  return vi.mocked(warn).mock.calls[0]?.[1]
+  return uncheckedWarnings(file, await healthcheckOf(file as DeployFile, measured as Measured))[0]
 }
 
 it('does not warn about a missing health check if the image has a HEALTHCHECK on every platform', async () => {

@@ -1,21 +1,21 @@
 import { expect, test } from 'vitest'
-import { carryOut, type Operation } from '../../../../cli/apps/operate/operation.ts'
+import { type AppCommand, carryOut } from '../../../../cli/apps/operate/carry-out.ts'
 import type { Context } from '../../../../cli/context.ts'
 import type { RolloutStartOptions } from '../../../../cli/rollouts/start.ts'
 
 const TIMES = { minHealthy: 1_000, deadline: 9_000 }
 
-/** Returns the plan options for an operation on an app that was deployed with `coordination`, and any warning. */
-async function paceFor(coordination: 'local' | undefined, flags: Operation['flags'] = {}, key = 'operator') {
+/** Returns the plan options for a command for an app that was deployed with `coordination`, and any warning. */
+async function paceFor(coordination: 'local' | undefined, flags: AppCommand['flags'] = {}, key = 'operator') {
   let warned = ''
   let pace: RolloutStartOptions | undefined
   const stderr = { write: (text: string) => (warned += text) }
-  const operation = {
+  const command = {
     app: { app: 'nav', hosts: [{ reachable: false }], pace: { maxUnavailable: 1, ...TIMES, coordination } },
     signer: { authority: { policy: { operators: ['operator'] } }, key: { publicKey: key } },
     ...{ flags, hosts: [{ intermittent: true }] },
   }
-  await carryOut({ terminal: { stderr } } as unknown as Context, operation as never, async options => {
+  await carryOut({ terminal: { stderr } } as unknown as Context, command as never, async options => {
     pace = options
     return 0
   })

@@ -1,0 +1,166 @@
+// Decides what a deploy does. Nothing here reads or writes anything, not even the clock.
+import { FleetError } from '../../../protocol/index.ts'
+import { plural, size } from '../../output/text.ts'
+import type { RolloutStartOptions } from '../../rollouts/start.ts'
+import { hostsThatStop, isPlacedAs, placementLine, selectorLabel } from '../operate/placement.ts'
+import type { ChangeSet, Operation, Output, Refusal } from './change-set.ts'
+import { changesBetween, describeChange } from './changes.ts'
+import { supersededBy } from './devices.ts'
+import { exportRefusal, paceForExport, preDeployRefusal } from './export.ts'
+import { type DeployOptions, type Facts, needsReadiness, type Progress, progressOf, type Readiness } from './facts.ts'
+import { type Host, hostNotes, hostRefusal, listed, rosterOf, takingPart } from './preflight.ts'
+import { digestOf, labelOf } from './release.ts'
+import { versionConflict } from './versions.ts'
+import { deviceWarnings, releaseWarnings, uncheckedWarnings } from './warnings.ts'
+
+export function decide(facts: Facts, options: DeployOptions): ChangeSet | Refusal {
+  const progress = progressOf(facts)
+  const conflict = progress === 'new' ? versionConflict(facts, facts.namesakes) : undefined
+  if (conflict !== undefined) return { type: 'refusal', warnings: [], error: conflict }
+  const general = facts.hasWaited ? [] : releaseWarnings(facts)
+  if (progress !== 'new' && !needsReadiness(facts, options))
+    return withWarnings(general, withoutRollout(facts, options, progress))
+
+  const { file, group, release, manifest, source } = facts
+  const readiness = facts.readiness!
+  const { hosts, healthcheck } = readiness
+  const warnings = [...general, ...hostNotes(hosts)]
+  const error = hostRefusal(hosts) ?? noHostRefusal(facts, hosts) ?? bundleRefusal(facts, options, hosts, progress)
+  if (error !== undefined) return { type: 'refusal', warnings, error }
+
+  const { bundle } = options
+  const pace = bundle === undefined ? options.rollout : paceForExport(options.rollout, hosts)
+  const changes = progress === 'new' ? withRollout(facts, pace, readiness) : withoutRollout(facts, options, progress)
+  const operations: Operation[] = [{ type: 'publish', manifest, source }, ...changes.operations]
+  if (bundle !== undefined)
+    operations.push({ type: 'export', release: { group, layer: release.layer, manifest, hosts, pace }, file: bundle })
+  return withWarnings([...warnings, ...uncheckedWarnings(file, healthcheck)], { ...changes, operations })
+}
+
+const withWarnings = (warnings: readonly string[], changes: ChangeSet): ChangeSet => ({
+  ...changes,
+  warnings: [...warnings, ...changes.warnings],
+})
+
+function noHostRefusal({ file, placement, group }: Facts, hosts: readonly Host[]): FleetError | undefined {
+  if (hosts.length > 0) return undefined
+  const message = `${file.path}: ${selectorLabel(placement)} matches no host of group ${group}; see "fleetctl members"`
+  return new FleetError('refused', message)
+}
+
+function bundleRefusal(
+  facts: Facts,
+  { bundle, rollout }: DeployOptions,
+  hosts: readonly Host[],
+  progress: Progress,
+): FleetError | undefined {
+  if (bundle === undefined) return undefined
+  if (progress !== 'new') return exportRefusal(rollout, hosts, true)
+  return exportRefusal(rollout, hosts, false) ?? preDeployRefusal(facts, hosts, paceForExport(rollout, hosts))
+}
+
+/** The change set for a release that is already deployed or being rolled out. */
+function withoutRollout(facts: Facts, { rollout }: DeployOptions, progress: Exclude<Progress, 'new'>): ChangeSet {
+  const { group, manifest, placement } = facts
+  const state =
+    progress === 'rolling-out'
+      ? `is already being rolled out to group ${group}`
+      : `already runs in group ${group}; nothing to do`
+  const summary = { json: identityOf(facts, false), lines: [`${labelOf(manifest)} ${state}`] }
+  const report = { type: 'report', output: summary } as const
+  const unchanged: ChangeSet = { type: 'changes', warnings: [], summary, operations: [report] }
+  if (progress === 'awaited') return { ...unchanged, operations: [] }
+  const app = facts.app!
+  if (progress === 'deployed')
+    return {
+      ...unchanged,
+      warnings: app.hosts.flatMap(({ name, problem }) => (problem === null ? [] : `${name}: ${problem}`)),
+    }
+  if (rollout.detach !== true)
+    return {
+      ...unchanged,
+      operations: [report, { type: 'follow', group, app: app.app, generation: app.rollout!.generation }],
+    }
+  const kept =
+    'the rollout in progress keeps the placement that it started with; to change the placement, deploy again when it ends'
+  return isPlacedAs(app, placement) ? unchanged : { ...unchanged, warnings: [kept] }
+}
+
+function withRollout(facts: Facts, pace: RolloutStartOptions, readiness: Readiness): ChangeSet {
+  const { group, release, manifest, placement, defaultFailover } = facts
+  const { hosts } = readiness
+  // With `coordination: local`, each device updates independently. Count offline devices too, because they may receive
+  // the plan later in an exported bundle file.
+  const isLocal = pace.coordination === 'local'
+  const count = plural((isLocal ? hosts : takingPart(hosts)).length, 'host')
+  const doing = pace.sign === undefined ? 'deploying' : 'planning to deploy'
+  const lines = [`${doing} ${labelOf(manifest)} to ${count} of group ${group}`, ...placementLines(facts)]
+  const rollout = {
+    action: 'deploy',
+    group,
+    layer: release.layer,
+    image: digestOf(manifest),
+    hosts: isLocal ? undefined : rosterOf(hosts),
+    superseded: facts.rights.signsAlone ? supersededBy(pace, hosts, facts) : undefined,
+    placement,
+    defaultFailover,
+    onFailure: 'stop',
+    options: makesItsOwnCopy(facts, hosts, pace) ? { ...pace, copy: false } : pace,
+  } as const
+  return {
+    type: 'changes',
+    warnings: deviceWarnings(facts, hosts, pace),
+    summary: differencesOf(facts, readiness),
+    operations: [
+      { type: 'report', output: { json: identityOf(facts, true), lines } },
+      { type: 'roll-out', rollout },
+    ],
+  }
+}
+
+/**
+ * Whether the plan can start without waiting for a second host to store the image. True for a first deploy to a single
+ * host, unless fleetctl is connected to that host. The target downloads the image at once, and so becomes the second
+ * copy. Starting the plan first also lets the target unpack as it downloads.
+ */
+function makesItsOwnCopy(
+  { app, daemon }: Facts,
+  [host, ...others]: readonly Host[],
+  pace: RolloutStartOptions,
+): boolean {
+  if (app !== undefined || host === undefined || others.length > 0) return false
+  if (host.leftOut !== undefined || host.intermittent) return false
+  return pace.detach !== true && pace.window === undefined && host.node !== daemon
+}
+
+/** Describes how the release differs from what the group runs. */
+function differencesOf(facts: Facts, { hosts, uploadBytes = facts.manifest.size }: Readiness): Output {
+  const { group, manifest, running, app, placement } = facts
+  const changes = changesBetween(running, manifest)
+  const filesChanged = running?.index !== manifest.index
+  const names = hosts.map(({ name }) => name)
+  const stopping = placement == null || app === undefined ? [] : hostsThatStop(app, hosts)
+  const placed = placementLines(facts).length === 0 ? {} : { placement, stopping }
+  return {
+    json: { ...identityOf(facts, true), hosts: names, ...placed, filesChanged, uploadBytes, changes },
+    lines: [
+      `would deploy ${labelOf(manifest)} to group ${group}${running === undefined ? '' : `, replacing ${labelOf(running)}`}`,
+      `hosts: ${listed(names)}`,
+      ...placementLines(facts),
+      ...(stopping.length === 0 ? [] : [`stops on: ${listed(stopping)}`]),
+      `files: ${filesChanged ? `${size(manifest.size)}, of which ${size(uploadBytes)} to upload` : 'unchanged'}`,
+      `settings:${changes.length === 0 ? ' unchanged' : ''}`,
+      ...changes.map(change => `  ${describeChange(change)}`),
+    ],
+  }
+}
+
+const identityOf = ({ group, release, manifest }: Facts, changed: boolean): object => ({
+  app: release.layer,
+  group,
+  image: { digest: digestOf(manifest), version: labelOf(manifest) },
+  changed,
+})
+
+const placementLines = ({ app, placement = null, release }: Facts): string[] =>
+  placement === null && app?.placement === undefined ? [] : [placementLine(placement, release)]

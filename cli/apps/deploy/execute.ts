@@ -1,0 +1,39 @@
+import type { Context } from '../../context.ts'
+import { plain } from '../../output/text.ts'
+import { follow } from '../../rollouts/follow.ts'
+import type { Signer } from '../../trust/signer.ts'
+import type { Operation } from './change-set.ts'
+import { exportRelease } from './export.ts'
+import { publish } from './release.ts'
+import { appReport } from './report.ts'
+import { rollOut } from './roll-out.ts'
+
+/** Runs operations in order until one fails. Returns the exit code. */
+export async function execute(context: Context, signer: Signer, operations: readonly Operation[]): Promise<number> {
+  for (const operation of operations) {
+    const code = await run(context, signer, operation)
+    if (code !== 0) return code
+  }
+  return 0
+}
+
+async function run(context: Context, signer: Signer, operation: Operation): Promise<number> {
+  switch (operation.type) {
+    case 'report':
+      context.show(operation.output.json, () => operation.output.lines.map(plain).join('\n'))
+      return 0
+    case 'publish':
+      await publish(context, signer, operation.source.measured, operation.manifest)
+      // A rollout can take hours, and the source's temporary files can be large.
+      await operation.source.close()
+      return 0
+    case 'roll-out':
+      return rollOut(context, signer, operation.rollout)
+    case 'follow': {
+      const { group, app, generation } = operation
+      return follow(context, { group, app, generation, untilPaused: true, report: appReport(context, app, 'deploy') })
+    }
+    case 'export':
+      return exportRelease(context, signer, operation.release, operation.file)
+  }
+}
