@@ -60,6 +60,7 @@ const FEATURE_FOR = {
   followsMilestones: 'milestones',
   retainsTargets: 'retains-targets',
   supersedesRollouts: 'supersede',
+  takesRevocationsWithPolicy: 'supersede',
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

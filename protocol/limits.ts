@@ -51,6 +51,8 @@ export const LIMITS = {
   apps: 256,
   replicas: 256,
   revocation: 2 * 1024,
+  /** How many re-signed revocations may be submitted with a policy. */
+  revocationsWithPolicy: 1024,
   /** The maximum size of a ledger recovery, which lists a group's members and apps. */
   recovery: 240 * 1024,
   endorsement: 1024,

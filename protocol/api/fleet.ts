@@ -174,3 +174,9 @@ export type Revocations = z.infer<typeof revocationsSchema>
  */
 export const readinessSchema = z.object({ ready: z.boolean(), reason: z.string() })
 export type Readiness = z.infer<typeof readinessSchema>
+
+export const policySubmissionSchema = z.strictObject({
+  statement: document(LIMITS.policy),
+  /** Revocations that an operator of the new policy has signed again, because the policy removes their signers. */
+  revocations: z.array(document(LIMITS.revocation)).max(LIMITS.revocationsWithPolicy).optional(),
+})

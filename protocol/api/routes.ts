@@ -126,7 +126,8 @@ export const ROUTES = {
   'GET /v1/policy': { summary: 'Get the current policy and all its signed versions', result: fleet.policyViewSchema },
   'POST /v1/policy': {
     summary: 'Submit a new signed version of the policy',
-    ...sized(LIMITS.policy),
+    body: fleet.policySubmissionSchema,
+    maxBody: sized(LIMITS.policy + LIMITS.revocationsWithPolicy * LIMITS.revocation).maxBody,
     result: fleet.policyViewSchema,
   },
   'GET /v1/revocations': { summary: 'List revoked nodes', result: fleet.revocationsSchema },

@@ -33,8 +33,20 @@ const abortsProposedBy = (daemon: Daemon): number => daemon.log().split('"action
 
 /** Starts a rollout that an order cannot undo, and rolls it back. Returns the number of separate abort writes. */
 async function supersede(fleetctl: string, daemon: Daemon): Promise<number> {
-  const again = ['--group', 'web', '--layer', 'shop', '--image', `shop:${current}`, '--analysis', '1h', '--detach']
-  expectExit(await daemon.ctl('rollout', 'start', ...again), 0)
+  const again = [
+    '--group',
+    'web',
+    '--layer',
+    'shop',
+    '--image',
+    `shop:${current}`,
+    '--min-healthy',
+    '200ms',
+    '--analysis',
+    '1h',
+    '--detach',
+  ]
+  expectExit(await voters[0]!.ctl('rollout', 'start', ...again), 0)
   const [before, aborts] = [current, abortsProposedBy(daemon)]
   current = before === 'v1' ? 'v2' : 'v1'
   expectExit(await operator(fleetctl, box, daemon).run('rollback', 'shop', '--min-healthy', '200ms'), 0)

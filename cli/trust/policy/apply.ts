@@ -3,17 +3,21 @@ import {
   assertPolicyUnderstood,
   type Digest,
   FleetError,
+  type FleetId,
   type KeyPair,
+  LIMITS,
   type Millis,
   POLICY,
   type Policy,
   type PolicyView,
   policyApprovalsMissing,
   REVOCATION,
+  type Revocation,
   type Statement,
   sign,
   toDocument,
 } from '../../../protocol/index.ts'
+import { oldDaemon } from '../../apps/legacy/old-daemon.ts'
 import type { Context } from '../../context.ts'
 import { plural } from '../../output/text.ts'
 import { renewRecoveries } from '../../rollouts/ledger/renew-recoveries.ts'
@@ -90,7 +94,7 @@ export async function applyPolicy(
       'refused',
       `cannot apply the new policy yet: it needs ${lacking}; save your signature with --sign FILE, and have others run: fleetctl policy approve FILE`,
     )
-  await submitPolicy(context, signed, operator)
+  await submitPolicy(context, authority, signed, operator)
   return
 }
 
@@ -145,12 +149,43 @@ export function showSaved(context: Context, authority: Authority, signed: Statem
   )
 }
 
-export async function submitPolicy(context: Context, signed: Statement<Policy>, operator: KeyPair): Promise<void> {
-  const view = await context.client.call('POST /v1/policy', { body: { statement: toDocument(signed.bytes) } })
+export async function submitPolicy(
+  context: Context,
+  { fleet }: Authority,
+  signed: Statement<Policy>,
+  operator: KeyPair,
+): Promise<void> {
+  const revocations = await revocationsFor(context, fleet, signed.body, operator)
+  const body = { statement: toDocument(signed.bytes), ...(revocations.length > 0 && { revocations }) }
+  const view = await context.client.call('POST /v1/policy', { body })
+  if (revocations.length > 0) hintAtRenewal(context, revocations.length)
   await renewRevocations(context, view, async () => operator)
   await renewRecoveries(context, async () => operator)
   context.show(view, () => `policy ${view.policy.version} is in force here, and is spreading to the other members`)
 }
+
+/**
+ * Signs the revocations again whose signers the next policy removes. They are sent with the policy, so that an
+ * interrupted fleetctl cannot leave revoked nodes acceptable to hosts that join later.
+ */
+async function revocationsFor(context: Context, fleet: FleetId, next: Policy, operator: KeyPair): Promise<string[]> {
+  const orphaned = next.operators.includes(operator.publicKey) ? await orphanedBy(context, next) : []
+  if (orphaned.length === 0 || (await oldDaemon(context, 'takesRevocationsWithPolicy')) !== undefined) return []
+  return orphaned.slice(0, LIMITS.revocationsWithPolicy).map(each => signAgain(fleet, each, operator))
+}
+
+async function orphanedBy({ client }: Context, { operators }: Policy): Promise<Revocation[]> {
+  const { revocations } = await client.call('GET /v1/revocations')
+  return revocations.filter(({ by }) => !by.some(key => operators.includes(key)))
+}
+
+const signAgain = (fleet: FleetId, { node, reason }: Revocation, operator: KeyPair): string =>
+  toDocument(sign(REVOCATION, fleet, Date.now() as Millis, { node, reason }, [operator]).bytes)
+
+const hintAtRenewal = (context: Context, count: number): void =>
+  context.hint(
+    `re-signed ${plural(count, 'revocation')} originally signed by former operators, so that new hosts accept them`,
+  )
 
 /** Re-signs the revocations that only former operators signed. Hosts that join later would reject them. */
 async function renewRevocations(
@@ -158,8 +193,7 @@ async function renewRevocations(
   { fleet, policy }: Pick<PolicyView, 'fleet' | 'policy'>,
   key: () => Promise<KeyPair>,
 ): Promise<void> {
-  const { revocations } = await context.client.call('GET /v1/revocations')
-  const orphaned = revocations.filter(({ by }) => !by.some(key => policy.operators.includes(key)))
+  const orphaned = await orphanedBy(context, policy)
   if (orphaned.length === 0) return
   const which = plural(orphaned.length, 'revocation')
   const operator = await key()
@@ -169,9 +203,7 @@ async function renewRevocations(
     )
     return
   }
-  for (const { node, reason } of orphaned) {
-    const again = sign(REVOCATION, fleet, Date.now() as Millis, { node, reason }, [operator])
-    await context.client.call('POST /v1/revocations', { body: { statement: toDocument(again.bytes) } })
-  }
-  context.hint(`re-signed ${which} originally signed by former operators, so that new hosts accept them`)
+  for (const each of orphaned)
+    await context.client.call('POST /v1/revocations', { body: { statement: signAgain(fleet, each, operator) } })
+  hintAtRenewal(context, orphaned.length)
 }

@@ -34,7 +34,7 @@ export async function policyApprove(
   const operator = await signer(context, authority, next.body)
   context.hint(describe(authority, next.body, operator))
   const approved = cosign(POLICY, next, operator)
-  if (stillMissing(authority, approved) === undefined) await submitPolicy(context, approved, operator)
+  if (stillMissing(authority, approved) === undefined) await submitPolicy(context, authority, approved, operator)
   else {
     await saveStatement(file, approved, { fresh: false })
     showSaved(context, authority, approved, file)

@@ -24,9 +24,16 @@ export function policyHandlers({ node, cluster }: Deps) {
     const { fleet, chain, policy } = trust.demand()
     return { fleet, chain: chain.map(({ bytes }) => toDocument(bytes)), policy }
   }
+  const revoke = async (statement: Uint8Array): Promise<void> => {
+    await auditRefusal(audit, 'revocation-refused', 'a revocation', () => {
+      assertRoomForRevocation(trust.demand(), open(REVOCATION, trust.demand().fleet, statement).body.node)
+      return cluster.acceptRevocation(statement)
+    })
+    await cluster.spread('revocation', statement)
+  }
   return {
     'GET /v1/policy': policyView,
-    async 'POST /v1/policy'({ body: { statement } }) {
+    async 'POST /v1/policy'({ body: { statement, revocations = [] } }) {
       assertMembersSupportPolicy(cluster, statement)
       await auditRefusal(audit, 'policy-refused', 'a policy', async () => {
         const policy = open(POLICY, trust.demand().fleet, statement)
@@ -35,17 +42,14 @@ export function policyHandlers({ node, cluster }: Deps) {
         return cluster.acceptPolicy(statement)
       })
       await cluster.spread('policy', statement)
+      for (const revocation of revocations) await revoke(revocation)
       return policyView()
     },
     'GET /v1/revocations': () => ({
       revocations: [...trust.demand().revoked.values()].map(({ body, signers }) => ({ ...body, by: signers })),
     }),
     async 'POST /v1/revocations'({ body: { statement } }) {
-      await auditRefusal(audit, 'revocation-refused', 'a revocation', () => {
-        assertRoomForRevocation(trust.demand(), open(REVOCATION, trust.demand().fleet, statement).body.node)
-        return cluster.acceptRevocation(statement)
-      })
-      await cluster.spread('revocation', statement)
+      await revoke(statement)
       return {}
     },
   } satisfies Partial<ApiHandlers>

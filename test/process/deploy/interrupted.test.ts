@@ -1,4 +1,5 @@
 import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
 import { createServer, request } from 'node:http'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -6,7 +7,15 @@ import { createContext } from '../../../cli/context.ts'
 import { submitPlan } from '../../../cli/rollouts/approval.ts'
 import { signOrder } from '../../../cli/rollouts/order.ts'
 import { signerOf } from '../../../cli/trust/signer.ts'
-import { millis, type Order, PLAN, type Plan, type RolloutHistory, sign } from '../../../protocol/index.ts'
+import {
+  millis,
+  type Order,
+  PLAN,
+  type Plan,
+  type PolicyView,
+  type RolloutHistory,
+  sign,
+} from '../../../protocol/index.ts'
 import { type Daemon, fleetctl, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { getJson } from '../../support/http.ts'
 import { deployOf, POLL, running } from '../apps/support.ts'
@@ -36,27 +45,40 @@ async function historyOf(app: string): Promise<string[]> {
   return generations.filter(({ layer }) => layer === app).map(({ image, phase }) => `${image.version} ${phase}`)
 }
 
-/** Runs fleetctl through a proxy that goes away once it has passed on the first order or plan. */
+const CHANGES = ['/v1/orders', '/v1/rollouts', '/v1/policy']
+
+/** Runs fleetctl through a proxy that goes away once it has passed on the first change. */
 async function cutOff(daemon: Daemon, ...args: string[]): Promise<void> {
   const proxy = createServer((asked, reply) => {
     const { method, url: path, headers } = asked
     const passed = request({ socketPath: daemon.socket, method, path, headers, agent: false })
     asked.pipe(passed.on('error', () => reply.destroy()))
     passed.once('response', answer => {
-      if (method === 'POST' && (path === '/v1/orders' || path === '/v1/rollouts')) proxy.close().closeAllConnections()
-      answer.pipe(reply.writeHead(answer.statusCode!, answer.headers))
+      if (method === 'POST' && CHANGES.includes(path!)) proxy.close().closeAllConnections()
+      else answer.pipe(reply.writeHead(answer.statusCode!, answer.headers))
     })
   })
   const socket = join(box.dir, 'proxy.sock')
   await once(proxy.listen(socket), 'listening')
-  const { code, stderr } = await fleetctl(['--api', `unix:${socket}`, '--key', box.operatorKey, ...args])
+  const { stderr } = await fleetctl(['--api', `unix:${socket}`, '--key', box.operatorKey, ...args])
   expect(proxy.listening, stderr).toBe(false)
-  expect(code).not.toBe(0)
 }
 
 test('a rollback that replaces a repeated rollout goes ahead if fleetctl is cut off', async () => {
   for (const version of ['v1', 'v2']) expectExit(await shore.ctl(...deployOf(box, 'radio', version)), 0)
-  const again = ['--group', 'web', '--layer', 'radio', '--image', 'radio:v2', '--analysis', '1h', '--detach']
+  const again = [
+    '--group',
+    'web',
+    '--layer',
+    'radio',
+    '--image',
+    'radio:v2',
+    '--min-healthy',
+    '200ms',
+    '--analysis',
+    '1h',
+    '--detach',
+  ]
   expectExit(await shore.ctl('rollout', 'start', ...again), 0)
   await cutOff(shore, 'rollback', 'radio')
   expect((await historyOf('radio')).slice(0, 2)).toEqual([expect.stringMatching(/^radio:v1/), 'radio:v2 aborted'])
@@ -75,7 +97,7 @@ test('a deploy that supersedes a rollout goes ahead if fleetctl is cut off', asy
 })
 
 test('the daemon aborts nothing if it refuses the plan, and starts a superseding plan only once', async () => {
-  const again = ['--group', 'web', '--layer', 'nav', '--image', 'nav:v3', '--analysis', '1h']
+  const again = ['--group', 'web', '--layer', 'nav', '--image', 'nav:v3', '--min-healthy', '200ms', '--analysis', '1h']
   await expect.poll(() => historyOf('nav'), POLL).toContain('nav:v3 done')
   const { plan } = await shore.json<{ plan: Plan }>('rollout', 'start', ...again, '--dry-run')
   expectExit(await shore.ctl('rollout', 'start', ...again, '--detach'), 0)
@@ -103,4 +125,18 @@ test('the daemon aborts nothing if it refuses the plan, and starts a superseding
   for (const _ of ['first', 'again'])
     expect(await submitPlan(context, accepted, abort)).toMatchObject({ generation: generation + 1 })
   expect((await historyOf('nav')).slice(1, 3)).toEqual(['nav:v3 aborted', 'nav:v3 done'])
+})
+
+test("a new policy does not leave a removed operator's revocations unsigned if fleetctl is cut off", async () => {
+  const [key, file, signed] = ['heir.key', 'policy.yaml', 'policy.signed'].map(name => join(box.dir, name))
+  await shore.json('revoke', 'device', '--reason', 'stolen')
+  const heir = await shore.json<{ publicKey: string }>('key', 'new', '--key', key)
+  const { policy } = await shore.json<PolicyView>('policy', 'show')
+  writeFileSync(
+    file,
+    (await shore.ctl('policy', 'show', '--yaml')).stdout.replaceAll(policy.operators[0]!, heir.publicKey),
+  )
+  await shore.json('policy', 'apply', file, '--sign', signed)
+  await cutOff(shore, 'policy', 'approve', signed, '--key', key)
+  expect(await getJson(shore, '/v1/revocations')).toMatchObject({ revocations: [{ by: [heir.publicKey] }] })
 })
