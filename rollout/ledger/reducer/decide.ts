@@ -1,11 +1,10 @@
-import { isSoaking } from '../apps/soak.ts'
 import { capabilitiesOfLedger } from '../formats.ts'
 import { actionsOf, type Change } from '../paxos/batch.ts'
 import type { ProposerOutcome } from '../paxos/messages.ts'
-import { isRefusal, refuse } from '../rules/refusal.ts'
-import { rolloutsIn } from '../state/read.ts'
+import { isRefusal } from '../rules/refusal.ts'
 import type { ActionOf, LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
 import { apply, type GroupRules, plansNeeded, withRules } from './apply.ts'
+import { applyKeepingSoaksApart } from './soaks-apart.ts'
 
 /** The result of applying a change to a ledger value. */
 export interface Decision {
@@ -42,8 +41,7 @@ export function decide(
     if (plansNeeded(value, asked).some(id => plan(id) === undefined)) return undefined
     const { abort, rest } = splitAbort(value, asked)
     const before = afterAbort(value, abort, plan)
-    const action = withRules(before, rest, rules, plan)
-    const result = refuseIfOtherSoak(before, action) ?? apply(before, action, plan)
+    const { action, result } = applyKeepingSoaksApart(before, withRules(before, rest, rules, plan), plan)
     refusals.push(isRefusal(result) ? result : undefined)
     if (isRefusal(result)) continue
     if (abort !== undefined && before !== value) actions.push(abort)
@@ -66,19 +64,6 @@ function splitAbort(value: LedgerValue, action: LedgerAction): { abort?: ActionO
 export function afterAbort(value: LedgerValue, abort: ActionOf<'abort'> | undefined, plan: PlanLookup): LedgerValue {
   const result = abort === undefined ? value : apply(value, abort, plan)
   return isRefusal(result) ? value : result
-}
-
-/**
- * A `soaked` names its soak by that soak's end. The reducer also takes a later time, so a delayed `soaked` would end the
- * next soak at once if a slow clock or a delayed action gave that one an earlier end. Only the proposer refuses this,
- * because the reducers of all versions must agree.
- */
-function refuseIfOtherSoak(value: LedgerValue, action: LedgerAction): Refusal | undefined {
-  if (action.type !== 'soaked') return undefined
-  const app = rolloutsIn(value).find(({ generation }) => generation === (action.generation ?? value.generation))
-  return app !== undefined && isSoaking(app) && action.now > app.soakUntil
-    ? refuse('stale', 'the soak was not ended, because the request was made for an earlier one')
-    : undefined
 }
 
 /**
