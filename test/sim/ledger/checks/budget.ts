@@ -16,8 +16,10 @@ interface Known {
 const layerOf = ({ layers }: Host, name: string): Layer => layers.find(layer => layer.name === name)!
 const isFailing = ({ failingSince }: Layer): boolean => Number.isFinite(failingSince)
 
-function isKnownNotToServe({ now, schedule }: World, host: Host, layers: readonly Layer[]): boolean {
+function isKnownNotToServe({ now, schedule, reaches }: World, to: Host, host: Host, layers: readonly Layer[]): boolean {
   if (host.member.state === 'left' || host.member.group !== 'web') return false
+  // A host that the voters have reclaimed counts as left for as long as it stays away.
+  if (host.member.isDismissed && !(host.alive && reaches(host.node, to.node))) return false
   if (host.alive) return layers.some(({ failingSince }) => now - failingSince >= DETECTION_MS)
   const downMs = now - host.member.since
   return downMs >= DETECTION_MS && downMs < schedule.churn!.listedMs
@@ -27,7 +29,7 @@ function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
   const others = world.all.filter(other => other !== host)
   const notServing = (name: string): Host[] =>
     others.filter(
-      other => layerOf(other, name).current !== null && isKnownNotToServe(world, other, [layerOf(other, name)]),
+      other => layerOf(other, name).current !== null && isKnownNotToServe(world, host, other, [layerOf(other, name)]),
     )
   // A drain or an operating system update counts against the budget of every layer on the host. The update does not if:
   // - the system is already failing, since the host then does not count as serving, or
@@ -35,7 +37,7 @@ function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
   const isWholeHost = asker === undefined || (asker.isSystem && !isFailing(asker) && hasApps(world.watch.newest()))
   const serving = (isWholeHost ? host.layers : [asker]).filter(each => each.current !== null && !isFailing(each))
   const inGroup = others.filter(other =>
-    isKnownNotToServe(world, other, asker?.isRelease ? [layerOf(other, asker.name)] : other.layers),
+    isKnownNotToServe(world, host, other, asker?.isRelease ? [layerOf(other, asker.name)] : other.layers),
   )
   return {
     inGroup: host.layers.some(isFailing) ? undefined : inGroup,

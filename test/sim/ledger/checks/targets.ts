@@ -115,14 +115,18 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
 function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: Digest): boolean {
   const rollouts = rolloutsOf(world, value, layer)
   const last = rollouts.at(-1)
-  if (last === undefined || (hasApps(value) ? last : value).phase === 'paused') return false
+  if (last === undefined) return false
+  // A stall only reports that nothing moves. Unlike an operator's pause, it keeps no host from trying.
+  const app = appOf(value, layer.name)
+  const phase = app?.phase === 'paused' && app.reason.code === 'stalled' ? app.resumeTo : last.phase
+  if ((hasApps(value) ? phase : value.phase) === 'paused') return false
   // An aborted rollout normally keeps hosts on their current image. But if a later rollout of that image is rolled
   // back, every host that runs the image may leave it, even a host that the later plan did not select.
   const isUndone = rollouts
     .slice(rollouts.findLastIndex(past => past.phase === 'aborted') + 1)
     .some(past => ['reversing', 'rolled-back'].includes(past.phase) && past.plan.image === layer.current)
   if (isHeldByAbort(rollouts, host, layer) && !isUndone) return false
-  const { plan, phase } = last
+  const { plan } = last
   if (phase === 'reversing') return to === plan.previous && (selects(plan, host) || layer.current === plan.image)
   if (phase === 'canary' || phase === 'rolling' || phase === 'soaking')
     return to === plan.image && selects(plan, host) && Number.isFinite(layer.failingSince)

@@ -1,6 +1,6 @@
 import type { Digest, Plan } from '../../../../protocol/index.ts'
 import type { LedgerValue } from '../../../../rollout/index.ts'
-import { appOf, hasApps, isActive, isPastFailureLimit, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
+import { appOf, hasApps, isActive, isPastFailureLimit, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
 /** Looks up the plans and orders that operators have signed. */
 export interface Signed {
@@ -47,8 +47,14 @@ export function* violationsBetween(before: LedgerValue, value: LedgerValue, sign
 const stopsItself = (value: LedgerValue, rollout: Rollout, plan: Plan): boolean =>
   plan.previous === null &&
   (failedItsPreDeploy(value, plan) ||
-    (plan.onFailure === 'stop' &&
-      (isPastFailureLimit(rollout, plan) || (appOf(value, plan.layer)?.lost?.length ?? 0) > plan.maxUnavailable)))
+    (plan.onFailure === 'stop' && (isPastFailureLimit(rollout, plan) || lostTooMany(value, rollout, plan))))
+
+/** Whether the voters reclaimed more hosts with the new image than may be down, or during a soak all that had it. */
+function lostTooMany(value: LedgerValue, { soakUntil, ok }: Rollout, plan: Plan): boolean {
+  const lost = appOf(value, plan.layer)?.lost?.length ?? 0
+  const updated = plan.roster.filter((_, index) => isSet(ok, index)).length
+  return lost > plan.maxUnavailable || (soakUntil > 0 && lost > 0 && lost >= updated)
+}
 
 /**
  * Whether the rollout ended because its pre-deploy command failed or had no host to run on. The command's recorded
