@@ -10,7 +10,7 @@ const ISOLATED = 'test/**/*.isolated.test.ts'
 /** Tests of rules that hold in both ledger formats. Each runs a second time with the format of fleetd 0.1 and 0.2. */
 const BOTH_FORMATS = [
   'ledger/rules/{apply,departures,readmit,stages}',
-  'ledger/{paxos/acceptor,state/newer-values,state/seat,voters/recovery,local/reconcile,plans/validate}',
+  'ledger/{paxos/acceptor,state/newer-values,state/roster-id,voters/recovery,local/reconcile,plans/validate}',
   'replacement/{consent,converge,cut-off,head-start,in-flight,permit,replacement,target,upgrade-path}',
   'host/drift/divergence',
 ].map(files => `test/rollout/${files}.test.ts`)

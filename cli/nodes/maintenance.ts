@@ -1,5 +1,5 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { type DriftReportView, FleetError, type MarkOrder, type MemberView } from '../../protocol/index.ts'
+import { type DriftReportView, FleetError, type MemberView, type NodeOrder } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain, stamp } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
@@ -24,7 +24,7 @@ interface Options {
 
 /** Describes a maintenance command: the signed order to send, how to detect its completion, and what to print. */
 interface Verb {
-  readonly act: MarkOrder['act']
+  readonly act: NodeOrder['act']
   /** Whether the node has completed the order. Throws if the order has failed. */
   isOver(context: Context, kept: DriftReportView, member: MemberView): boolean | Promise<boolean>
   /** The messages printed after the node's name: `begun` with --detach, and `over` on completion. */

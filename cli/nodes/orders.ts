@@ -1,10 +1,10 @@
 import {
   type DriftReportView,
-  MARK_ORDER,
-  type MarkOrder,
   type MemberView,
   type Millis,
-  markOrderSchema,
+  NODE_ORDER,
+  type NodeOrder,
+  nodeOrderSchema,
   sign,
   toDocument,
 } from '../../protocol/index.ts'
@@ -15,7 +15,7 @@ import { assertOperator, readAuthority } from '../trust/authority.ts'
 import { loadKey } from '../trust/keys/store.ts'
 import { findNode } from './find.ts'
 
-type Request = Pick<MarkOrder, 'act' | 'layer' | 'reason'> & { readonly ttl?: number }
+type Request = Pick<NodeOrder, 'act' | 'layer' | 'reason'> & { readonly ttl?: number }
 
 /** Signs an order for one node, and asks the connected daemon to deliver the order to that node. */
 export async function sendNodeOrder(
@@ -28,8 +28,8 @@ export async function sendNodeOrder(
   assertOperator(authority, operator.publicKey, context.keyFile)
   const now = Date.now() as Millis
   const until = ttl === 0 ? 0 : now + ttl
-  const body = checked(markOrderSchema, { node: member.id, layer, act, until, reason })
-  const order = sign(MARK_ORDER, authority.fleet, now, body, [operator])
+  const body = checked(nodeOrderSchema, { node: member.id, layer, act, until, reason })
+  const order = sign(NODE_ORDER, authority.fleet, now, body, [operator])
   return context.client.call('POST /v1/marks', { body: { statement: toDocument(order.bytes) } })
 }
 
@@ -64,11 +64,11 @@ export const hotfix = (act: 'hotfix' | 'extend' | 'clear') =>
     const { layer, ttl, reason = '' } = options
     const member = await findNode(context, node)
     const kept = await sendNodeOrder(context, member, { act, layer, reason, ...(ttl === undefined ? {} : { ttl }) })
-    const mark = kept.layers.find(each => each.layer === layer)?.marks.find(({ why }) => why === 'hotfix')
+    const hotfix = kept.layers.find(each => each.layer === layer)?.marks.find(({ why }) => why === 'hotfix')
     context.show(kept, () =>
       act === 'clear'
         ? `the hotfix on ${kept.name} has ended; the clean image will be reinstalled when the disruption budget allows`
-        : `layer ${layer} of ${kept.name} may be changed manually until ${stamp(mark?.due ?? 0)}; then the clean image is reinstalled`,
+        : `layer ${layer} of ${kept.name} may be changed manually until ${stamp(hotfix?.due ?? 0)}; then the clean image is reinstalled`,
     )
     return
   }

@@ -13,7 +13,7 @@ import {
   plansIn,
   rolloutsIn,
   selectorsOf,
-  vacantSeat,
+  vacantRosterId,
 } from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import { timeLimit } from '../base/time-limit.ts'
@@ -119,7 +119,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
           plan.select !== undefined &&
           labels.matches(plan.select) === true &&
           [app, placementAfter(app, plan)].every(each => isPlaced(each, network.self, labels))
-        return vacantSeat(
+        return vacantRosterId(
           app,
           plan,
           { node: network.self, selected },

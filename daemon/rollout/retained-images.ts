@@ -17,7 +17,7 @@ import {
   appState,
   appsOf,
   type HostLabels,
-  isFenced,
+  isWrittenOff,
   type LedgerValue,
   matchesPlacement,
   type PlanLookup,
@@ -142,7 +142,7 @@ export function imagesForFailover(
       // This node ignores that it is full, so that it tries again later.
       const free = reliable.filter(
         member =>
-          !keepers.includes(member) && !isFenced(ledger, member.id) && (!member.full || member.id === view.self),
+          !keepers.includes(member) && !isWrittenOff(ledger, member.id) && (!member.full || member.id === view.self),
       )
       const able = free.filter(canRun)
       const elsewhere = able.filter(({ zone }) => zone !== keepers[0]!.zone)

@@ -8,7 +8,7 @@ import { standingSchema } from './rollouts.ts'
 
 const text = z.string().max(2048)
 
-export const markSchema = z.object({
+export const taintViewSchema = z.object({
   why: z.enum(['manual', 'drift', 'hotfix', 'age', 'promise']),
   reason: text,
   by: text,
@@ -16,7 +16,7 @@ export const markSchema = z.object({
   /** When the slot is due to be reinstalled for this reason. */
   due: time,
 })
-export type MarkView = z.infer<typeof markSchema>
+export type TaintView = z.infer<typeof taintViewSchema>
 
 /** What one layer of a node runs, and how that compares with its image. */
 export const layerDriftSchema = z.object({
@@ -27,7 +27,7 @@ export const layerDriftSchema = z.object({
   since: time.nullable(),
   /** When the slot will reach its layer's maximum age. Null if the layer has no maximum age. */
   until: time.nullable(),
-  marks: list(markSchema),
+  marks: list(taintViewSchema),
   /** The slot's last comparison with its image. Null if it has not been compared yet. */
   compared: z
     .object({
@@ -94,7 +94,7 @@ export const driftQuerySchema = z.strictObject({ node: nodeRef.optional() })
 export const scanSchema = z.strictObject({ node: nodeRef.optional() })
 
 export const hotfixesSchema = z.object({
-  hotfixes: list(z.object({ node: nodeId, name: z.string(), layer: label, mark: markSchema })),
+  hotfixes: list(z.object({ node: nodeId, name: z.string(), layer: label, mark: taintViewSchema })),
   /** Members that report a hotfix but did not answer. */
   silent: list(z.object({ node: nodeId, name: z.string() })),
 })

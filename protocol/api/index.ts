@@ -13,8 +13,8 @@ export {
   type DriftReportView,
   type Hotfixes,
   type LayerDrift,
-  type MarkView,
   parseDriftReport,
+  type TaintView,
 } from './drift.ts'
 export type * from './events.ts'
 export type * from './evidence.ts'

@@ -1,7 +1,7 @@
 import { FleetError, toFleetError } from '../errors.ts'
 import type { Millis } from '../identity/ids.ts'
 import { COPIES_ORDER, type CopiesOrder } from '../statements/copies.ts'
-import { MARK_ORDER, type MarkOrder } from '../statements/mark.ts'
+import { NODE_ORDER, type NodeOrder } from '../statements/node-order.ts'
 import { RECOVERY, type Recovery } from '../statements/recovery.ts'
 import { isNodeVerb, ORDER, type Order, PLAN, type Plan } from '../statements/rollout.ts'
 import { open, type Statement, type StatementKind } from '../statements/statement.ts'
@@ -80,8 +80,8 @@ function tryOpenStoredPlan(authority: Authority, bytes: Uint8Array): Statement<P
 }
 
 /** Verifies an operator's order to one node. Checking for expiry and replay is left to the target node. */
-export function openMarkOrder(authority: Authority, bytes: Uint8Array, now: Millis): Statement<MarkOrder> {
-  const order = openOperatorStatement(MARK_ORDER, authority, bytes)
+export function openNodeOrder(authority: Authority, bytes: Uint8Array, now: Millis): Statement<NodeOrder> {
+  const order = openOperatorStatement(NODE_ORDER, authority, bytes)
   assertNotFromTheFuture(order, now)
   return order
 }

@@ -8,7 +8,7 @@ export interface Cause {
 }
 
 /** The kinds of audit entry that describe the node's condition, rather than a step in replacing an image. */
-const MARKS: readonly string[] = ['taint', 'drift', 'hotfix', 'promise', 'repair']
+const TAINT_KINDS: readonly string[] = ['taint', 'drift', 'hotfix', 'promise', 'repair']
 
 /**
  * Finds the audit entries that explain each layer's image and each taint (a mark that forces a reinstall). An update's
@@ -17,7 +17,7 @@ const MARKS: readonly string[] = ['taint', 'drift', 'hotfix', 'promise', 'repair
 export function causesOf(entries: readonly AuditEntry[], layers: readonly string[]): Cause[] {
   return [
     ...layers.flatMap(layer => causeOfLayer(entries, layer) ?? []),
-    ...causeOfMarks(entries).map(steps => ({ layer: steps[0]!.detail.layer ?? null, steps })),
+    ...causeOfTaints(entries).map(steps => ({ layer: steps[0]!.detail.layer ?? null, steps })),
   ]
 }
 
@@ -56,14 +56,14 @@ function taintsBehind(entries: readonly AuditEntry[], change: AuditEntry): Audit
   const { layer, image, from } = change.detail
   if (image !== from) return []
   const earlier = entries.filter(({ seq, detail }) => seq < change.seq && detail.layer === layer)
-  return causeOfMarks(earlier).flat()
+  return causeOfTaints(earlier).flat()
 }
 
 /** Collects the entries of each unresolved taint (per layer) and each broken host promise, newest first. */
-function causeOfMarks(entries: readonly AuditEntry[]): AuditEntry[][] {
+function causeOfTaints(entries: readonly AuditEntry[]): AuditEntry[][] {
   const open = new Map<string, AuditEntry[]>()
   for (const entry of entries) {
-    if (!MARKS.includes(entry.kind)) continue
+    if (!TAINT_KINDS.includes(entry.kind)) continue
     const { promise, layer = '' } = entry.detail
     const key = promise === undefined ? layer : `promise ${promise}`
     if (entry.detail.state === 'over') open.delete(key)

@@ -1,6 +1,6 @@
 import { isReachable, PRE_DEPLOY } from '../../protocol/index.ts'
 import { openRunOf } from '../ledger/apps/runs.ts'
-import { isFenced } from '../ledger/rules/exclusions.ts'
+import { isWrittenOff } from '../ledger/rules/exclusions.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import type { JobRun, LedgerValue } from '../ledger/state/value.ts'
 import type { Duty, DutyView, Finding } from './duty.ts'
@@ -55,7 +55,7 @@ function sightingOf({ members, value, watchedMs }: DutyView, run: JobRun, before
  * run on an unreachable host needs no such wait, because no second run can start until an operator deploys again.
  */
 function isLost({ value, watchedMs }: DutyView, { job, run }: OpenRun, { isGone, since }: Sighting): boolean {
-  if (isGone && isFenced(value, run.node)) return true
+  if (isGone && isWrittenOff(value, run.node)) return true
   return watchedMs - since >= GRACE_MS + (isGone && job === PRE_DEPLOY ? 0 : run.timeout)
 }
 

@@ -56,8 +56,8 @@ export { apply, type GroupRules, plansNeeded, successor, withRules } from './red
 export { type Asker, admit, forbidden, type Sender } from './reducer/authorize.ts'
 export { afterAbort } from './reducer/decide.ts'
 export { budgetOutsideRollout, overBudget, zoneIn } from './rules/budget.ts'
-export { type Presence, vacantSeat } from './rules/departures.ts'
-export { countOverflow, isDenied, isFenced, withExclusionsOf } from './rules/exclusions.ts'
+export { type Presence, vacantRosterId } from './rules/departures.ts'
+export { countOverflow, isDenied, isWrittenOff, withExclusionsOf } from './rules/exclusions.ts'
 export { WRITTEN_OFF } from './rules/readmit.ts'
 export { isRefusal, refuse } from './rules/refusal.ts'
 export {
@@ -94,6 +94,7 @@ export {
   type PermitKind,
   type PlanLookup,
   type Refusal,
+  UNHEALTHY,
   type UnavailableMember,
 } from './state/value.ts'
 export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } from './voters/handovers.ts'

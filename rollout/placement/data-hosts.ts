@@ -9,7 +9,7 @@ import {
   type Plan,
 } from '../../protocol/index.ts'
 import { placementAfter } from '../ledger/apps/progress.ts'
-import { isFenced } from '../ledger/rules/exclusions.ts'
+import { isWrittenOff } from '../ledger/rules/exclusions.ts'
 import { activePhase, isForward } from '../ledger/rules/stages.ts'
 import type { App, AppState, DataHost, DataRecord, PlanLookup } from '../ledger/state/value.ts'
 import type { ListedMember } from '../members.ts'
@@ -36,7 +36,7 @@ export interface MembersView extends Pick<MemoryView, 'value' | 'labelsOf'> {
 export type RolloutsView = MembersView & { readonly plans: PlanLookup }
 
 const presentIn = ({ value, members }: MembersView): ListedMember[] =>
-  members.filter(({ id, group, status }) => group === value.group && status !== 'left' && !isFenced(value, id))
+  members.filter(({ id, group, status }) => group === value.group && status !== 'left' && !isWrittenOff(value, id))
 
 export function placedHosts(view: MembersView, placed: Pick<App, 'placement' | 'assignment'>): PlacedHosts {
   let byId: Map<NodeId, ListedMember> | undefined

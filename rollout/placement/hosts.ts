@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { capabilitiesOf, LIMITS, type Millis, type NodeId, type Placement } from '../../protocol/index.ts'
-import { isFenced } from '../ledger/rules/exclusions.ts'
+import { isWrittenOff } from '../ledger/rules/exclusions.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import { coversHost } from '../ledger/state/state.ts'
 import type { App, Permit } from '../ledger/state/value.ts'
@@ -77,7 +77,7 @@ export function replicaHosts(
   return [
     ...listed,
     ...unlisted.map((node): ReplicaHost => {
-      const isLost = isFenced(value, node) || isOverdue(view, view.watchingSince, placement)
+      const isLost = isWrittenOff(value, node) || isOverdue(view, view.watchingSince, placement)
       const state = isLost ? 'lost' : 'down'
       return { node, zone: '', matches, state, replica: 'none', dataRank: dataRankOf(node), load: 0 }
     }),
@@ -94,7 +94,7 @@ function stateOf(
   placement: Placement,
   whole: Permit | undefined,
 ): ReplicaHost['state'] {
-  if (status === 'left' || isFenced(view.value, id)) return 'lost'
+  if (status === 'left' || isWrittenOff(view.value, id)) return 'lost'
   if (status !== 'alive' && status !== 'suspect') return isOverdue(view, since, placement) ? 'lost' : 'down'
   const handsOver = layers.some(({ surges, state }) => surges === true && state === 'draining')
   if (drained !== null || handsOver || whole?.kind === 'drain') return 'vacating'

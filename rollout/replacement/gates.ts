@@ -5,7 +5,7 @@ import { zoneIn } from '../ledger/rules/budget.ts'
 import { activePhase, isForward, stageEnd, stagesOf } from '../ledger/rules/stages.ts'
 import { hasBit } from '../ledger/state/bits.ts'
 import { describePhase } from '../ledger/state/reasons.ts'
-import { seatOf } from '../ledger/state/seat.ts'
+import { rosterIdOf } from '../ledger/state/roster-id.ts'
 import type { AppState, PermitKind } from '../ledger/state/value.ts'
 import type { Consent } from './types.ts'
 
@@ -81,7 +81,7 @@ export function stageGate(value: AppState, plan: Plan, index: number, failing: b
 export function noPermitFree(
   value: AppState,
   plan: Plan | undefined,
-  { node, seat }: { readonly node: NodeId; readonly seat: NodeId },
+  { node, rosterId }: { readonly node: NodeId; readonly rosterId: NodeId },
   budget: number,
 ): string | undefined {
   const zones = plan?.zones ?? null
@@ -95,7 +95,7 @@ export function noPermitFree(
   const permits = value.permits.filter(permit => disrupts(value, permit))
   if (permits.length >= budget) return `other hosts are using the whole disruption budget of ${budget}`
   if (zones === null) return undefined
-  const zone = zoneIn(plan, seat)
+  const zone = zoneIn(plan, rosterId)
   const beside = permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === zone).length
   return beside < zones.cap
     ? undefined
@@ -109,18 +109,18 @@ export function noPermitFree(
 export function queuePosition(
   value: AppState,
   plan: Plan,
-  seat: NodeId,
+  rosterId: NodeId,
   kind: PermitKind,
 ): { before: number; behind: number } {
   const { zones } = plan
-  const held = new Set(value.permits.map(seatOf))
+  const held = new Set(value.permits.map(rosterIdOf))
   const room = zones?.names.map(
     name => zones.cap - value.permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === name).length,
   )
   const free = Math.max(1, plan.maxUnavailable - value.permits.length)
   let before = 0
   for (const [index, other] of plan.roster.entries()) {
-    if (other === seat || before + 1 - free >= FAR) break
+    if (other === rosterId || before + 1 - free >= FAR) break
     const ok = hasBit(value.ok, index)
     const pending = kind === 'revert' ? ok : !ok && !hasBit(value.failed, index) && !hasBit(value.writtenOff, index)
     if (!pending || held.has(other)) continue

@@ -14,7 +14,7 @@ export type {
   Exit,
   HostCondition,
   Intent,
-  Mark,
+  Reinstall,
   ReplacementEffect,
   ReplacementInput,
   SwitchReport,

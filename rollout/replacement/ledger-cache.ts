@@ -20,20 +20,20 @@ export class LedgerCache {
   plans: PlanLookup = () => undefined
   host: HostLabels = UNSELECTED
   /** The id under which the plan lists this node: its own, or that of the host whose place it has taken. */
-  seat: NodeId
+  rosterId: NodeId
   private readonly node: NodeId
   private readonly layer: string
 
   constructor(node: NodeId, layer: string) {
     this.node = node
-    this.seat = node
+    this.rosterId = node
     this.layer = layer
   }
 
-  observe({ value, plans, host = UNSELECTED, seat = this.node }: Input<'ledger'>): AppState {
+  observe({ value, plans, host = UNSELECTED, rosterId = this.node }: Input<'ledger'>): AppState {
     this.plans = plans
     this.host = host
-    this.seat = seat
+    this.rosterId = rosterId
     return this.set(value)
   }
 

@@ -5,7 +5,7 @@ import { backoff, NO_CONDITIONS, type ReplacementState, type Stage } from './sta
 import { IN_PLACE } from './strategies/in-place.ts'
 import type { ReplacementStrategy } from './strategies/strategy.ts'
 import { awaitsVoters, moveTo, needsNoPermit, rowOf, type StageInput } from './transitions.ts'
-import type { Input, Intent, Mark, ReplacementEffect, ReplacementInput } from './types.ts'
+import type { Input, Intent, Reinstall, ReplacementEffect, ReplacementInput } from './types.ts'
 import { reportRelapse, runsNewImage } from './verification.ts'
 
 export interface ReplacementInit {
@@ -17,8 +17,8 @@ export interface ReplacementInit {
   readonly current: Digest | null
   /** The write-ahead record of an unfinished replacement, if one was on disk at startup. */
   readonly intent: Intent | null
-  /** Why the current slot must be reinstalled, if it was already marked as tainted at startup. */
-  readonly mark?: Mark | null
+  /** Why the current slot must be reinstalled, if that was known at startup. */
+  readonly reinstall?: Reinstall | null
   /**
    * Converts a step's `now` to wall-clock time, for expiry and maintenance windows. Omit if `now` is wall-clock time.
    */
@@ -72,7 +72,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     setback: null,
     strikes: null,
     current: init.current ?? (strategy.withoutImage === 'installed-system' ? INSTALLED_SYSTEM : null),
-    mark: init.mark ?? null,
+    reinstall: init.reinstall ?? null,
     health: { state: 'unknown', reason: 'no check has run yet' },
     consent: null,
     staged: NO_CONDITIONS,
@@ -140,13 +140,13 @@ function record(m: ReplacementState, input: ReplacementInput): void {
   switch (input.type) {
     case 'ledger':
       return recordLedger(m, input)
-    case 'marked':
+    case 'reinstall':
       // An operator's order to reinstall is also an order to try again.
-      if (input.mark?.ordered === true && m.mark?.ordered !== true) {
+      if (input.reinstall?.ordered === true && m.reinstall?.ordered !== true) {
         m.setback = null
         m.strategy.forgetAttempts?.()
       }
-      m.mark = input.mark
+      m.reinstall = input.reinstall
       return
     case 'consent':
       m.consent = input.consent

@@ -37,11 +37,11 @@ const SETBACK_MS = { drain: 30_000, converge: 10 * 60_000, factor: 4, last: 6 * 
 
 /** Returns how many milliseconds to wait before fetching. */
 export function headStartOfOthers({ ledger }: ReplacementState, wanted: ReplacementTarget): number {
-  const { app, plan, seat } = ledger
+  const { app, plan, rosterId } = ledger
   if (plan === undefined || wanted.kind !== 'replace' || wanted.converges || wanted.failing || app!.local) return 0
   const { roster, maxUnavailable } = plan.body
   const settled = countSettled(app!)
-  const before = Math.max(0, roster.indexOf(seat) - settled.ok - settled.failed)
+  const before = Math.max(0, roster.indexOf(rosterId) - settled.ok - settled.failed)
   return Math.min(MAX_HEAD_START_MS, Math.floor(before / maxUnavailable) * wanted.minHealthy * HEAD_START)
 }
 

@@ -1,6 +1,6 @@
 import { type Digest, type Millis, type NodeId, type Plan, type Statement, shortNameOf } from '../../protocol/index.ts'
 import { isPausedByStall } from '../ledger/apps/stall.ts'
-import { describePhase, isFenced, settled } from '../ledger/index.ts'
+import { describePhase, isWrittenOff, settled } from '../ledger/index.ts'
 import { WRITTEN_OFF } from '../ledger/rules/readmit.ts'
 import { activePhase, cannotRollBack, isBehind, isForward, isOver, rollbackImage } from '../ledger/rules/stages.ts'
 import { hasBit } from '../ledger/state/bits.ts'
@@ -17,7 +17,7 @@ import {
   stageGate,
   windowGate,
 } from './gates.ts'
-import type { Consent, Mark } from './types.ts'
+import type { Consent, Reinstall } from './types.ts'
 import { nextOnUpgradePath } from './upgrade-path.ts'
 
 /** The image that the ledger wants on this layer, and whether the node may request a permit now. */
@@ -72,7 +72,7 @@ export interface TargetInput extends DesiredInput {
    * The id to look up in the plan's host list. It is this node's own, unless the node was launched to replace a listed
    * host or is updating in place of an absent one.
    */
-  readonly seat: NodeId
+  readonly rosterId: NodeId
   /** Whether the layer runs app releases and so may be emptied. False for layers declared in fleetd.yaml. */
   readonly removable: boolean
   /**
@@ -80,7 +80,7 @@ export interface TargetInput extends DesiredInput {
    * known.
    */
   readonly newestPlan?: Statement<Plan> | undefined
-  readonly mark: Mark | null
+  readonly reinstall: Reinstall | null
   readonly consent: Consent | null
   /** Whether something serves even if the layer has no image, as an instance or the packaged fleetd does. */
   readonly runsWithoutImage?: boolean
@@ -103,7 +103,7 @@ export function nextMove(input: TargetInput): Move {
   const situation = { plan, ...input }
   const desired = desiredImage(input)
   if (desired.type === 'stop' && input.removable) return stop(situation, desired)
-  if (isFenced(value, node)) return nothing(WRITTEN_OFF)
+  if (isWrittenOff(value, node)) return nothing(WRITTEN_OFF)
   if (value.plan !== null && plan === undefined)
     return nothing(`plan ${value.generation} has not reached this node yet`)
   if (desired.type === 'stay' && desired.cause === 'undecided') return nothing(desired.reason)
@@ -120,14 +120,14 @@ export function nextMove(input: TargetInput): Move {
  * toward the app's capacity.
  */
 function stop(
-  { now, value, plan, seat, current, consent }: Situation,
+  { now, value, plan, rosterId, current, consent }: Situation,
   { cause, reason }: Extract<Desired, { type: 'stop' }>,
 ): Move {
   if (current !== null)
     return consent === null || now < consent.until || cause === 'failed'
       ? { type: 'remove', reason }
       : nothing(`${reason}, but the host's group is protected: waiting for an operator's consent (${consent.ask})`)
-  const index = plan?.body.roster.indexOf(seat) ?? -1
+  const index = plan?.body.roster.indexOf(rosterId) ?? -1
   const isAwaited = index >= 0 && activePhase(value) === 'reversing' && hasBit(value.ok, index)
   return isAwaited ? { type: 'already', image: plan!.body.previous! } : nothing(reason)
 }
@@ -159,16 +159,16 @@ function idleReason({ value, plan }: Situation, desired: Desired): string {
  * Whether the node must not install the plan's image on its own. That is so if the plan lists this node, and is either
  * still running or has failed on this node.
  */
-function isBoundByRoster({ seat, value, plan }: Situation, move: Extract<Desired, { type: 'move' }>): boolean {
-  const index = plan?.body.roster.indexOf(seat) ?? -1
+function isBoundByRoster({ rosterId, value, plan }: Situation, move: Extract<Desired, { type: 'move' }>): boolean {
+  const index = plan?.body.roster.indexOf(rosterId) ?? -1
   if (index < 0 || move.plan.id !== plan?.id || move.kind === 'revert') return false
   return hasBit(value.failed, index) || !isOver(value.phase)
 }
 
 /** Returns this node's next step in the current rollout, or undefined if it has no step to take. */
 function rosterStep(situation: InRollout): Move | undefined {
-  const { seat, current, value, plan } = situation
-  const index = plan.body.roster.indexOf(seat)
+  const { rosterId, current, value, plan } = situation
+  const index = plan.body.roster.indexOf(rosterId)
   if (index < 0) return undefined
   const phase = activePhase(value)
   if (isForward(phase)) return forward(situation, index)
@@ -191,13 +191,13 @@ function failedBefore({ value, plan: { body } }: InRollout, index: number): Move
 }
 
 function forward(situation: InRollout, index: number): Move {
-  const { now, current, value, plan, mark, failing } = situation
+  const { now, current, value, plan, reinstall, failing } = situation
   const { body } = plan
   if (hasBit(value.failed, index)) return failedBefore(situation, index)
   if (now > body.notAfter) return nothing(`plan ${body.generation} expired on ${new Date(body.notAfter).toISOString()}`)
   if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
   // A change of placement alone is not about the hosts that stay, so it leaves their open hotfixes alone.
-  const staysAsIs = mark === null || (!mark.due && movesOnly(body))
+  const staysAsIs = reinstall === null || (!reinstall.due && movesOnly(body))
   if (current === body.image && staysAsIs) return { type: 'already', image: current }
   const preDeploy = preDeployGate(value, body)
   const blocked =
@@ -266,17 +266,17 @@ const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | un
  * only a taint set by an operator causes a reinstall.
  */
 function reinstall(situation: Situation): Move | undefined {
-  const { current, value, plans, mark } = situation
-  if (mark?.due !== true || current === null) return undefined
+  const { current, value, plans, reinstall } = situation
+  if (reinstall?.due !== true || current === null) return undefined
   const { phase } = settled(value)
-  if (phase === 'aborted' ? !mark.ordered : !isOver(phase)) return undefined
+  if (phase === 'aborted' ? !reinstall.ordered : !isOver(phase)) return undefined
   const last = value.history.at(-1)
   const plan = (last && plans(last.plan)) ?? situation.newestPlan
   if (plan === undefined) return undefined
   const blocked =
     otherLayerGate(situation) ??
     deployWindowGate(situation, plan.body) ??
-    (mark.ordered ? undefined : consentGate(situation, plan))
+    (reinstall.ordered ? undefined : consentGate(situation, plan))
   const to = { image: current, version: `${current.slice(0, 12)} (reinstall)` }
   return replace(situation, { plan, kind: 'renew', converges: true, ...to }, blocked)
 }
@@ -284,7 +284,7 @@ function reinstall(situation: Situation): Move | undefined {
 type Change = Pick<ReplacementTarget, 'image' | 'version' | 'kind' | 'converges'> & { readonly plan: Statement<Plan> }
 
 function replace(situation: Situation, change: Change, blocked: Gate | undefined): Move {
-  const { value, seat, failing } = situation
+  const { value, rosterId, failing } = situation
   const { plan, image, version, kind, converges } = change
   const full = noPermitFree(
     value,
@@ -293,7 +293,7 @@ function replace(situation: Situation, change: Change, blocked: Gate | undefined
     converges ? value.budget.hosts : plan.body.maxUnavailable,
   )
   const { before, behind } =
-    converges || failing ? { before: 0, behind: 0 } : queuePosition(value, plan.body, seat, kind)
+    converges || failing ? { before: 0, behind: 0 } : queuePosition(value, plan.body, rosterId, kind)
   const paused = value.phase === 'paused' && !isPausedByStall(value)
   const passing = kind === 'replace' && image !== plan.body.image
   const waitingFor = paused

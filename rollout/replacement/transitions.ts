@@ -64,7 +64,7 @@ const IDLE: Stage = { at: 'idle' }
 /** A stage without a permit has disrupted nothing, so it is abandoned whenever the layer should do something else. */
 const WITHOUT_PERMIT: Row<Stage> = {
   ledger: reconcile,
-  marked: reconcile,
+  reinstall: reconcile,
   consent: reconcile,
   // A layer that fails its checks need not wait its turn.
   health: (m, _, { wasFailing }) => (wasFailing === (m.health.state === 'failing') ? undefined : reconcile(m)),
@@ -102,7 +102,7 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
       setStatus(m, 'fetching', "no image is installed; fetching the group's current image")
     },
     retry: (m, { image }) => void m.effects.push({ type: 'stage', image, plan: planOfImage(m, image) }),
-    marked: () => undefined,
+    reinstall: () => undefined,
     consent: () => undefined,
     beside(m) {
       if (m.again !== null) m.again = m.now

@@ -1,5 +1,5 @@
 import type { Digest, Health, LayerState, Millis, NodeId } from '../../protocol/index.ts'
-import type { LedgerValue, Permit, PermitKind, PlanLookup, Refusal } from '../ledger/state/value.ts'
+import type { LedgerValue, Permit, PermitKind, PlanLookup, Refusal, UNHEALTHY } from '../ledger/state/value.ts'
 import type { HostLabels } from '../placement/index.ts'
 
 /**
@@ -121,8 +121,8 @@ export interface ReleaseIntent {
   readonly attempts?: Attempts
 }
 
-/** The current slot's taint, which says why the slot must be reinstalled. */
-export interface Mark {
+/** Why the current slot must be installed again, although its image stays the same. */
+export interface Reinstall {
   readonly reason: string
   /** Whether an operator set the taint. If so, the reinstall needs no separate consent, even in a protected group. */
   readonly ordered: boolean
@@ -183,10 +183,9 @@ export type ReplacementInput =
        * The host whose place in the plan this node takes, if any: one that it was launched to replace, or one that is
        * absent.
        */
-      readonly seat?: NodeId | undefined
+      readonly rosterId?: NodeId | undefined
     }
-  /** The current slot's taint changed. `mark` is null if the taint was cleared. */
-  | { readonly type: 'marked'; readonly mark: Mark | null }
+  | { readonly type: 'reinstall'; readonly reinstall: Reinstall | null }
   | { readonly type: 'staged'; readonly image: Digest; readonly conditions?: Conditions }
   /** The operators' consent changed. Null means that the group is not protected and needs none. */
   | { readonly type: 'consent'; readonly consent: Consent | null }
@@ -291,6 +290,11 @@ export type ReplacementEffect =
   /** Report to the ledger that this node already runs the target image. */
   | { readonly type: 'already'; readonly generation: number; readonly image: Digest }
   /** Report to the ledger that this node became unhealthy after its update. Repeated until the ledger records it. */
-  | { readonly type: 'unwell'; readonly generation: number; readonly reason: string; readonly inconclusive?: true }
+  | {
+      readonly type: typeof UNHEALTHY
+      readonly generation: number
+      readonly reason: string
+      readonly inconclusive?: true
+    }
   /** The layer's state changed. Update the health report and log the change. */
   | { readonly type: 'state'; readonly state: LayerState; readonly reason: string }

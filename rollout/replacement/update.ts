@@ -9,17 +9,17 @@ import type { Input, ReplaceIntent } from './types.ts'
 // Which update a layer should make, and whether one that it has begun is still wanted.
 
 export function moveOf(m: ReplacementState, value: AppState): Move {
-  const { seat, host, plans, newestPlan } = m.ledger
+  const { rosterId, host, plans, newestPlan } = m.ledger
   return nextMove({
     now: m.dateOf(m.now),
     value,
     node: m.node,
-    seat,
+    rosterId,
     host,
     plans,
     newestPlan,
     current: m.current,
-    mark: m.mark,
+    reinstall: m.reinstall,
     consent: m.consent,
     failing: m.health.state === 'failing',
     removable: m.strategy.isRemovable,
@@ -48,7 +48,7 @@ export function intentFor(m: ReplacementState, wanted: ReplacementTarget, grant:
   const { permit, before } = grant
   const kind = wanted.converges ? wanted.kind : permit.kind
   const strikes = m.strategy.strikes(m, wanted, permit.token)
-  const reconfigures = m.mark?.reconfigures === true && kind === 'replace' && m.current === wanted.image
+  const reconfigures = m.reinstall?.reconfigures === true && kind === 'replace' && m.current === wanted.image
   return {
     act: 'replace',
     plan: wanted.plan,

@@ -1,6 +1,7 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 import { isLocalLedger } from '../ledger/local/ledger.ts'
 import { hasBit } from '../ledger/state/bits.ts'
+import { UNHEALTHY } from '../ledger/state/value.ts'
 import { type Fault, factsOf, MAX_STRIKES, type Symptom, whoseFault } from './blame.ts'
 import { type Crashes, type ReplacementState, setStatus, type Verifying } from './state.ts'
 import type { Exit, ReplaceIntent } from './types.ts'
@@ -148,16 +149,16 @@ export const runsNewImage = ({ ledger, current }: ReplacementState): boolean =>
 
 /** Reports an idle layer to the ledger as failed if it became unhealthy after its update in the current rollout. */
 export function reportRelapse(m: ReplacementState): void {
-  const { value, app, plan, seat } = m.ledger
+  const { value, app, plan, rosterId } = m.ledger
   if (app === null || plan === undefined || m.health.state !== 'failing' || !runsNewImage(m)) return
-  const index = plan.body.roster.indexOf(seat)
+  const index = plan.body.roster.indexOf(rosterId)
   if (index < 0 || !hasBit(app.ok, index) || hasBit(app.failed, index)) return
   const isTakenDown = app.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')
   // After an outage, the program gets one more deadline to recover.
   const wasCutOff = m.cutOffAt !== null && m.now - m.cutOffAt < plan.body.deadline
   const isLocal = isLocalLedger(value)
   const fault = whoseFault({ symptom: isTakenDown ? 'taken-down' : 'unhealthy', wasCutOff, strikes: 0, isLocal })
-  const report = { type: 'unwell', generation: app.generation, reason: m.health.reason } as const
+  const report = { type: UNHEALTHY, generation: app.generation, reason: m.health.reason } as const
   if (fault === 'image') m.effects.push(report)
   // A device on a local ledger may stay offline for months, so it rolls back now without blaming the image.
   else if (fault === 'network' && isLocal) m.effects.push({ ...report, inconclusive: true })

@@ -40,7 +40,7 @@ function lastPermit(hosts: number, away: number, budget: number): number {
 
   for (const [at, node] of roster.slice(away).entries()) {
     const machine = createReplacement({
-      ...{ node, layer, current: V1, intent: null, mark: null, random: seededRandom(at + 1) },
+      ...{ node, layer, current: V1, intent: null, reinstall: null, random: seededRandom(at + 1) },
     })
     let wakes = 0
     const input = (next: ReplacementInput): void => {

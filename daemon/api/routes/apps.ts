@@ -15,7 +15,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
-import { type AppState, appState, capabilitiesOfLedger, isFenced, newestRollout } from '../../../rollout/index.ts'
+import { type AppState, appState, capabilitiesOfLedger, isWrittenOff, newestRollout } from '../../../rollout/index.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { OWN_USER } from '../../host/drivers/index.ts'
@@ -139,7 +139,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       }),
     )
     if (value === undefined) return local.length === 0 ? undefined : own.flat()
-    const members = listed.filter(each => each.group === group && (isReachable(each) || !isFenced(value, each.id)))
+    const members = listed.filter(each => each.group === group && (isReachable(each) || !isWrittenOff(value, each.id)))
     const statusOf = (app: string) => rollouts.rollouts.statusIn(value, app)
     const shared = await appStatuses({ ...common, value, members, statusOf, plan: plans.get }, filter, appPeers, signal)
     return [...shared.filter(({ app }) => !local.some(([name]) => name === app)), ...own.flat()]
@@ -189,7 +189,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       const scope = { ...query, layer, release: needs, ...(isUndeploy && { placement: null }) }
       const placed = value && (await rollouts.rollouts.place(value, scope, signal)).hosts
       const isEligible = ({ id, group }: MemberSnapshot): boolean =>
-        value === undefined ? group === params.group : placed!.has(id) && !isFenced(value, id)
+        value === undefined ? group === params.group : placed!.has(id) && !isWrittenOff(value, id)
       const involved = await filterInTurns(present(), member => isEligible(member) && isInvolved(member), signal)
       const limit = pLimit(CONCURRENCY)
       const placement = query.placement === undefined ? value && appState(value, layer).placement : query.placement

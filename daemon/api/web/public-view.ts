@@ -6,12 +6,12 @@ import {
   type AppView,
   type DriftReportView,
   FleetError,
-  type MarkView,
   type MemberView,
   type Result,
   type RolloutHost,
   type RolloutStatusView,
   type RouteName,
+  type TaintView,
   type Update,
 } from '../../../protocol/index.ts'
 import type { ResponseFilter } from '../http/index.ts'
@@ -52,7 +52,7 @@ const members = <T extends { readonly members: readonly MemberView[] }>(value: T
 })
 
 /** Redacts a taint's reason, which may name app files or quote a check. Manual, hotfix and age taints are public. */
-const mark = (value: MarkView): MarkView =>
+const taint = (value: TaintView): TaintView =>
   value.why === 'manual' || value.why === 'hotfix' || value.why === 'age' ? value : withoutReason(value)
 
 const app = (value: AppView): AppView => ({
@@ -78,7 +78,7 @@ const drift = ({ layers, drain, drainFailure, ...report }: DriftReportView): Dri
   ...report,
   layers: layers.map(({ marks, compared, ...layer }) => ({
     ...layer,
-    marks: marks.map(mark),
+    marks: marks.map(taint),
     compared: compared && {
       ...compared,
       differences: compared.differences.map(({ what }) => ({ path: WITHHELD.path, what })),
@@ -129,7 +129,7 @@ export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
     unknown,
   }),
   'GET /v1/hotfixes': ({ hotfixes, silent }) => ({
-    hotfixes: hotfixes.map(hotfix => ({ ...hotfix, mark: mark(hotfix.mark) })),
+    hotfixes: hotfixes.map(hotfix => ({ ...hotfix, mark: taint(hotfix.mark) })),
     silent,
   }),
   'GET /v1/drift': drift,

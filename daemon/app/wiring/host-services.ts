@@ -44,7 +44,7 @@ export async function createHostServices(
     config: config.promises,
     store: dataDir,
     suspended: state.promisesSuspended,
-    replace: (layer, reason) => drift.mark(layer, { why: 'promise', reason, by: '', due: millis(0) }),
+    replace: (layer, reason) => drift.taint(layer, { why: 'promise', reason, by: '', due: millis(0) }),
     setting: { cwd: dataDir.path, env: {} },
     audit,
     onChange: health.changed,

@@ -2,15 +2,15 @@ import {
   type DriftReport,
   type Evidence,
   FleetError,
-  type MarkOrder,
   type Millis,
   millis,
   type NodeId,
+  type NodeOrder,
   type Random,
   type Statement,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { type SlotMark, taintsOf, tooOldAt } from '../../../rollout/index.ts'
+import { type Taint, taintsOf, tooOldAt } from '../../../rollout/index.ts'
 import { LOG_TAIL_BYTES, shrinkToLimit, withContent } from '../evidence/index.ts'
 import { createScanner, type Scanner, type ScannerInit } from './scanner.ts'
 import { createTainter, type MonitoredLayer, type TainterInit } from './tainter.ts'
@@ -29,11 +29,11 @@ export interface DriftMonitor {
   /** Starts watching a layer, or updates the settings of a layer that is already watched. */
   watch(slot: MonitoredLayer): void
   /** Taints a layer's current slot, so that it is reinstalled. Throws `not-found` if nothing is installed. */
-  mark(layer: string, mark: Omit<SlotMark, 'at'>): Promise<void>
+  taint(layer: string, taint: Omit<Taint, 'at'>): Promise<void>
   /**
    * Applies a taint or hotfix order that the caller has verified to be for this node. Throws `refused` or `not-found`.
    */
-  order(order: Statement<MarkOrder>): Promise<void>
+  order(order: Statement<NodeOrder>): Promise<void>
   report(): Pick<DriftReport, 'layers'>
   /** Scans all layers for drift now. */
   scan(signal: AbortSignal): Promise<void>
@@ -78,7 +78,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
   const taintIfTooOld = async (slot: MonitoredLayer): Promise<void> => {
     const end = until(slot)
     if (end === null || latest() < end) return
-    await tainter.mark(slot, {
+    await tainter.taint(slot, {
       why: 'age',
       reason: `the installed copy of the image is due for reinstallation (maxAge); it has run since ${new Date(slot.driver.current().since!).toISOString()}`,
       by: '',
@@ -97,7 +97,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
   const schedule = (slot: MonitoredLayer): void => {
     if (stopping.signal.aborted) return
     const end = until(slot) ?? Number.POSITIVE_INFINITY
-    const aged = slot.driver.current().marks.some(({ why }) => why === 'age')
+    const aged = slot.driver.current().taints.some(({ why }) => why === 'age')
     const next = Math.min(nextScan.get(slot.name)!, aged ? Number.POSITIVE_INFINITY : end + now() - latest())
     const timer = setTimeout(
       () =>
@@ -114,14 +114,14 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
 
   const report = (): Pick<DriftReport, 'layers'> => ({
     layers: slots.map(slot => {
-      const { digest, since, marks } = slot.driver.current()
+      const { digest, since, taints } = slot.driver.current()
       return {
         layer: slot.name,
         image: digest ?? null,
         version: digest === undefined ? null : slot.labelOf(),
         since: since ?? null,
         until: until(slot),
-        marks: [...marks],
+        marks: [...taints],
         compared: digest === undefined ? null : scanner.lastResult(slot),
       }
     }),
@@ -143,7 +143,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
       nextScan.set(slot.name, Math.min(soon, nextScan.get(slot.name) ?? soon))
       schedule(slot)
     },
-    mark: async (layer, added) => tainter.mark(slotOf(layer), added),
+    taint: async (layer, added) => tainter.taint(slotOf(layer), added),
     async order(order) {
       const { body } = order
       const chosen =
@@ -159,7 +159,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
     },
     evidence: (layer, cause, reason, signal, left) =>
       collectEvidence(init, scanner, layer, { cause, reason, ...left }, signal),
-    taints: () => taintsOf(slots.flatMap(({ driver }) => driver.current().marks)),
+    taints: () => taintsOf(slots.flatMap(({ driver }) => driver.current().taints)),
     async stop() {
       stopping.abort()
       for (const timer of timers.values()) clearTimeout(timer)

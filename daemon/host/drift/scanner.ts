@@ -63,17 +63,17 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
   const scan = (slot: MonitoredLayer, signal: AbortSignal): Promise<void> =>
     scans(async () => {
       signal.throwIfAborted()
-      const { digest, directory, slot: name, marks } = slot.driver.current()
+      const { digest, directory, slot: name, taints } = slot.driver.current()
       if (digest === undefined || directory === undefined) return
       // Skip a slot that an operator has opened for manual changes (a hotfix): it is expected to differ from its image.
-      if (marks.some(({ why }) => why === 'hotfix')) return
+      if (taints.some(({ why }) => why === 'hotfix')) return
       const install = installOf(slot)
       const record = (result: LayerDrift['compared']) => compared.set(slot.name, { install, result })
       try {
         const drift = await diffOrFetch(slot, digest, directory, signal)
         // The slot may have been replaced, or opened for a hotfix, during the scan.
         const after = slot.driver.current()
-        if (installOf(slot) !== install || after.marks.some(({ why }) => why === 'hotfix')) return
+        if (installOf(slot) !== install || after.taints.some(({ why }) => why === 'hotfix')) return
         record({ at: now(), ...drift, differences: [...drift.differences], error: null })
         if (drift.total === 0) return
         const some = drift.differences.slice(0, 4).map(({ path, what }) => `${path} (${what})`)
@@ -82,7 +82,7 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
           ? '; programs should write data to $FLEET_DATA, and scratch files to their "writable" paths'
           : ''
         const more = drift.total > some.length ? ` and ${drift.total - some.length} more` : ''
-        await tainter.mark(slot, {
+        await tainter.taint(slot, {
           why: 'drift',
           reason: `slot ${name} differs from its image: ${some.join(', ')}${more}${advice}`.slice(0, 1024),
           by: '',

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
-import { FleetError, type MarkOrder, type Millis, millis, type Statement } from '../../../protocol/index.ts'
-import { type SlotMark, withMark } from '../../../rollout/index.ts'
+import { FleetError, type Millis, millis, type NodeOrder, type Statement } from '../../../protocol/index.ts'
+import { type Taint, withTaint } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { DriverHealth, DriverSlots, DriverSteps } from '../drivers/index.ts'
 
@@ -12,14 +12,14 @@ export interface MonitoredLayer {
   readonly driver: DriverSlots & DriverHealth & Pick<DriverSteps, 'surge'>
   labelOf(): string | null
   /** Called when the slot's taints change. */
-  marked(): void
+  tainted(): void
 }
 
 /** Flags installed images (slots) for reinstallation, and records each such taint in the audit log. */
 export interface Tainter {
-  mark(slot: MonitoredLayer, added: Omit<SlotMark, 'at'>): Promise<void>
+  taint(slot: MonitoredLayer, added: Omit<Taint, 'at'>): Promise<void>
   /** Applies an operator's taint or hotfix order to the `chosen` layers, which must not be empty. */
-  apply(order: Statement<MarkOrder>, chosen: readonly MonitoredLayer[]): Promise<void>
+  apply(order: Statement<NodeOrder>, chosen: readonly MonitoredLayer[]): Promise<void>
 }
 
 export interface TainterInit {
@@ -30,10 +30,10 @@ export interface TainterInit {
 }
 
 export function createTainter({ note, latest, log }: TainterInit): Tainter {
-  const mark = async (slot: MonitoredLayer, added: Omit<SlotMark, 'at'>): Promise<void> => {
-    const before = slot.driver.current().marks.find(({ why }) => why === added.why)
+  const taint = async (slot: MonitoredLayer, added: Omit<Taint, 'at'>): Promise<void> => {
+    const before = slot.driver.current().taints.find(({ why }) => why === added.why)
     if (before?.reason === added.reason && before.due === added.due) return
-    await slot.driver.mark(marks => withMark(marks, { ...added, at: latest() }))
+    await slot.driver.changeTaints(taints => withTaint(taints, { ...added, at: latest() }))
     log.warn({ layer: slot.name, why: added.why }, `layer ${slot.name} is tainted: ${added.reason}`)
     note({
       kind: added.why === 'drift' || added.why === 'hotfix' ? added.why : 'taint',
@@ -42,33 +42,33 @@ export function createTainter({ note, latest, log }: TainterInit): Tainter {
       text: added.reason,
       detail: { layer: slot.name, why: added.why, state: 'on', image: slot.driver.current().digest ?? '' },
     })
-    slot.marked()
+    slot.tainted()
   }
 
   return {
-    mark,
+    taint,
     async apply({ body, signers }, chosen) {
       const by = signers.join(' ')
       const [slot] = chosen as [MonitoredLayer]
       switch (body.act) {
         case 'taint':
-          for (const each of chosen) await mark(each, { why: 'manual', reason: body.reason, by, due: millis(0) })
+          for (const each of chosen) await taint(each, { why: 'manual', reason: body.reason, by, due: millis(0) })
           break
         case 'hotfix':
           assertHotfixTime(body.until, latest())
           // Taint first, so that a crash cannot leave the slot writable and untainted.
-          await mark(slot, { why: 'hotfix', reason: body.reason, by, due: body.until })
+          await taint(slot, { why: 'hotfix', reason: body.reason, by, due: body.until })
           await slot.driver.open()
           break
         case 'extend':
         case 'clear': {
-          const open = slot.driver.current().marks.find(({ why }) => why === 'hotfix')
+          const open = slot.driver.current().taints.find(({ why }) => why === 'hotfix')
           if (open === undefined)
             throw new FleetError('not-found', `layer ${slot.name} has no hotfix to extend or clear`)
           if (body.act === 'extend') assertHotfixTime(body.until, latest())
           const due = body.act === 'clear' ? latest() : body.until
           const why = body.reason === '' ? open.reason : body.reason
-          await mark(slot, { why: 'hotfix', reason: why, by, due })
+          await taint(slot, { why: 'hotfix', reason: why, by, due })
           break
         }
         default:

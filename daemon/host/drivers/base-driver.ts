@@ -284,7 +284,7 @@ export function createBaseDriver(
       if (of === undefined || runner.outputSinceFlip === undefined) return runner.output(bytes)
       return slots.current().digest === of ? runner.outputSinceFlip(bytes) : ''
     },
-    mark: change => slots.mark(change),
+    changeTaints: change => slots.changeTaints(change),
     async open() {
       const { directory } = slots.current()
       if (directory === undefined) throw new FleetError('not-found', `nothing is installed in layer ${layer} yet`)

@@ -8,7 +8,7 @@ import {
   type RunSettings,
   toFleetError,
 } from '../../../protocol/index.ts'
-import type { Donor, SlotMark, SwitchReport } from '../../../rollout/index.ts'
+import type { Donor, SwitchReport, Taint } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import type { ProgramState } from './program-state.ts'
 import type { Tasks } from './tasks/tasks.ts'
@@ -208,7 +208,7 @@ export interface DriverSlots {
     readonly directory: string | undefined
     /** When the slot became current, if known. */
     readonly since: Millis | undefined
-    readonly marks: readonly SlotMark[]
+    readonly taints: readonly Taint[]
   }
   settings(): ActiveSettings
   slots(): readonly SlotInfo[]
@@ -218,7 +218,7 @@ export interface DriverSlots {
    * Changes the current slot's taints (reasons to reinstall it). A tainted slot is not reused for staging, so a
    * reinstall unpacks the same image into another slot. Switching to that slot clears the taints.
    */
-  mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>
+  changeTaints(change: (taints: readonly Taint[]) => readonly Taint[]): Promise<void>
   /** Makes the current slot writable by its owner, for a hotfix. */
   open(): Promise<void>
 }

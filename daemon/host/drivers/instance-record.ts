@@ -1,13 +1,13 @@
 import * as z from 'zod'
 import { fields, millis } from '../../../protocol/index.ts'
-import { slotMarkSchema } from '../../../rollout/index.ts'
+import { taintSchema } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { PLAIN_FILES, readRecord, type SparedFiles } from '../../base/state/index.ts'
 
 const recordSchema = z.object({
   /** When fleetd first started on this host, by the wall clock. */
   since: fields.time,
-  marks: z.array(slotMarkSchema).max(16),
+  marks: z.array(taintSchema).max(16),
   /** The successor. It is recorded before the launch command runs, and cleared once the successor is terminated. */
   launch: z.object({ host: fields.label, image: fields.digest, drained: z.boolean() }).nullable(),
 })

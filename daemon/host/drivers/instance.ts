@@ -135,9 +135,9 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       previous: succession.launched?.previous ?? undefined,
       directory: undefined,
       since: file.get().since,
-      marks: file.get().marks,
+      taints: file.get().marks,
     }),
-    mark: change => file.change(record => ({ ...record, marks: [...change(record.marks)].slice(0, 16) })),
+    changeTaints: change => file.change(record => ({ ...record, marks: [...change(record.marks)].slice(0, 16) })),
     // Do nothing: this layer is the host itself, so it has no read-only slot directory to make writable.
     open: async () => undefined,
     output: async bytes => (await succession.auditTail()).slice(-bytes),

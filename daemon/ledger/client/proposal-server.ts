@@ -9,6 +9,7 @@ import {
   type PlanLookup,
   type Proposal,
   type ProposerOutcome,
+  UNHEALTHY,
 } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { CheckAsker } from '../voter/askers.ts'
@@ -101,7 +102,7 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
       action === null || voters.includes(from) ? undefined : await init.checkAsker(from, group, action, read)
     if (reason !== undefined) return { type: 'no-quorum', reason: `the voters refused the request: ${reason}` }
     // Queue only the actions that a whole group sends at once. Permit releases and operators' orders skip the queue.
-    const isFrequent = action?.type === 'grant' || action?.type === 'already' || action?.type === 'unwell'
+    const isFrequent = action?.type === 'grant' || action?.type === 'already' || action?.type === UNHEALTHY
     if (!isFrequent) return propose(proposal, since, signal)
     const enqueue = capabilitiesOfLedger(init.cached(group)).batches ? inBatches : oneByOne
     return enqueue.pendingCount >= MAX_QUEUED ? BUSY : enqueue(() => propose(proposal, since, signal))

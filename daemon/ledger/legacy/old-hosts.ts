@@ -1,6 +1,6 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { capabilitiesOf, isReachable } from '../../../protocol/index.ts'
-import { isFenced, type LedgerValue } from '../../../rollout/index.ts'
+import { isWrittenOff, type LedgerValue } from '../../../rollout/index.ts'
 
 export type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features' | 'layers'> & { readonly status: string }
 
@@ -11,7 +11,7 @@ export type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features' |
 export function hostsTooOld(value: LedgerValue, members: readonly Member[]): string[] {
   const needsLedger = ({ id, group, status }: Member): boolean =>
     value.voters.includes(id) ||
-    (!isFenced(value, id) && (isReachable({ status }) || (group === value.group && status !== 'left')))
+    (!isWrittenOff(value, id) && (isReachable({ status }) || (group === value.group && status !== 'left')))
   const unlisted = value.voters.filter(voter => !members.some(({ id }) => id === voter))
   return [
     ...members

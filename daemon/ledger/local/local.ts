@@ -11,6 +11,7 @@ import {
   type PlanLookup,
   type ProposerOutcome,
   singleNodePlan,
+  UNHEALTHY,
 } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { createListeners } from '../../base/listeners.ts'
@@ -94,7 +95,7 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
       async propose(action, signal) {
         const key = action.type === 'release' ? await keyOfPermit(action.token, layer) : keyOf(layer)
         if (key !== undefined) return own.propose(key, action)
-        if (action.type === 'unwell' && action.inconclusive)
+        if (action.type === UNHEALTHY && action.inconclusive)
           return {
             type: 'no-quorum',
             reason:

@@ -2,7 +2,7 @@ import type { Millis, NodeId } from '../../../protocol/index.ts'
 import {
   capabilitiesOfLedger,
   type Electorate,
-  isFenced,
+  isWrittenOff,
   type LedgerValue,
   type VoterCandidate,
 } from '../../../rollout/index.ts'
@@ -52,7 +52,7 @@ export function electorateOf(
     voters,
     candidates,
     replaceAfterMs,
-    isGone: node => isFenced(value, node) || isRevoked(node) || directory.find(node)?.status === 'left',
+    isGone: node => isWrittenOff(value, node) || isRevoked(node) || directory.find(node)?.status === 'left',
     absentMs: node => now() - Math.max(directory.find(node)?.since ?? 0, startedAt),
   }
 }

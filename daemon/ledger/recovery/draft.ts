@@ -14,8 +14,8 @@ import {
   draftRecovery,
   encodeValue,
   fillVoters,
-  isFenced,
   isLocalToken,
+  isWrittenOff,
   type LedgerValue,
   RECOVERY_CHANCES,
   recovered,
@@ -62,10 +62,10 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   const lost = lostVoters(survey)
   // If this daemon has reached no peer since it started, it cannot tell which peers are out of service. The operator
   // must then confirm all of them as lost, along with the lost voters.
-  const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !isFenced(survey.newest, node))
+  const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !isWrittenOff(survey.newest, node))
   const known = withDisputed(survey.newest, input.disputed)
   const base: LedgerValue = { ...known, fenced: [...known.fenced, ...peers] }
-  const isOut = (node: NodeId): boolean => lost.includes(node) || isFenced(base, node)
+  const isOut = (node: NodeId): boolean => lost.includes(node) || isWrittenOff(base, node)
   const drafted = draftRecovery(base, {
     voters: [...newVoters(base, input.all, isOut)],
     lost,

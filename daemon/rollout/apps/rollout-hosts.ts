@@ -9,7 +9,7 @@ import {
   type RolloutHost,
   type Statement,
 } from '../../../protocol/index.ts'
-import { type AppState, hasBit, isFenced, isOver } from '../../../rollout/index.ts'
+import { type AppState, hasBit, isOver, isWrittenOff } from '../../../rollout/index.ts'
 import { mapInTurns, nextTurn } from '../../base/turns.ts'
 import { awaitedOffline, isOffline } from './devices.ts'
 import { type AppPeers, canBeAsked, type LayerReport } from './peers.ts'
@@ -114,6 +114,6 @@ function outcomeOf(value: AppState, node: NodeId, index: number): Pick<RolloutHo
   if (hasBit(value.failed, index)) return { outcome: 'failed' }
   const outcome = hasBit(value.ok, index) ? 'ok' : 'pending'
   if (!hasBit(value.writtenOff, index)) return { outcome }
-  if (isFenced(value, node)) return { outcome: 'written-off' }
+  if (isWrittenOff(value, node)) return { outcome: 'written-off' }
   return outcome === 'ok' ? { outcome } : { outcome: 'written-off', passedOver: true }
 }

@@ -22,8 +22,8 @@ import {
   hostsAtLayerLimit,
   isAsInstalled,
   isDenied,
-  isFenced,
   isOver,
+  isWrittenOff,
   layerHealthOf,
 } from '../../../rollout/index.ts'
 import { leadMs } from '../../base/clock.ts'
@@ -184,7 +184,7 @@ function hostView(seen: Observed, now: () => Millis): AppHost {
     digest: layer?.digest ?? null,
     version: layer?.version ?? null,
     // A dead device stays listed as alive for minutes, with the health that it last reported.
-    health: lastSeen !== undefined || (isSilent && isFenced(value, member.id)) ? 'unknown' : layerHealthOf(seen),
+    health: lastSeen !== undefined || (isSilent && isWrittenOff(value, member.id)) ? 'unknown' : layerHealthOf(seen),
     problem: cause === undefined ? null : problemText(cause),
     ...(lastSeen && { lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))) }),
     ...(lastSeen?.behind === undefined ? {} : { behind: lastSeen.behind }),

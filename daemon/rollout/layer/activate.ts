@@ -4,16 +4,16 @@ import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import { type Driver, type FlipOptions, flipFailure, type HookAnswer } from '../../host/drivers/index.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
-import { restartPlanOf } from './mark.ts'
+import { restartPlanOf } from './reinstall.ts'
 import { endedTrial, hadPeers } from './system.ts'
 
 /** Time limit for collecting evidence while the host is out of service. */
 const EVIDENCE_TIMEOUT_MS = 2_000
 /**
- * The time limit for collecting evidence from a slot that was marked (drift, hotfix or taint) after the new image was
+ * The time limit for collecting evidence from a slot that was tainted after the new image was
  * staged. The limit can be long because the host is still in service.
  */
-const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
+const TAINT_EVIDENCE_TIMEOUT_MS = 30_000
 /**
  * How long to wait for all apps to drain before a reboot. On a timeout, an update reports `busy`, whereas the rollback
  * of a failed system image reboots anyway.
@@ -41,7 +41,7 @@ export function createActivation(
   init: LayerInit,
   shared: Readonly<SharedLayerState>,
   audit: LayerAudit,
-  keepMarked: (signal: AbortSignal) => Promise<void>,
+  saveTaintEvidence: (signal: AbortSignal) => Promise<void>,
   onFlipped: () => void,
   signal: AbortSignal,
 ): Activation {
@@ -59,7 +59,7 @@ export function createActivation(
       evacuatedUnder = token
     },
     async drain(image, token) {
-      if (token !== quiescedUnder) await keepMarked(timeLimit(MARKED_EVIDENCE_TIMEOUT_MS, signal))
+      if (token !== quiescedUnder) await saveTaintEvidence(timeLimit(TAINT_EVIDENCE_TIMEOUT_MS, signal))
       log.info({ layer, token, event: 'disrupt-begin' }, `layer ${layer}: going out of service`)
       if (downtime !== undefined) {
         const failures = await drainHost()
@@ -103,7 +103,7 @@ export function createActivation(
       if (driver.current().digest === undefined && init.hostLock.keepsDown(layer))
         return { type: 'flip-failed', image, why: 'busy', reason: 'waiting for the host to return to service' }
       try {
-        const { digest: from = null, marks, slot } = driver.current()
+        const { digest: from = null, taints, slot } = driver.current()
         // This is the last chance to record how the failed program ended: its slot is about to be dropped.
         if (shared.intent?.act === 'replace' && shared.intent.failure !== null) {
           await init.evidence.collect('failed', shared.intent.failure, timeLimit(EVIDENCE_TIMEOUT_MS))
@@ -113,7 +113,7 @@ export function createActivation(
           init.images.unpack(image, directory, signal, donor)
         await driver.flip(image, signal, { ...flipOptions(shared, layer), unpack })
         audit.flipped(image, from)
-        if (driver.current().slot !== slot) audit.unmarked(marks)
+        if (driver.current().slot !== slot) audit.untainted(taints)
         onFlipped()
         return { type: 'flipped', image }
       } catch (error) {
@@ -122,12 +122,12 @@ export function createActivation(
     },
     async remove(reason) {
       try {
-        const { digest, marks } = driver.current()
-        await keepMarked(timeLimit(MARKED_EVIDENCE_TIMEOUT_MS, signal))
+        const { digest, taints } = driver.current()
+        await saveTaintEvidence(timeLimit(TAINT_EVIDENCE_TIMEOUT_MS, signal))
         await init.host.quiesce(signal)
         await driver.remove(signal)
         if (digest !== undefined) audit.removed(digest, reason)
-        audit.unmarked(marks)
+        audit.untainted(taints)
         onFlipped()
         return { type: 'removed' }
       } catch (error) {

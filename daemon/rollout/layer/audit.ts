@@ -1,5 +1,5 @@
 import { type AuditKind, type Digest, INSTALLED_SYSTEM, shortNameOf } from '../../../protocol/index.ts'
-import type { Permit, ReplacementEffect, SlotMark } from '../../../rollout/index.ts'
+import type { Permit, ReplacementEffect, Taint } from '../../../rollout/index.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 
 /** Writes the steps of a layer's replacement to the audit log. A repeated step is recorded once. */
@@ -10,8 +10,8 @@ export interface LayerAudit {
   /** Records that the driver replaced `from` with `image`, or launched a successor host with `image`. */
   flipped(image: Digest, from: Digest | null): void
   removed(image: Digest, reason: string): void
-  /** Records that the slot with these marks (drift, hotfix or taint) has been replaced. */
-  unmarked(marks: readonly SlotMark[]): void
+  /** Records that the slot with these taints has been replaced. */
+  untainted(taints: readonly Taint[]): void
   /** At startup, logs an image switch that the previous daemon process made but may not have logged. */
   activatedBeforeRestart(): void
 }
@@ -74,8 +74,8 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
       else note('activated', activatedText(image, from), detail)
     },
     removed: (image, reason) => note('activated', `stopped ${name(image)}: ${reason}`, { image: '', from: image }),
-    unmarked(marks) {
-      for (const { why } of marks)
+    untainted(taints) {
+      for (const { why } of taints)
         note(
           why === 'drift' || why === 'hotfix' ? why : 'taint',
           `replaced the installed files that were marked for reinstallation (${why})`,

@@ -83,7 +83,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
   const monitored = new Map<string, MonitoredLayer>()
   // Re-evaluate every layer after a clock correction, which can open a rollout window or make a plan valid.
   latest.onCorrected(() => {
-    for (const layer of layers.all) layer.marksChanged()
+    for (const layer of layers.all) layer.taintsChanged()
   })
   const watchForDrift = (name: string): void => shared.drift.watch(monitored.get(name)!)
 
@@ -117,7 +117,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       name,
       driver,
       labelOf: () => layer.status().version,
-      marked: () => layer.marksChanged(),
+      tainted: () => layer.taintsChanged(),
     }
     const layer: Layer = createLayer({
       layer: name,

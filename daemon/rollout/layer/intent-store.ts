@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import * as z from 'zod'
 import { decode, encode, fields, LIMITS } from '../../../protocol/index.ts'
-import { type Attempts, type Intent, markOf } from '../../../rollout/index.ts'
+import { type Attempts, type Intent, reinstallFor } from '../../../rollout/index.ts'
 import { readRecord } from '../../base/state/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Driver } from '../../host/drivers/index.ts'
@@ -41,8 +41,8 @@ export async function openIntentStore(
    * operators' consent, as an update does.
    */
   const isUnorderedReinstall = (): boolean => {
-    const mark = markOf(driver.current().marks, latest())
-    return mark?.due === true && !mark.ordered
+    const reinstall = reinstallFor(driver.current().taints, latest())
+    return reinstall?.due === true && !reinstall.ordered
   }
 
   return {

@@ -14,7 +14,7 @@ import type { HookAnswer } from '../../host/drivers/index.ts'
 import { createEffectRunner } from '../effect-runner.ts'
 import { createContactWatch } from './contact.ts'
 import type { LayerInit, ObservedLedger, SharedLayerState } from './init.ts'
-import { markOfLayer, restartPlanOf } from './mark.ts'
+import { reinstallOfLayer, restartPlanOf } from './reinstall.ts'
 import { createLayerSteps } from './steps.ts'
 import { judgedHealth } from './system.ts'
 import { createLayerView, type LayerView } from './view.ts'
@@ -44,7 +44,7 @@ export interface Layer extends LayerView {
    * Call when the reasons to reinstall the current slot (such as drift, a hotfix or an operator's order) change, or
    * when one of them falls due.
    */
-  marksChanged(): void
+  taintsChanged(): void
   /**
    * Call when an operator's approval to update this host (`fleetctl node consent`) may have changed, or when the need
    * for that approval may have changed.
@@ -74,7 +74,7 @@ export function createLayer(init: LayerInit): Layer {
     strategy: init.strategy,
     current: driver.current().digest ?? null,
     intent: intents.initial,
-    mark: markOfLayer(driver, undefined, now()),
+    reinstall: reinstallOfLayer(driver, undefined, now()),
     dateOf: now,
     random: init.random,
   })
@@ -83,7 +83,7 @@ export function createLayer(init: LayerInit): Layer {
     err => log.error({ layer, err }, 'unexpected error while updating a layer'),
   )
   const wakeTimer = createWakeTimer(steady, () => input({ type: 'wake' }))
-  const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })
+  const taintTimer = createWakeTimer(now, () => checkTaints(), { unref: true })
   const contact = createContactWatch(init.members, { spawn, signal }, () => machine.view().isInDoubt)
   let consent: Consent | null = null
   if (intents.initial !== null)
@@ -109,13 +109,13 @@ export function createLayer(init: LayerInit): Layer {
    * Passes the current slot's taints (reasons to reinstall it) to the state machine. Runs again when the next taint is
    * due, as when a hotfix expires.
    */
-  const checkMarks = (): void => {
+  const checkTaints = (): void => {
     if (signal.aborted) return
-    const { marks } = driver.current()
-    markTimer.cancel()
-    const next = nextDue(marks, now())
-    if (next !== undefined) markTimer.set(next)
-    input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(shared.plan, layer), now()) })
+    const { taints } = driver.current()
+    taintTimer.cancel()
+    const next = nextDue(taints, now())
+    if (next !== undefined) taintTimer.set(next)
+    input({ type: 'reinstall', reinstall: reinstallOfLayer(driver, restartPlanOf(shared.plan, layer), now()) })
     host.onChange()
   }
   const consentChanged = (): void => {
@@ -135,7 +135,7 @@ export function createLayer(init: LayerInit): Layer {
     position: {},
   }
   const onFlipped = (): void => {
-    checkMarks()
+    checkTaints()
     host.onFlip()
   }
   let isStarted = false
@@ -189,7 +189,7 @@ export function createLayer(init: LayerInit): Layer {
       driver.onHealth(() => {
         if (outdated !== driver.settings().outdated) {
           outdated = driver.settings().outdated
-          checkMarks()
+          checkTaints()
         }
         const health = judge()
         reportExit()
@@ -207,11 +207,11 @@ export function createLayer(init: LayerInit): Layer {
       })
       audit.activatedBeforeRestart()
       input({ type: 'wake' })
-      checkMarks()
+      checkTaints()
     },
     async stop() {
       wakeTimer.cancel()
-      markTimer.cancel()
+      taintTimer.cancel()
       await stop()
     },
     leave: () => input({ type: 'leaving' }),
@@ -222,14 +222,14 @@ export function createLayer(init: LayerInit): Layer {
       Object.assign(shared, { value, plan, planOf: plans })
       if (isNew) {
         progress.reset()
-        input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(plan, layer), now()) })
+        input({ type: 'reinstall', reinstall: reinstallOfLayer(driver, restartPlanOf(plan, layer), now()) })
       }
       consentChanged()
-      const seat = init.members.inheritedPosition(plan) ?? (plan && standIn?.(app, plan.body))
-      shared.position = seat === undefined ? {} : { seat }
-      input({ type: 'ledger', value, plans, host: labels, seat })
+      const rosterId = init.members.inheritedPosition(plan) ?? (plan && standIn?.(app, plan.body))
+      shared.position = rosterId === undefined ? {} : { seat: rosterId }
+      input({ type: 'ledger', value, plans, host: labels, rosterId })
     },
-    marksChanged: checkMarks,
+    taintsChanged: checkTaints,
     consentChanged,
     siblingsChanged,
     siblingsHealthChanged: judgeSystem,

@@ -7,6 +7,7 @@ import {
   type LedgerAction,
   type ReplacementEffect,
   type ReplacementInput,
+  UNHEALTHY,
 } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import { lockModeFor, permitOfLayer } from '../host-lock.ts'
@@ -19,7 +20,7 @@ import { conditionOf } from './system.ts'
 type Effect<Type extends ReplacementEffect['type']> = Extract<ReplacementEffect, { type: Type }>
 
 export type PermitRequest = Effect<'ask-permit'>
-type Report = Effect<'already' | 'unwell'>
+type Report = Effect<'already' | typeof UNHEALTHY>
 
 const REPORT_RETRY_MS = 30_000
 /**
@@ -147,7 +148,7 @@ export function createLayerLedger(
           const { type } = await ledger.propose({ ...sent, node, ...shared.position, now: now() }, signal)
           // If a failure report reaches no quorum, do not retry it: the same network outage may be why the health
           // checks fail. The state machine reports again if they keep failing.
-          if (type === 'no-quorum' && pending.type === 'unwell') return { type: 'cut-off' }
+          if (type === 'no-quorum' && pending.type === UNHEALTHY) return { type: 'cut-off' }
           if (type === 'no-quorum') await pause(REPORT_RETRY_MS, signal)
           else if (pending === sent) pending = undefined
         }

@@ -26,13 +26,13 @@ export function createRosterPosition(
   function inheritedIn(plan: Statement<Plan> | undefined): NodeId | undefined {
     const isInRoster = (node: NodeId): boolean => plan?.body.roster.includes(node) === true
     if (launched === undefined || isInRoster(self)) return undefined
-    const { node, seat } = launched.launch.body
+    const { node, seat: rosterId } = launched.launch.body
     // This host was launched to replace `node`. It takes that node's place in the plan only once the node is
     // unreachable.
     if (isReachable(members.find(node))) return undefined
     // `node` may itself have replaced another host since the plan was made, so search the whole chain of replaced
     // hosts.
-    return [node, seat, ...predecessors(node, members)].find(isInRoster)
+    return [node, rosterId, ...predecessors(node, members)].find(isInRoster)
   }
 
   return {

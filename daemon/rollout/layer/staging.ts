@@ -38,19 +38,19 @@ export function createStaging(
   parts: {
     audit: LayerAudit
     progress: LayerProgress
-    keepMarked: (signal: AbortSignal) => Promise<void>
+    saveTaintEvidence: (signal: AbortSignal) => Promise<void>
     checkData: (image: Digest) => Promise<void>
   },
   signal: AbortSignal,
 ): LayerStaging {
   const { driver } = init
-  const { audit, keepMarked } = parts
+  const { audit, saveTaintEvidence } = parts
   const isMachine = driver.system?.trial !== undefined
   let progress = 1
   let staging: Attempt | undefined
 
   const fill = async (image: Digest, signal: AbortSignal): Promise<void> => {
-    await keepMarked(signal)
+    await saveTaintEvidence(signal)
     await init.evidence.replicated()
     await driver.stage(
       { digest: image },

@@ -5,13 +5,14 @@ import {
   type Replacement,
   type ReplacementEffect,
   type ReplacementInput,
+  UNHEALTHY,
 } from '../../../rollout/index.ts'
 import { type Activation, createActivation, forced } from './activate.ts'
 import { createLayerAudit, type LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 import { createLayerLedger } from './ledger.ts'
-import { createMarkedSlot } from './mark.ts'
 import { createLayerProgress, type LayerProgress } from './progress.ts'
+import { createTaintEvidence } from './reinstall.ts'
 import { createStaging, type LayerStaging } from './staging.ts'
 import { hadPeers } from './system.ts'
 
@@ -36,16 +37,16 @@ export function createLayerSteps(
 ): LayerSteps {
   const { layer, driver, intents, now, log } = init
   const audit = createLayerAudit(init, shared)
-  const keepMarked = createMarkedSlot(init)
+  const saveTaintEvidence = createTaintEvidence(init)
   const progress = createLayerProgress(driver, now, () => {
     const update = updateOf(shared.intent, shared)
     return update?.kind === 'revert' ? undefined : update?.to
   })
   const checkData = async (image: Digest): Promise<void> =>
     shared.value && init.dataGate?.(image, { value: shared.value, plans: shared.planOf })
-  const staging = createStaging(init, { audit, progress, keepMarked, checkData }, signal)
+  const staging = createStaging(init, { audit, progress, saveTaintEvidence, checkData }, signal)
   const ledger = createLayerLedger(init, shared, { audit, progress }, signal)
-  const activation = createActivation(init, shared, audit, keepMarked, onFlipped, signal)
+  const activation = createActivation(init, shared, audit, saveTaintEvidence, onFlipped, signal)
 
   const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
     try {
@@ -101,7 +102,7 @@ export function createLayerSteps(
         return ledger.release(step)
       case 'already':
         return ledger.report(step)
-      case 'unwell': {
+      case UNHEALTHY: {
         const isCutOff = await init.members.isCutOff(signal)
         if (isCutOff && !isLocalLedger(shared.value)) return { type: 'cut-off' }
         log.warn({ layer, reason: step.reason }, `layer ${layer}: became unhealthy after its update: ${step.reason}`)

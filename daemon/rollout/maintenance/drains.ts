@@ -3,7 +3,7 @@ import {
   createDrain,
   type DrainEffect,
   type DrainInput,
-  isFenced,
+  isWrittenOff,
   type LedgerValue,
   newestRollout,
 } from '../../../rollout/index.ts'
@@ -200,7 +200,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       input({ type: 'ledger', value })
       const { intent } = machine.view()
       const stays = intent?.act === 'leave' || intent?.act === 'stay'
-      const isUnrecorded = held === undefined ? !isFenced(value, node) : held.kind === 'recover'
+      const isUnrecorded = held === undefined ? !isWrittenOff(value, node) : held.kind === 'recover'
       if (!isUnrecorded || !stays || renewing || isLeaving) return
       // This host is drained, but its drain permit was lost in a ledger recovery, or when it left the fleet or its
       // group. Take a new one, or rollouts would wait for this host.

@@ -1,4 +1,4 @@
-import { isFenced, WRITTEN_OFF } from '../../../rollout/index.ts'
+import { isWrittenOff, WRITTEN_OFF } from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Ledger } from '../../ledger/index.ts'
 
@@ -11,13 +11,13 @@ export function watchWriteOff(
   ledger: Pick<Ledger, 'subscribe'>,
   onChange: () => void,
 ): () => boolean {
-  let isWrittenOff = false
+  let isWithdrawn = false
   ledger.subscribe(value => {
-    if (value.group !== labels().group || isFenced(value, network.self) === isWrittenOff) return
-    isWrittenOff = !isWrittenOff
-    if (isWrittenOff) log.warn(`withdrawing all services: ${WRITTEN_OFF}`)
+    if (value.group !== labels().group || isWrittenOff(value, network.self) === isWithdrawn) return
+    isWithdrawn = !isWithdrawn
+    if (isWithdrawn) log.warn(`withdrawing all services: ${WRITTEN_OFF}`)
     else log.info('this host was readmitted to its group and is offering its services again')
     onChange()
   })
-  return () => isWrittenOff
+  return () => isWithdrawn
 }

@@ -17,9 +17,9 @@ import {
   awaited,
   disrupts,
   failingLayers,
-  isFenced,
   isHostPermit,
   isOver,
+  isWrittenOff,
   overAppBudget,
   type Permit,
   rosterIndex,
@@ -130,7 +130,7 @@ function budgetBlockers(
       : value.hasOwnBudget
         ? members.notServingByApp(value.group, node)
         : members.notServing(value.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
-    ).filter(other => !isFenced(value, other.node) && disrupts(value, other))
+    ).filter(other => !isWrittenOff(value, other.node) && disrupts(value, other))
   const holders = holdersOf(value)
   const isCandidate = new Set(candidates)
   const roomByZone = new Map<string, boolean>()
@@ -224,7 +224,7 @@ export function serviceFactsOf(id: NodeId, value: AppState, members: BlockerLook
     status: member?.status,
     layers: member?.layers,
     permit,
-    isWrittenOff: isFenced(value, id),
+    isWrittenOff: isWrittenOff(value, id),
     reclaimAfterMs,
   }
 }

@@ -19,7 +19,7 @@ import {
   capabilitiesOfLedger,
   failingLayers,
   isDenied,
-  isFenced,
+  isWrittenOff,
   type LedgerValue,
   type PlanLookup,
   rolloutBefore,
@@ -122,7 +122,7 @@ export async function draftOf(
   // - with `coordination: local`, where each host updates by itself when it receives the plan;
   // - for a release whose hosts are all offline, so that the first host to return tries it.
   const isPresent = (member: Member): boolean =>
-    isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isFenced(value, member.id)
+    isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isWrittenOff(value, member.id)
   const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
   const isEligible = (member: Member): boolean =>
     isReachable(member) || (takesAway && (member.status === 'away' || member.status === 'overdue'))
@@ -138,7 +138,7 @@ export async function draftOf(
     const canCreate = release === undefined ? hasAgent : capabilitiesOf(member).understandsReleases
     const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
     if (!selected.has(member.id)) {
-      if (running !== undefined && !isFenced(value, member.id)) unselected += 1
+      if (running !== undefined && !isWrittenOff(value, member.id)) unselected += 1
       return
     }
     // A drained host is included even if it is switched off. It catches up when it returns.
@@ -148,12 +148,12 @@ export async function draftOf(
         ? `the host has no layer ${layer}`
         : perApp && !capabilitiesOf(member).readsPerAppLedger
           ? "the host's fleetd is too old for the group's ledger; upgrade fleetd"
-          : isFenced(value, member.id)
+          : isWrittenOff(value, member.id)
             ? `it was written off${isReachable(member) ? `; ${diagnoseHost({ ...member, isWrittenOff: true }, members).remedy}` : ''}`
             : drained || isEligible(member)
               ? surgeExclusion(member, byId)
               : `it is ${member.status}`
-    const isBack = isFenced(value, member.id) && isReachable(member)
+    const isBack = isWrittenOff(value, member.id) && isReachable(member)
     if (reason !== undefined)
       excluded.push({ node: member.id, name: member.name, reason, ...(isBack ? { writtenOff: true } : {}) })
     else {
@@ -199,7 +199,7 @@ export async function draftOf(
     ...(members.some(isSystem) && { wholeHost: true }),
     down: members
       .filter(({ id, group: of, status }) => of === group && (status === 'failed' || isDrained(id)))
-      .filter(member => !isFenced(value, member.id) && usesBudget(member))
+      .filter(member => !isWrittenOff(value, member.id) && usesBudget(member))
       .map(({ id, name }) => ({ node: id, name })),
   }
 }

@@ -6,10 +6,10 @@ import {
   FleetError,
   fields,
   LIMITS,
-  type MarkOrder,
   type Millis,
   type NodeId,
-  openMarkOrder,
+  type NodeOrder,
+  openNodeOrder,
   parseDriftReport,
   type Statement,
   toFleetError,
@@ -100,7 +100,7 @@ export async function createNodeOrders(init: {
     consent: consents.report(),
   })
 
-  const execute = async (order: Statement<MarkOrder>): Promise<void> => {
+  const execute = async (order: Statement<NodeOrder>): Promise<void> => {
     const by = order.signers.join(' ')
     if (order.body.act === 'drain') await drains.drain(order.body.reason, by, timeLimit(REQUEST_TIMEOUT_MS))
     else if (order.body.act === 'undrain') drains.undrain(by)
@@ -109,7 +109,7 @@ export async function createNodeOrders(init: {
   }
 
   /** Executes an order, after storing its id to prevent replay. */
-  const executeOnce = async (order: Statement<MarkOrder>): Promise<DriftReport> => {
+  const executeOnce = async (order: Statement<NodeOrder>): Promise<DriftReport> => {
     if (done.includes(order.id)) throw new FleetError('refused', 'this signed command has already been executed')
     if (order.clock < forgottenUntil)
       throw new FleetError(
@@ -130,7 +130,7 @@ export async function createNodeOrders(init: {
   const take = (statement: Uint8Array): Promise<DriftReport> =>
     enqueue(async () => {
       try {
-        const order = openMarkOrder(trust.demand(), statement, now())
+        const order = openNodeOrder(trust.demand(), statement, now())
         if (order.body.node !== network.self)
           throw new FleetError('refused', 'this command is addressed to a different node')
         return await executeOnce(order)
@@ -181,7 +181,7 @@ export async function createNodeOrders(init: {
 
   return {
     async give(statement, signal) {
-      const { node } = openMarkOrder(trust.demand(), statement, now()).body
+      const { node } = openNodeOrder(trust.demand(), statement, now()).body
       return {
         node,
         kept: node === network.self ? await take(statement) : await ask(node, SERVICE.order, statement, signal),

@@ -21,8 +21,8 @@ import {
   endOf,
   hasBit,
   hasFailed,
-  isFenced,
   isForward,
+  isWrittenOff,
   type Permit,
   type PlanLookup,
   preDeployOf,
@@ -42,7 +42,7 @@ export function statusOf(
   const total = plan?.body.roster.length ?? 0
   const { ok, failed } = countSettled(value)
   const skipped = (plan?.body.roster ?? []).filter((_, at) => isSkipped(value, at))
-  const writtenOff = skipped.filter(node => isFenced(value, node)).length
+  const writtenOff = skipped.filter(node => isWrittenOff(value, node)).length
   const passedOver = skipped.length - writtenOff
   const preDeploy = preDeployOf(value)
   const { code, node, detail } = causeOf(value, plan?.body)

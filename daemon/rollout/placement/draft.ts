@@ -4,8 +4,8 @@ import {
   type App,
   assignReplicas,
   dataLossOf,
-  isFenced,
   isPlaced,
+  isWrittenOff,
   type ListedMember,
   lacksMemoryToDeploy,
   type PlacementView,
@@ -60,7 +60,10 @@ export async function draftPlacement(
   const lacksMemory = lacksMemoryToDeploy(view, app, need)
   const full = hosts.filter(
     member =>
-      lacksMemory(member) && isReachable(member) && !isFenced(view.value, member.id) && release?.selects(member.tags),
+      lacksMemory(member) &&
+      isReachable(member) &&
+      !isWrittenOff(view.value, member.id) &&
+      release?.selects(member.tags),
   )
   if (full.length > 0) throw memoryRefusal(view, app, need, full)
   const dataLoss = dataLossOf(view, stored, after, { hosts, changesPlacement: change.placement !== undefined })
@@ -73,7 +76,7 @@ function changeTo(view: PlacementView, app: App, placement: Placement | null, ne
   const { replicas, failover } = placement
   const lacksMemory = lacksMemoryToDeploy(view, app, replicas === null ? 0 : need)
   // Exclude written-off hosts. A stateful replica moves off such a host only here, when an operator deploys or scales.
-  const hosts = replicaHosts(view, app, placement, lacksMemory).filter(({ node }) => !isFenced(view.value, node))
+  const hosts = replicaHosts(view, app, placement, lacksMemory).filter(({ node }) => !isWrittenOff(view.value, node))
   const wanted = { replicas: replicas ?? 1, pinned: failover === null }
   // For an app's first assignment, start from the hosts that already run it, even if down, because they have its data.
   const current =
@@ -137,7 +140,7 @@ function assertEnoughMatch(view: PlacementView, placement: Placement, hosts: rea
 
 /** Throws `refused` if a replica is still waiting for a host that was revoked or removed from the member list. */
 function assertNotStranded({ value, members }: PlacementView, { layer }: App, assignment: readonly NodeId[]): void {
-  const gone = assignment.find(node => !isFenced(value, node) && !members.some(({ id }) => id === node))
+  const gone = assignment.find(node => !isWrittenOff(value, node) && !members.some(({ id }) => id === node))
   if (gone === undefined) return
   throw new FleetError(
     'refused',

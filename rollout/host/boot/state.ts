@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { type Digest, fields, openObject } from '../../../protocol/index.ts'
 import type { SwitchReport } from '../../replacement/index.ts'
-import { slotMarkSchema } from '../drift/index.ts'
+import { taintSchema } from '../drift/index.ts'
 
 const slotName = z.enum(['a', 'b'])
 export type SlotName = z.infer<typeof slotName>
@@ -11,7 +11,7 @@ const contentSchema = openObject({
   image: fields.digest,
   /** When this partition was last committed as the default to boot. */
   since: fields.time.optional(),
-  marks: z.array(slotMarkSchema),
+  marks: z.array(taintSchema),
 }).nullable()
 
 const trialSchema = openObject({

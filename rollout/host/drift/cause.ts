@@ -28,8 +28,8 @@ import {
   type AppState,
   isBehind,
   isDenied,
-  isFenced,
   isOver,
+  isWrittenOff,
   type Permit,
   type PlanLookup,
   rosterIndex,
@@ -165,7 +165,15 @@ const isUpdated = ({ digest, state }: LayerStatus, { phase, history, target }: A
   digest !== target?.image
 
 function serviceFactsOf({ value, member: { id, name, status, layers }, hasNamesake }: HostFacts): ServiceFacts {
-  return { id, name, status, layers, hasNamesake, permit: permitsOf(value).get(id), isWrittenOff: isFenced(value, id) }
+  return {
+    id,
+    name,
+    status,
+    layers,
+    hasNamesake,
+    permit: permitsOf(value).get(id),
+    isWrittenOff: isWrittenOff(value, id),
+  }
 }
 
 /** Indexes the permits by node, preferring a drain. Cached, because it is needed for every member of the group. */

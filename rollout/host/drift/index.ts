@@ -2,4 +2,4 @@
 
 export { type HostFacts, hostCauseOf, isAsInstalled, layerHealthOf, remedyForHeld, standingOf } from './cause.ts'
 export { divergenceOf, type LayerDivergence, type LayerHost } from './divergence.ts'
-export { markOf, nextDue, type SlotMark, slotMarkSchema, taintsOf, tooOldAt, withMark } from './marks.ts'
+export { nextDue, reinstallFor, type Taint, taintSchema, taintsOf, tooOldAt, withTaint } from './taints.ts'

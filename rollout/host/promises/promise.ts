@@ -29,7 +29,7 @@ export const PROMISE_TIMES_MS = {
   /** Extra time allowed for a TTL report after startup, because the daemon could not receive reports while down. */
   grace: 60_000,
   /** The retry delay when the slot could not be marked for reinstallation, for example on a full disk. */
-  mark: 60_000,
+  taint: 60_000,
 } as const
 
 /** How a host promise is monitored and repaired. Times are in milliseconds. */
@@ -175,7 +175,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       case 'not-replaced':
         if (outage === null) break
         outage = { ...outage, exhausted: false }
-        retryAt = at + PROMISE_TIMES_MS.mark
+        retryAt = at + PROMISE_TIMES_MS.taint
         effects.push({ type: 'save' })
         break
       default:

@@ -8,20 +8,21 @@ import {
   type Plan,
   PRE_DEPLOY,
 } from '../../../protocol/index.ts'
-import { fence, isFenced } from '../rules/exclusions.ts'
+import { isWrittenOff, withWrittenOff } from '../rules/exclusions.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../rules/replay.ts'
 import { isOver } from '../rules/stages.ts'
 import { coversHost } from '../state/state.ts'
-import type {
-  ActionOf,
-  App,
-  AppLedger,
-  AppState,
-  FormatAction,
-  LedgerAction,
-  PlanLookup,
-  Refusal,
+import {
+  type ActionOf,
+  type App,
+  type AppLedger,
+  type AppState,
+  type FormatAction,
+  type LedgerAction,
+  type PlanLookup,
+  type Refusal,
+  UNHEALTHY,
 } from '../state/value.ts'
 import { operatorReason, stateOf, withState } from './app.ts'
 import { recordData } from './data.ts'
@@ -149,11 +150,11 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
       return moveAll({ ...ledger, permits }, action.now, (app, plan) => released(app, plan, permit, action))
     }
     case 'write-off': {
-      if (isFenced(ledger, action.node)) return refuse('unchanged', 'this node is already written off')
+      if (isWrittenOff(ledger, action.node)) return refuse('unchanged', 'this node is already written off')
       const held = ledger.permits.filter(({ node }) => node === action.node)
       const freed = {
         ...ledger,
-        ...fence(ledger, [action.node]),
+        ...withWrittenOff(ledger, [action.node]),
         permits: ledger.permits.filter(each => !held.includes(each)),
       }
       return moveAll(freed, action.now, (app, plan) => writtenOff(app, plan, held, action))
@@ -181,7 +182,7 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
   switch (action.type) {
     case 'already':
       return recordAlreadyUpdated(unstalled(app, plan), plan, action)
-    case 'unwell':
+    case UNHEALTHY:
       return recordUnhealthy(app, plan, action)
     case 'skip':
       return skip(unstalled(app, plan), plan, action.nodes)
@@ -215,7 +216,7 @@ function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf
       `cannot reassign the replicas of ${layer}: their placement changed after the request was prepared`,
     )
   const isUnfit = (node: (typeof to)[number]): boolean =>
-    isFenced(ledger, node) || ledger.permits.some(permit => permit.node === node && coversHost(permit))
+    isWrittenOff(ledger, node) || ledger.permits.some(permit => permit.node === node && coversHost(permit))
   if (new Set(to).size !== to.length || to.some(node => !from.includes(node) && isUnfit(node)))
     return refuse(
       'conflict',

@@ -1,11 +1,11 @@
 import type { Plan } from '../../../protocol/index.ts'
 import { overBudget } from '../rules/budget.ts'
-import { isFenced } from '../rules/exclusions.ts'
+import { isWrittenOff } from '../rules/exclusions.ts'
 import { WRITTEN_OFF } from '../rules/readmit.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { hasFailed, isForward, isOver, limitReached } from '../rules/stages.ts'
 import { permitKindFor } from '../rules/turn.ts'
-import { seatOf } from '../state/seat.ts'
+import { rosterIdOf } from '../state/roster-id.ts'
 import { coversHost } from '../state/state.ts'
 import type { ActionOf, AppLedger, AppState, Permit, Refusal } from '../state/value.ts'
 import { stateOf } from './app.ts'
@@ -31,7 +31,7 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
   const isWhole = isForHost(request)
   if ((isWhole ? apps : app) === undefined)
     return refuse('phase', "this host's fleetd is too old for the group's ledger; upgrade it")
-  if (isFenced(ledger, node)) return refuse('fenced', WRITTEN_OFF)
+  if (isWrittenOff(ledger, node)) return refuse('fenced', WRITTEN_OFF)
   const held = ledger.permits.find(
     each => each.node === node && (isWhole || coversHost(request) || coversHost(each) || each.app === app),
   )
@@ -109,7 +109,7 @@ function overBareBudget(ledger: AppLedger, request: Request): Refusal | undefine
 
 function forApp(state: AppState, request: Request, plan: Plan | undefined): Grant | Refusal {
   const app = plan === undefined ? state : unstalled(state, plan)
-  const { node, seat = node, converge, failing, apps } = request
+  const { node, seat: rosterId = node, converge, failing, apps } = request
   const kind = converge === undefined ? stepKind(app, request, plan) : convergenceKind(app, request)
   if (typeof kind !== 'string') return kind
   const counted = failing === true ? { ...request, unavailable: [] } : request
@@ -120,7 +120,7 @@ function forApp(state: AppState, request: Request, plan: Plan | undefined): Gran
       generation: app.generation,
       app: app.layer,
       ...(apps && { apps }),
-      ...(kind === 'renew' || seat === node ? {} : { seat }),
+      ...(kind === 'renew' || rosterId === node ? {} : { seat: rosterId }),
     }
   )
 }
@@ -139,10 +139,10 @@ function convergenceKind(app: AppState, { failing }: Request): 'renew' | Refusal
 
 function stepKind(app: AppState, request: Request, plan: Plan | undefined): Permit['kind'] | Refusal {
   if (plan === undefined) return refuse('phase', `cannot grant an update permit: ${app.layer} has no rollout`)
-  const seat = seatOf(request)
-  const index = plan.roster.indexOf(seat)
+  const rosterId = rosterIdOf(request)
+  const index = plan.roster.indexOf(rosterId)
   if (index < 0) return notInRoster(plan)
-  const other = app.permits.find(permit => seatOf(permit) === seat)
+  const other = app.permits.find(permit => rosterIdOf(permit) === rosterId)
   if (other !== undefined)
     return refuse('turn', `waiting for this host's predecessor or replacement to release permit ${other.token}`)
   if (app.local)

@@ -1,5 +1,5 @@
 import { hasSucceeded, LIMITS, type Plan, PRE_DEPLOY } from '../../../protocol/index.ts'
-import { isFenced } from '../rules/exclusions.ts'
+import { isWrittenOff } from '../rules/exclusions.ts'
 import { WRITTEN_OFF } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
 import { activePhase, isForward } from '../rules/stages.ts'
@@ -59,7 +59,7 @@ export function claim(before: AppState, plan: Plan | undefined, action: ActionOf
   if (isUsed(job, due)) return refuse('unchanged', `a host has already claimed this run of job ${name}`)
   if (job !== undefined && openRunOf(job) !== undefined)
     return refuse('turn', `cannot start job ${name}: its previous run has not finished`)
-  if (isFenced(before, node)) return refuse('fenced', WRITTEN_OFF)
+  if (isWrittenOff(before, node)) return refuse('fenced', WRITTEN_OFF)
   const app = name === PRE_DEPLOY && plan !== undefined ? { ...unstalled(before, plan), progressAt: now } : before
   const refusal = name === PRE_DEPLOY ? refusePreDeploy(app, plan, action) : refuseJob(app, action)
   if (refusal !== undefined) return refusal
@@ -77,12 +77,12 @@ export function claim(before: AppState, plan: Plan | undefined, action: ActionOf
 }
 
 function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): Refusal | undefined {
-  const { due, node, seat = node, now } = action
+  const { due, node, seat: rosterId = node, now } = action
   if (plan?.preDeploy !== true || due !== app.generation)
     return refuse('stale', `rollout generation ${due} is not waiting for a pre-deploy command`)
   if (!isForward(app.phase)) return wrongPhase(app)
   if (now > plan.notAfter) return refuse('expired', `cannot start the pre-deploy command: plan ${due} has expired`)
-  return plan.roster.includes(seat) ? undefined : notInRoster(plan)
+  return plan.roster.includes(rosterId) ? undefined : notInRoster(plan)
 }
 
 function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusal | undefined {

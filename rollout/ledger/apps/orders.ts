@@ -11,7 +11,7 @@ import {
   rollbackImage,
 } from '../rules/stages.ts'
 import type { AppState, Reason, Refusal } from '../state/value.ts'
-import { advance, nextStage, withoutFenced, wrongPhase } from './progress.ts'
+import { advance, nextStage, withoutWrittenOff, wrongPhase } from './progress.ts'
 import { isPausedByStall } from './stall.ts'
 import { held } from './target.ts'
 
@@ -62,5 +62,5 @@ export function undo(app: AppState, plan: Plan, reason: Reason): AppState | Refu
   if (app.phase === 'rolled-back' || app.phase === 'reversing') return already(app)
   if (rollbackImage(plan) === null) return refuse('denied', `generation ${app.generation}: ${cannotRollBack(plan)}`)
   const placed = isUndeployment(plan.version) ? { ...app.undeployedFrom, undeployedFrom: null } : {}
-  return advance(withoutFenced({ ...app, ...placed, phase: 'reversing', resumeTo: null, reason }, plan), plan)
+  return advance(withoutWrittenOff({ ...app, ...placed, phase: 'reversing', resumeTo: null, reason }, plan), plan)
 }

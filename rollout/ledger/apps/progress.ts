@@ -1,6 +1,6 @@
 import { isUndeployment, LIMITS, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
 import { skippable } from '../rules/departures.ts'
-import { deny, isFenced } from '../rules/exclusions.ts'
+import { deny, isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
 import {
   activePhase,
@@ -16,8 +16,16 @@ import {
 } from '../rules/stages.ts'
 import { clearBit, hasBit, setBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
-import { seatOf } from '../state/seat.ts'
-import { type ActionOf, type AppState, isHostPermit, type Permit, type Reason, type Refusal } from '../state/value.ts'
+import { rosterIdOf } from '../state/roster-id.ts'
+import {
+  type ActionOf,
+  type AppState,
+  isHostPermit,
+  type Permit,
+  type Reason,
+  type Refusal,
+  type UNHEALTHY,
+} from '../state/value.ts'
 import { fingerprintOf, operatorReason } from './app.ts'
 import { awaitsPreDeploy, isPreDeploying } from './runs.ts'
 import { isPausedByStall } from './stall.ts'
@@ -76,9 +84,12 @@ export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'place
  * Marks the plan's nodes that were written off (given up as lost). They can get no permit, so the rollout must not wait
  * for them.
  */
-export const withoutFenced = (app: AppState, { roster }: Plan): AppState => ({
+export const withoutWrittenOff = (app: AppState, { roster }: Plan): AppState => ({
   ...app,
-  writtenOff: roster.reduce((bits, node, index) => (isFenced(app, node) ? setBit(bits, index) : bits), app.writtenOff),
+  writtenOff: roster.reduce(
+    (bits, node, index) => (isWrittenOff(app, node) ? setBit(bits, index) : bits),
+    app.writtenOff,
+  ),
 })
 
 /** Starts rolling back a failed rollout. With no image to roll back to, stops the app or pauses the rollout instead. */
@@ -109,13 +120,13 @@ function fail(
   host: Pick<Permit, 'node' | 'seat'>,
   { reason, inconclusive }: Pick<ActionOf<'release'>, 'reason' | 'inconclusive'>,
 ): AppState {
-  const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(seatOf(host))) }
+  const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(rosterIdOf(host))) }
   if (!isForward(activePhase(failed)) || !hasFailed(failed, plan)) return advance(failed, plan)
   // Keep the image off the deny list if the plan only moves the app to other hosts: the same image still serves on the
   // old hosts.
   const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
   const denied =
-    onlyMoves || inconclusive || isFenced(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
+    onlyMoves || inconclusive || isWrittenOff(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
   return giveUp(denied, plan, {
     code: 'host-failed',
     node: host.node,
@@ -142,7 +153,10 @@ export function released(before: AppState, plan: Plan, permit: Permit, action: A
   if (outcome === 'skipped') return advance(app, plan)
   const isForwardStep = permit.kind === 'replace'
   if (outcome === 'rolledback') return isForwardStep ? fail(app, plan, permit, action) : advance(app, plan)
-  return advance({ ...app, ok: (isForwardStep ? setBit : clearBit)(app.ok, plan.roster.indexOf(seatOf(permit))) }, plan)
+  return advance(
+    { ...app, ok: (isForwardStep ? setBit : clearBit)(app.ok, plan.roster.indexOf(rosterIdOf(permit))) },
+    plan,
+  )
 }
 
 /**
@@ -156,9 +170,9 @@ export function writtenOff(
   { node, reason }: ActionOf<'write-off'>,
 ): AppState {
   const step = permits.find(permit => isStepOf(app, permit))
-  const index = plan.roster.indexOf(step === undefined ? node : seatOf(step))
+  const index = plan.roster.indexOf(step === undefined ? node : rosterIdOf(step))
   if (index < 0) return advance(app, plan)
-  const without = withoutFenced({ ...unstalled(app, plan), writtenOff: setBit(app.writtenOff, index) }, plan)
+  const without = withoutWrittenOff({ ...unstalled(app, plan), writtenOff: setBit(app.writtenOff, index) }, plan)
   return step?.kind === 'replace' && index < plan.canary
     ? fail(without, plan, step, { reason, inconclusive: true })
     : advance(without, plan)
@@ -190,9 +204,9 @@ export const notInRoster = ({ generation }: Plan): Refusal =>
 export const wrongPhase = ({ generation, phase }: AppState): Refusal =>
   refuse('phase', `generation ${generation} is ${phase}`)
 
-export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<'unwell'>): AppState | Refusal {
+export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<typeof UNHEALTHY>): AppState | Refusal {
   if (!isForward(activePhase(app))) return wrongPhase(app)
-  const index = plan.roster.indexOf(seatOf(action))
+  const index = plan.roster.indexOf(rosterIdOf(action))
   if (index < 0) return notInRoster(plan)
   // With `coordination: local`, a node may report a failure without having reported a successful update first.
   if (!app.local && !hasBit(app.ok, index))
@@ -204,9 +218,9 @@ export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<'unw
 }
 
 export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf<'already'>): AppState | Refusal {
-  const index = plan.roster.indexOf(seatOf(action))
+  const index = plan.roster.indexOf(rosterIdOf(action))
   if (index < 0) return notInRoster(plan)
-  if (app.permits.some(permit => permit.node === action.node || seatOf(permit) === seatOf(action)))
+  if (app.permits.some(permit => permit.node === action.node || rosterIdOf(permit) === rosterIdOf(action)))
     return refuse(
       'unchanged',
       'cannot mark this host as updated: it or its replacement still holds a permit; the result will be recorded when the permit is released',

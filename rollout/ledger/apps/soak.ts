@@ -2,7 +2,7 @@
 // while an updated host is down.
 
 import { type Digest, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
-import { isFenced } from '../rules/exclusions.ts'
+import { isWrittenOff } from '../rules/exclusions.ts'
 import { activePhase } from '../rules/stages.ts'
 import { hasBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
@@ -36,7 +36,7 @@ export function soakBlockers(app: AppState, plan: Plan, members: SoakMembers): N
     const own = rosterIndex(plan, node)
     const index = own < 0 && member.replaces ? rosterIndex(plan, member.replaces.node) : own
     if (index < 0 || !hasBit(app.ok, index) || hasBit(app.failed, index) || hasBit(app.writtenOff, index)) return false
-    return !isFenced(app, node) && !app.permits.some(permit => permit.node === node && isHostPermit(permit))
+    return !isWrittenOff(app, node) && !app.permits.some(permit => permit.node === node && isHostPermit(permit))
   }
   return members
     .down(app.group)

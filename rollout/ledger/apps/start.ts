@@ -1,5 +1,5 @@
 import { encode, INSTALLED_SYSTEM, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
-import { isDenied, isFenced } from '../rules/exclusions.ts'
+import { isDenied, isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
 import { isOver, phaseOf } from '../rules/stages.ts'
 import { emptyBits } from '../state/bits.ts'
@@ -8,7 +8,7 @@ import { fingerprintOf, operatorReason, stateOf, withState } from './app.ts'
 import { budgetAfter } from './budget.ts'
 import { archived, isGone, MAX_APP_HISTORY, trimmed } from './history.ts'
 import { withoutOldRuns } from './jobs.ts'
-import { advance, withoutFenced } from './progress.ts'
+import { advance, withoutWrittenOff } from './progress.ts'
 import { settled, termsOf } from './target.ts'
 
 /**
@@ -51,8 +51,8 @@ export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppL
     incoming: body.placement === undefined ? [] : (body.assignment ?? null),
     history: trimmed([...app.history, { generation, plan: id, layer, image, version, since: now, end: null }]),
   }
-  // Advance at once: the first stage is already complete if the ledger has given up on (`fenced`) all canary hosts.
-  return withState({ ...ledger, generation, plan: id }, advance(withoutFenced(begun, body), body))
+  // Advance at once: the first stage is already complete if all canary hosts were written off.
+  return withState({ ...ledger, generation, plan: id }, advance(withoutWrittenOff(begun, body), body))
 }
 
 function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): Refusal | undefined {
@@ -72,7 +72,7 @@ function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): 
     )
   if ((app.target?.image ?? INSTALLED_SYSTEM) !== (plan.previous ?? INSTALLED_SYSTEM))
     return refuse('conflict', `the plan was drafted when layer ${layer} ran a different image; draft it again`)
-  if (plan.roster.every(node => isFenced(ledger, node)))
+  if (plan.roster.every(node => isWrittenOff(ledger, node)))
     return refuse('fenced', 'every node in the plan has been written off')
   if (plan.coordination === 'local' && [plan, app].some(({ placement }) => placement != null))
     return refuse('conflict', 'an app with a "placement" setting cannot use local coordination')

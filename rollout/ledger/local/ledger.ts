@@ -4,7 +4,7 @@ import { activePhase, isForward, isOver } from '../rules/stages.ts'
 import { applyToSingleRollout } from '../single-rollout/apply.ts'
 import { genesis, type SingleRolloutValue } from '../single-rollout/value.ts'
 import { hasBit } from '../state/bits.ts'
-import type { LedgerAction, LedgerValue, Refusal } from '../state/value.ts'
+import { type LedgerAction, type LedgerValue, type Refusal, UNHEALTHY } from '../state/value.ts'
 import { singleNodePlan } from './single-node-plan.ts'
 
 /**
@@ -35,7 +35,7 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
   const { value, plan } = ledger
   if (action.type === 'start') return begin(ledger, action, node)
   if (action.type === 'release' && action.inconclusive) return releaseWithoutVerdict(ledger, action, node)
-  if (action.type === 'unwell' && action.inconclusive)
+  if (action.type === UNHEALTHY && action.inconclusive)
     return action.generation === value.generation && isForward(activePhase(value))
       ? applyLocally(ledger, { type: 'undo', reason: `${CUT_OFF} (${action.reason})`, now: action.now }, node)
       : refuse('phase', `generation ${value.generation} is ${value.phase}`)

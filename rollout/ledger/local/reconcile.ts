@@ -6,14 +6,14 @@ import {
   type RolloutPhase,
   type Statement,
 } from '../../../protocol/index.ts'
-import { isDenied, isFenced } from '../rules/exclusions.ts'
+import { isDenied, isWrittenOff } from '../rules/exclusions.ts'
 import { WRITTEN_OFF } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
 import { activePhase, isOver } from '../rules/stages.ts'
 import { hasBit } from '../state/bits.ts'
 import { appState } from '../state/read.ts'
 import { describeReason } from '../state/reasons.ts'
-import type { AppState, LedgerAction, Refusal } from '../state/value.ts'
+import { type AppState, type LedgerAction, type Refusal, UNHEALTHY } from '../state/value.ts'
 import { isPostponed, type LocalLedger } from './ledger.ts'
 import { binds, isDismissed, isLocalFor, type LocalView, laterPlans, phaseIn } from './precedence.ts'
 import { localLedgerOf } from './state.ts'
@@ -39,7 +39,10 @@ export type ReconcileStep =
       readonly reason: string
     }
   /** Report this node's result to the group's ledger. */
-  | { readonly type: 'report'; readonly action: Unstamped<Extract<LedgerAction, { type: 'already' | 'unwell' }>> }
+  | {
+      readonly type: 'report'
+      readonly action: Unstamped<Extract<LedgerAction, { type: 'already' | typeof UNHEALTHY }>>
+    }
 type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
 
 /** Returns the steps that sync the local and group ledgers: at most one per app, oldest plan first. */
@@ -80,7 +83,7 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
     return refuse('not-in-roster', `plan ${generation} does not include this node, by name or selector`)
   const own = localLedgerOf(state, layer)
   if (own.value.plan === plan.id) return refuse('unchanged', `generation ${generation} is ${own.value.phase} here`)
-  if (group != null && isFenced(group, node)) return refuse('fenced', WRITTEN_OFF)
+  if (group != null && isWrittenOff(group, node)) return refuse('fenced', WRITTEN_OFF)
   // Refuse this plan if a newer one is known. That includes plans that the group's ledger lists but this node has not
   // received, since they may apply to this node.
   const history = group === undefined ? [] : appState(group, layer).history
@@ -169,6 +172,6 @@ function report(node: NodeId, { value }: LocalLedger, group: AppState, plan: Pla
   if (hasBit(value.failed, 0))
     return hasBit(group.failed, index)
       ? undefined
-      : { type: 'report', action: { type: 'unwell', node, generation, reason: value.reason.slice(0, 512), ...proof } }
+      : { type: 'report', action: { type: UNHEALTHY, node, generation, reason: value.reason.slice(0, 512), ...proof } }
   return value.phase === 'done' && !hasBit(group.ok, index) ? already(plan.image) : undefined
 }

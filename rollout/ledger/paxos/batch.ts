@@ -1,6 +1,6 @@
 import { LIMITS } from '../../../protocol/index.ts'
 import { capabilitiesOfLedger } from '../formats.ts'
-import type { LedgerAction, LedgerValue, Permit } from '../state/value.ts'
+import { type LedgerAction, type LedgerValue, type Permit, UNHEALTHY } from '../state/value.ts'
 
 // Batches hosts' requests into one ledger write: which requests go together, and how long a batch waits to fill.
 
@@ -26,7 +26,7 @@ export const MAX_BATCH = 32
  * answered with the value that the batch commits.
  */
 export const isRoutine = (action: LedgerAction | null): boolean =>
-  action === null || ['grant', 'release', 'already', 'unwell'].includes(action.type)
+  action === null || ['grant', 'release', 'already', UNHEALTHY].includes(action.type)
 
 export interface Waiting {
   readonly action: LedgerAction | null

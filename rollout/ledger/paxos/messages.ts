@@ -13,7 +13,7 @@ import {
   settings,
 } from '../../../protocol/index.ts'
 import { isExtended, isForwardableToAll } from '../legacy/actions.ts'
-import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from '../state/value.ts'
+import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal, UNHEALTHY } from '../state/value.ts'
 import {
   appNames,
   assignment,
@@ -141,7 +141,7 @@ const actionSchema = z.discriminatedUnion('type', [
     now: time,
   }),
   z.object({ type: z.literal('already'), node, seat, generation: count, image: digest, now: time }),
-  z.object({ type: z.literal('unwell'), node, seat, generation: count, inconclusive, ...reason }),
+  z.object({ type: z.literal(UNHEALTHY), node, seat, generation: count, inconclusive, ...reason }),
   z.object({ type: z.literal('skip'), nodes: z.array(node).max(LIMITS.roster), generation: count, now: time }),
   z.object({ type: z.literal('soaked'), generation: count.optional(), now: time }),
   z.object({ type: z.literal('stall'), generation: count.optional(), ...reason }),

@@ -1,6 +1,6 @@
 import { type Digest, ERA, type Plan, unknownFeatures } from '../../../protocol/index.ts'
 import { capabilitiesOfLedger, formatOf } from '../formats.ts'
-import { isFenced } from '../rules/exclusions.ts'
+import { isWrittenOff } from '../rules/exclusions.ts'
 import { readmit, refuseIfSuperseded } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
 import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
@@ -87,7 +87,7 @@ function reconfigure(
   if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice in the list of new voters')
   // Refuse a new voter that was declared permanently lost after this change was requested. With too many dead voters,
   // the next epoch could never reach a quorum.
-  if (voters.some(voter => isFenced(value, voter)))
+  if (voters.some(voter => isWrittenOff(value, voter)))
     return refuse('fenced', 'one of the proposed voters was written off as permanently lost')
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
     return refuse('unchanged', 'the ledger already has these voters')

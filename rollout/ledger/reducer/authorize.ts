@@ -3,7 +3,7 @@ import type { NodeId, Order, Statement } from '../../../protocol/index.ts'
 import type { VoterState } from '../paxos/acceptor.ts'
 import type { VoterReply, VoterRequest } from '../paxos/messages.ts'
 import { genesis } from '../single-rollout/value.ts'
-import type { LedgerAction, LedgerValue } from '../state/value.ts'
+import { type LedgerAction, type LedgerValue, UNHEALTHY } from '../state/value.ts'
 
 // Authorizes ledger requests. Only voters write to the ledger. Other members send their actions to a voter, and may act
 // only for themselves or with a signed order.
@@ -42,7 +42,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'claim':
     case 'grant':
     case 'already':
-    case 'unwell':
+    case UNHEALTHY:
       if (action.node !== asker.node) return 'a member may act only for itself, but the request names a different node'
       if (!asker.isInGroup) return `the voter does not recognise this node as a member of group ${group}`
       return action.seat === undefined || action.seat === asker.node || asker.isAbsent(action.seat)

@@ -1,7 +1,7 @@
 import type { NodeId, Plan } from '../../../protocol/index.ts'
 import { rosterIndex } from '../state/roster.ts'
 import type { Refusal, Register, UnavailableMember } from '../state/value.ts'
-import { isFenced } from './exclusions.ts'
+import { isWrittenOff } from './exclusions.ts'
 
 export interface BudgetRequest {
   readonly node: NodeId
@@ -12,7 +12,7 @@ export interface BudgetRequest {
 /**
  * Refuses a permit if too many hosts would be down, in total (`budget`) or in one zone (`perZone`). A host counts as
  * down if it holds a permit from any rollout or the requester sees it as not serving, even if it is not in the plan.
- * Hosts that the ledger has given up on (`fenced`) do not count.
+ * Hosts that were written off do not count.
  */
 export function overBudget(
   value: Pick<Register, 'permits' | 'fenced' | 'overflow'>,
@@ -25,7 +25,7 @@ export function overBudget(
   const down = new Set<NodeId>([node, ...value.permits.map(permit => permit.node)])
   const zoneNow = new Map<NodeId, string>(value.permits.map(permit => [permit.node, permit.zone]))
   for (const other of unavailable) {
-    if (isFenced(value, other.node)) continue
+    if (isWrittenOff(value, other.node)) continue
     down.add(other.node)
     zoneNow.set(other.node, other.zone)
   }

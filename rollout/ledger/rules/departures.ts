@@ -1,8 +1,8 @@
 import type { NodeId, Plan } from '../../../protocol/index.ts'
 import { countBits, hasBit } from '../state/bits.ts'
-import { seatOf } from '../state/seat.ts'
+import { rosterIdOf } from '../state/roster-id.ts'
 import type { RolloutState } from '../state/value.ts'
-import { isFenced } from './exclusions.ts'
+import { isWrittenOff } from './exclusions.ts'
 import { activePhase, isOver } from './stages.ts'
 import { awaited } from './stall.ts'
 
@@ -12,7 +12,7 @@ import { awaited } from './stall.ts'
 /** The hosts in the plan that the rollout is still waiting for, except those that hold a permit. */
 function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
   if (value.local || isOver(value.phase)) return []
-  const held = new Set(value.permits.flatMap(permit => [permit.node, seatOf(permit)]))
+  const held = new Set(value.permits.flatMap(permit => [permit.node, rosterIdOf(permit)]))
   return awaited(value, plan).filter(node => !held.has(node))
 }
 
@@ -38,23 +38,23 @@ export interface Presence {
  * is the next host that the plan lists, or else any host that the plan selects. The ledger allows one substitute at a
  * time.
  */
-export function vacantSeat(
+export function vacantRosterId(
   value: RolloutState,
   plan: Plan,
   self: { readonly node: NodeId; readonly selected: boolean },
   { isGone, canStandIn }: Presence,
 ): NodeId | undefined {
   const held = value.permits.find(({ node }) => node === self.node)
-  // This node may hold a permit in place of an absent host (`seat`). Stop acting for that host once it is back. Voters
+  // This node may hold a permit in place of an absent host. Stop acting for that host once it is back. Voters
   // then refuse requests made in its place, so if the reply that granted the permit was lost, no retry could succeed.
   if (held !== undefined) return held.seat !== undefined && isGone(held.seat) ? held.seat : undefined
   if (!isUntested(value, plan)) return undefined
   const waiting = pending(value, plan)
   if (waiting.length === 0 || !waiting.every(node => node !== self.node && isGone(node))) return undefined
   if (value.permits.some(({ kind }) => kind === 'replace')) return undefined
-  // Also skip hosts that were given up as lost (`isFenced`). They may still be running, but can get no permit.
+  // Also skip hosts that were given up as lost (`isWrittenOff`). They may still be running, but can get no permit.
   const next = plan.roster.find(
-    (node, index) => !hasBit(value.failed, index) && !isFenced(value, node) && !isGone(node) && canStandIn(node),
+    (node, index) => !hasBit(value.failed, index) && !isWrittenOff(value, node) && !isGone(node) && canStandIn(node),
   )
   const isNext = next === undefined ? self.selected && !plan.roster.includes(self.node) : next === self.node
   return isNext ? waiting[0] : undefined

@@ -39,7 +39,7 @@ export const isDenied = (value: Pick<Exclusions, 'denied' | 'overflow'>, image: 
   value.denied.includes(image) || hasOverflowed(value, 'denied', image)
 
 /** Whether the node was written off, and so gets no permit. */
-export const isFenced = (value: Pick<Exclusions, 'fenced' | 'overflow'>, node: NodeId): boolean =>
+export const isWrittenOff = (value: Pick<Exclusions, 'fenced' | 'overflow'>, node: NodeId): boolean =>
   value.fenced.includes(node) || hasOverflowed(value, 'fenced', node)
 
 /**
@@ -61,13 +61,13 @@ export function deny(value: Exclusions, image: Digest): Pick<Exclusions, 'denied
 }
 
 /** The fields that change when nodes are written off. */
-export function fence(value: Exclusions, nodes: readonly NodeId[]): Pick<Exclusions, 'fenced' | 'overflow'> {
+export function withWrittenOff(value: Exclusions, nodes: readonly NodeId[]): Pick<Exclusions, 'fenced' | 'overflow'> {
   const all = [...new Set([...value.fenced, ...nodes])]
   return { fenced: all.slice(-MAX_LISTED.fenced), ...spill(value, 'fenced', all) }
 }
 
 /** The fields that change when a node is readmitted. */
-export function unfence(value: Exclusions, node: NodeId): Pick<Exclusions, 'fenced' | 'overflow'> {
+export function withReadmitted(value: Exclusions, node: NodeId): Pick<Exclusions, 'fenced' | 'overflow'> {
   const fenced = value.fenced.filter(other => other !== node)
   const at = findInOverflow(value, 'fenced', node)
   if (at < 0) return { fenced }
@@ -79,7 +79,7 @@ export function unfence(value: Exclusions, node: NodeId): Pick<Exclusions, 'fenc
 export function withExclusionsOf(value: LedgerValue, other: Exclusions): LedgerValue {
   let denied = value
   for (const image of other.denied) if (!isDenied(denied, image)) denied = { ...denied, ...deny(denied, image) }
-  return { ...denied, ...fence(denied, other.fenced) }
+  return { ...denied, ...withWrittenOff(denied, other.fenced) }
 }
 
 /**

@@ -1,5 +1,5 @@
 import type { ActionOf, LedgerValue, Refusal } from '../state/value.ts'
-import { isFenced, unfence } from './exclusions.ts'
+import { isWrittenOff, withReadmitted } from './exclusions.ts'
 import { refuse } from './refusal.ts'
 
 // Readmits a written-off node. Any member could replay a signed write-off or readmission, so old orders are refused.
@@ -37,11 +37,11 @@ export function readmit(value: LedgerValue, action: ActionOf<'readmit'>): Ledger
     return refuse('phase', 'cannot readmit the node: the request has no signed order from an operator')
   const superseded = refuseIfSuperseded(value, action)
   if (superseded !== undefined)
-    return isFenced(value, node) ? superseded : refuse('unchanged', 'this node is not written off')
+    return isWrittenOff(value, node) ? superseded : refuse('unchanged', 'this node is not written off')
   // Record the signed readmit command even if the node is not written off. Otherwise the command could be replayed to
   // undo a later write-off.
   const readmitted = [...(value.readmitted ?? []).filter(entry => entry.node !== node), { node, signedAt }]
     .sort((a, b) => a.signedAt - b.signedAt)
     .slice(-MAX_READMITTED)
-  return { ...value, ...unfence(value, node), readmitted, version: value.version + 1 }
+  return { ...value, ...withReadmitted(value, node), readmitted, version: value.version + 1 }
 }

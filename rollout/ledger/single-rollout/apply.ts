@@ -1,6 +1,6 @@
 import type { Millis, Plan } from '../../../protocol/index.ts'
 import { skippable } from '../rules/departures.ts'
-import { deny, fence, isDenied, isFenced } from '../rules/exclusions.ts'
+import { deny, isDenied, isWrittenOff, withWrittenOff } from '../rules/exclusions.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../rules/replay.ts'
 import {
@@ -18,8 +18,15 @@ import {
 import { missedProgressDeadline } from '../rules/stall.ts'
 import { clearBit, countBits, emptyBits, hasBit, setBit } from '../state/bits.ts'
 import { rosterIndex } from '../state/roster.ts'
-import { seatOf } from '../state/seat.ts'
-import { type FormatAction, isHostPermit, type LedgerAction, type Permit, type Refusal } from '../state/value.ts'
+import { rosterIdOf } from '../state/roster-id.ts'
+import {
+  type FormatAction,
+  isHostPermit,
+  type LedgerAction,
+  type Permit,
+  type Refusal,
+  UNHEALTHY,
+} from '../state/value.ts'
 import { refuseIfFull } from './capacity.ts'
 import { grantPermit } from './grant-permit.ts'
 import { appendHistory } from './history.ts'
@@ -60,7 +67,7 @@ function transition(
       return release(value, action, plan)
     case 'already':
       return recordAlreadyUpdated(value, action, plan)
-    case 'unwell':
+    case UNHEALTHY:
       return recordUnhealthy(value, action, plan)
     case 'skip':
       return skip(value, action, plan)
@@ -138,7 +145,7 @@ function start(
     return refuse('conflict', `the plan was drafted when layer ${body.layer} ran a different image; draft it again`)
   // Refuse a plan that lists a node written off so long ago that its entry has moved from `fenced` to `overflow`.
   // fleetd 0.1 ignores `overflow`, so a 0.1 voter would compute a different `writtenOff` below.
-  const longGone = body.roster.find(node => isFenced(value, node) && !value.fenced.includes(node))
+  const longGone = body.roster.find(node => isWrittenOff(value, node) && !value.fenced.includes(node))
   if (longGone !== undefined) return refuse('fenced', `node ${longGone} was written off; draft the plan again`)
   const count = body.roster.length
   // Written-off nodes never get a permit again, so the rollout must not wait for them.
@@ -182,7 +189,7 @@ function release(
   // Without a plan, or for a permit from an earlier rollout, free the permit without recording a result.
   if (plan === undefined) return freed
   if (permit.generation !== value.generation || !isOfRollout(permit)) return advance(freed, plan)
-  const index = plan.roster.indexOf(seatOf(permit))
+  const index = plan.roster.indexOf(rosterIdOf(permit))
   switch (action.outcome) {
     case 'skipped':
       return advance(freed, plan)
@@ -225,12 +232,12 @@ function fail(value: SingleRolloutValue, plan: Plan, index: number, reason: stri
 
 function recordUnhealthy(
   value: SingleRolloutValue,
-  { node, seat = node, generation, reason, now }: Extract<LedgerAction, { type: 'unwell' }>,
+  { node, seat: rosterId = node, generation, reason, now }: Extract<LedgerAction, { type: typeof UNHEALTHY }>,
   plan: Plan | undefined,
 ): SingleRolloutValue | Refusal {
   if (plan === undefined || !isForward(activePhase(value)))
     return refuse('phase', `generation ${value.generation} is ${value.phase}`)
-  const index = plan.roster.indexOf(seat)
+  const index = plan.roster.indexOf(rosterId)
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
   // With `coordination: local`, hosts can update without the voters, so a node may report a failure without having
   // reported `ok` first.
@@ -252,13 +259,13 @@ function endSoak(value: SingleRolloutValue, now: Millis, plan: Plan | undefined)
 
 function recordAlreadyUpdated(
   value: SingleRolloutValue,
-  { node, seat = node, generation, image, now }: Extract<LedgerAction, { type: 'already' }>,
+  { node, seat: rosterId = node, generation, image, now }: Extract<LedgerAction, { type: 'already' }>,
   plan: Plan | undefined,
 ): SingleRolloutValue | Refusal {
   if (plan === undefined) return refuse('phase', 'the ledger has no plan because no rollout has started')
-  const index = plan.roster.indexOf(seat)
+  const index = plan.roster.indexOf(rosterId)
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
-  if (value.permits.some(permit => permit.node === node || seatOf(permit) === seat))
+  if (value.permits.some(permit => permit.node === node || rosterIdOf(permit) === rosterId))
     return refuse(
       'unchanged',
       'cannot mark this host as updated: it or its replacement still holds a permit; the result will be recorded when the permit is released',
@@ -352,15 +359,15 @@ function writeOff(
   { node, reason, now }: Extract<LedgerAction, { type: 'write-off' }>,
   plan: Plan | undefined,
 ): SingleRolloutValue | Refusal {
-  if (isFenced(value, node)) return refuse('unchanged', 'this node is already written off')
+  if (isWrittenOff(value, node)) return refuse('unchanged', 'this node is already written off')
   const held = value.permits.find(permit => permit.node === node)
-  const index = plan?.roster.indexOf(held === undefined ? node : seatOf(held)) ?? -1
+  const index = plan?.roster.indexOf(held === undefined ? node : rosterIdOf(held)) ?? -1
   // Whether the node was lost while it was updating to this rollout's image.
   const wasTrying = held?.kind === 'replace' && held.generation === value.generation
   const freed: SingleRolloutValue = {
     ...value,
     permits: value.permits.filter(permit => permit.node !== node),
-    ...fence(value, [node]),
+    ...withWrittenOff(value, [node]),
     writtenOff: index < 0 ? value.writtenOff : setBit(value.writtenOff, index),
     reason,
     progressAt: now,

@@ -1,11 +1,11 @@
 import type { Plan } from '../../../protocol/index.ts'
 import { type BudgetRequest, budgetOutsideRollout, overBudget } from '../rules/budget.ts'
-import { isFenced } from '../rules/exclusions.ts'
+import { isWrittenOff } from '../rules/exclusions.ts'
 import { WRITTEN_OFF } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
 import { hasFailed, isForward, isOver, limitReached } from '../rules/stages.ts'
 import { permitKindFor } from '../rules/turn.ts'
-import { seatOf } from '../state/seat.ts'
+import { rosterIdOf } from '../state/roster-id.ts'
 import { isHostPermit, type LedgerAction, type Permit, type Refusal } from '../state/value.ts'
 import { advance, settled } from './stages.ts'
 import type { SingleRolloutValue } from './value.ts'
@@ -19,7 +19,7 @@ export function grantPermit(
   action: Extract<LedgerAction, { type: 'grant' }>,
   plan: Plan | undefined,
 ): SingleRolloutValue | Refusal {
-  const { node, seat = node, zone, now } = action
+  const { node, seat: rosterId = node, zone, now } = action
   const held = value.permits.find(permit => permit.node === node)
   const whole = hostPermitOf(action)
   // A ledger recovery gives a placeholder `recover` permit to each host that may be out of service. This host was
@@ -44,14 +44,14 @@ export function grantPermit(
           `the host holds permit ${held.token} for another operation (${held.kind}${held.holder === undefined ? '' : ` for client ${JSON.stringify(held.holder)}`}), which must finish first`,
         )
   }
-  if (isFenced(value, node)) return refuse('fenced', WRITTEN_OFF)
+  if (isWrittenOff(value, node)) return refuse('fenced', WRITTEN_OFF)
   if (whole !== undefined) return grantHost(value, action, whole, plan)
   if (plan === undefined) return refuse('phase', 'the ledger has no plan because no rollout has started')
   const request = action.failing === true ? { ...action, unavailable: [] } : action
   if (action.converge !== undefined) return grantConvergence(value, request, plan)
-  const index = plan.roster.indexOf(seat)
+  const index = plan.roster.indexOf(rosterId)
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node in its host list`)
-  const other = value.permits.find(permit => seatOf(permit) === seat)
+  const other = value.permits.find(permit => rosterIdOf(permit) === rosterId)
   if (other !== undefined)
     return refuse('turn', `waiting for this host's predecessor or replacement to release permit ${other.token}`)
   const kind = action.renew === true ? renewal(value) : permitKindFor(value, plan, index, action.failing === true)
@@ -65,7 +65,7 @@ export function grantPermit(
   if (kind === 'replace' && now > plan.notAfter)
     return refuse('expired', `plan ${plan.generation} expired on ${new Date(plan.notAfter).toISOString()}`)
   const over = overLimit(value, plan, request, kind === 'renew' ? budgetOutsideRollout(plan) : plan.maxUnavailable)
-  return over ?? withPermit(value, { node, zone, kind, since: now, ...(seat === node ? {} : { seat }) })
+  return over ?? withPermit(value, { node, zone, kind, since: now, ...(rosterId === node ? {} : { seat: rosterId }) })
 }
 
 /** The kind and holder of a whole-host permit; undefined if the request is for a layer. */

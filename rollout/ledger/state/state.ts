@@ -72,7 +72,7 @@ export interface Register {
   readonly fenced: readonly NodeId[]
   /**
    * Short fingerprints of the oldest entries of `denied` and `fenced`, moved here when those lists are full. Use
-   * `isDenied` and `isFenced`, which check this field too. fleetd 0.1 drops the field when it writes the ledger.
+   * `isDenied` and `isWrittenOff`, which check this field too. fleetd 0.1 drops the field when it writes the ledger.
    */
   readonly overflow?: { readonly denied: Uint8Array; readonly fenced: Uint8Array } | undefined
   /**

@@ -8,9 +8,12 @@ export * from './state.ts'
  * A host that replaced another sets `seat` to the old host's id. It uses that host's entry in the plan's roster until a
  * plan names the new host.
  */
-interface Seated {
+interface InRoster {
   readonly seat?: NodeId | undefined
 }
+
+/** The type of the action by which a host reports that its image is unhealthy. The text is fixed by the wire format. */
+export const UNHEALTHY = 'unwell'
 
 /** A group member that is down or fails its checks, whether or not it holds a permit. */
 export interface UnavailableMember {
@@ -68,7 +71,7 @@ type Purpose =
    * The node takes its turn in a rollout. Between rollouts, fleetd 0.1 sets `renew` to reinstall a layer that is
    * flagged for reinstallation (tainted).
    */
-  | (ForLayer & Seated & { readonly renew?: true | undefined })
+  | (ForLayer & InRoster & { readonly renew?: true | undefined })
   /** The node converges to the named layer's target, or reinstalls the layer. The node need not be in the plan. */
   | (ForLayer & { readonly converge: string })
   /** The named client wants to reboot the host. Granted only between rollouts. */
@@ -140,7 +143,7 @@ export type LedgerAction =
    * Reports that a node already runs the target image, and so needs no permit. The action names the image and
    * generation, because the rollout may roll back or be superseded while the proposal is in flight.
    */
-  | (Seated & {
+  | (InRoster & {
       readonly type: 'already'
       readonly node: NodeId
       readonly generation: number
@@ -148,8 +151,8 @@ export type LedgerAction =
       readonly now: Millis
     })
   /** A node became unhealthy after its update. It counts as failed, and reverts only if the rollout rolls back. */
-  | (Seated & {
-      readonly type: 'unwell'
+  | (InRoster & {
+      readonly type: typeof UNHEALTHY
       readonly node: NodeId
       readonly generation: number
       readonly reason: string
@@ -187,7 +190,7 @@ export type LedgerAction =
       readonly pins?: Placement | undefined
     }
   /** The node claims a job run. Refused if that run was already claimed, or another run of the job is in progress. */
-  | (OfRun & Seated & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })
+  | (OfRun & InRoster & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })
   /** Records the end of a job run. Proposed by the run's host, or by a voter if that host is gone. */
   | (OfRun & RunResult & { readonly type: 'finish' })
   /** Operator commands. */

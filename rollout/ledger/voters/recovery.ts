@@ -15,7 +15,7 @@ import { archived, isGone, MAX_APP_HISTORY, trimmed } from '../apps/history.ts'
 import { withoutOldRuns } from '../apps/jobs.ts'
 import { held } from '../apps/target.ts'
 import { capabilitiesOfLedger } from '../formats.ts'
-import { fence, isDenied, isFenced, packOverflow, unpackOverflow } from '../rules/exclusions.ts'
+import { isDenied, isWrittenOff, packOverflow, unpackOverflow, withWrittenOff } from '../rules/exclusions.ts'
 import { isOver } from '../rules/stages.ts'
 import { genesis, type SingleRolloutValue } from '../single-rollout/value.ts'
 import { appsOf, asAppLedger, targetsOf } from '../state/read.ts'
@@ -124,13 +124,13 @@ export function draftRecovery(
   const eras = 2 + (found.chance % ERA_CHOICES)
   const lost = found.lost.length === 0 ? [NO_NODE] : [...found.lost]
   const generation = Math.max(base.generation, found.planned) + SAFETY_GAP.generations
-  const excluded = fence(base, lost)
+  const excluded = withWrittenOff(base, lost)
   return {
     group: base.group,
     epoch: (eraOf(base.epoch) + eras) * ERA + Math.floor(found.chance / ERA_CHOICES),
     voters: [...found.voters],
     lost,
-    members: found.members.filter(({ node }) => !isFenced(excluded, node)),
+    members: found.members.filter(({ node }) => !isWrittenOff(excluded, node)),
     version: base.version + 1,
     generation,
     nextToken: base.nextToken + eras * SAFETY_GAP.tokens,
@@ -156,7 +156,7 @@ export function findRecoveryDefect(
 ): string | undefined {
   const first = recovered(recovery)
   const counted = new Set(recovery.members.map(({ node }) => node))
-  const omitted = mayBeOut.find(({ node }) => !counted.has(node) && !isFenced(first, node))
+  const omitted = mayBeOut.find(({ node }) => !counted.has(node) && !isWrittenOff(first, node))
   if (omitted !== undefined) return `omits the member ${omitted.node}`
   if (known === undefined) return undefined
   if (recovery.nextToken < known.nextToken || recovery.generation < known.generation)
@@ -164,7 +164,7 @@ export function findRecoveryDefect(
   if (dropsPlacement(first, known)) return "drops the apps' placement"
   const image = known.denied.find(each => !isDenied(first, each))
   if (image) return `drops image ${image.slice(0, 12)} from the list of failed images`
-  const node = known.fenced.find(each => !isFenced(first, each))
+  const node = known.fenced.find(each => !isWrittenOff(first, each))
   return node ? `would undo "fleetctl node write-off" for node ${node}` : undefined
 }
 

@@ -165,17 +165,17 @@ export function fillVoters(
 }
 
 /**
- * Adds candidates until there are `seats` voters, preferring the group's members, then zones with the fewest voters.
+ * Adds candidates until there are `count` voters, preferring the group's members, then zones with the fewest voters.
  */
 function withCandidates(
   group: string,
   staying: readonly NodeId[],
   candidates: readonly VoterCandidate[],
   isGone: (node: NodeId) => boolean,
-  seats: number,
+  count: number,
 ): readonly NodeId[] {
   const chosen = [...staying]
-  if (chosen.length >= seats) return chosen
+  if (chosen.length >= count) return chosen
   const perZone = new Map<string, number>()
   const votersIn = (zone: string): number => perZone.get(zone) ?? 0
   for (const { node, zone } of candidates) if (staying.includes(node)) perZone.set(zone, votersIn(zone) + 1)
@@ -183,7 +183,7 @@ function withCandidates(
     Number(b.group === group) - Number(a.group === group) ||
     votersIn(a.zone) - votersIn(b.zone) ||
     (a.node < b.node ? -1 : 1)
-  while (chosen.length < seats) {
+  while (chosen.length < count) {
     let best: VoterCandidate | undefined
     for (const each of candidates) {
       const isBetter = each.steady && (best === undefined || compare(each, best) < 0)

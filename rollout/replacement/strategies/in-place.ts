@@ -36,11 +36,11 @@ export const IN_PLACE: ReplacementStrategy = {
   observe(layer, input) {
     if (input.type === 'flipped') layer.current = input.image
   },
-  progress({ current, mark }, { from, to, failure }) {
+  progress({ current, reinstall }, { from, to, failure }) {
     // The revert is repeated even if the previous image is current again, since the layer may still be out of service.
     if (failure !== null) return { type: 'failed', reason: failure }
     // A reinstall does not change the digest, so it has happened only once the slot is no longer tainted.
-    return current === to && (from !== to || mark === null) ? { type: 'switched' } : undefined
+    return current === to && (from !== to || reinstall === null) ? { type: 'switched' } : undefined
   },
   outlivesPermit: () => false,
   // There is nothing to go back to. Outside a rollout, a failing host counts against the budget even without a permit.

@@ -3,14 +3,14 @@ import type { LedgerValue } from '../../ledger/state/value.ts'
 import type { Strikes, Symptom } from '../blame.ts'
 import type { LedgerCache } from '../ledger-cache.ts'
 import type { Move, ReplacementTarget } from '../target.ts'
-import type { Mark, Outcome, ReleaseIntent, ReplaceIntent, ReplacementInput } from '../types.ts'
+import type { Outcome, Reinstall, ReleaseIntent, ReplaceIntent, ReplacementInput } from '../types.ts'
 
 /** What a strategy sees of its layer. */
 export interface LayerFacts {
   readonly node: NodeId
   readonly ledger: LedgerCache
   current: Digest | null
-  mark: Mark | null
+  reinstall: Reinstall | null
   health: { readonly state: Health; readonly reason: string }
   strikes: Strikes | null
 }

@@ -1,4 +1,4 @@
-import { isFenced } from '../../ledger/index.ts'
+import { isWrittenOff } from '../../ledger/index.ts'
 import { IN_PLACE } from './in-place.ts'
 import type { ReplacementStrategy } from './strategy.ts'
 
@@ -38,7 +38,7 @@ export const SURGE: ReplacementStrategy = {
   // Launching and terminating a host are both idempotent, so either can be repeated.
   progress: () => undefined,
   // A host that was written off cannot stay in the group, so it lets the new host take over if that is healthy in time.
-  outlivesPermit: ({ node }, { failure }, read) => failure === null && isFenced(read, node),
-  whenOverdue: ({ ledger, node }) => (ledger.app !== null && isFenced(ledger.app, node) ? 'go-back' : 'wait'),
+  outlivesPermit: ({ node }, { failure }, read) => failure === null && isWrittenOff(read, node),
+  whenOverdue: ({ ledger, node }) => (ledger.app !== null && isWrittenOff(ledger.app, node) ? 'go-back' : 'wait'),
   wayBack: () => 'discard',
 }

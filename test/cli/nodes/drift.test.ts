@@ -70,12 +70,12 @@ test('the taint and hotfix commands submit signed requests, and hotfix start req
   await ctl.json('hotfix', 'start', 'beta', '--layer', 'app', '--ttl', '4h', '--reason', 'ticket 812')
   await ctl.json('hotfix', 'clear', 'beta', '--layer', 'app')
   const beta = fake.members.find(({ name }) => name === 'beta')!.id
-  expect(fake.marks).toMatchObject([
+  expect(fake.nodeOrders).toMatchObject([
     { node: beta, layer: null, act: 'taint', until: 0, reason: 'incident' },
     { node: beta, layer: 'app', act: 'hotfix', reason: 'ticket 812' },
     { node: beta, layer: 'app', act: 'clear', reason: '' },
   ])
-  expect(fake.marks[1]!.until - began).toBeGreaterThanOrEqual(4 * 3_600_000)
+  expect(fake.nodeOrders[1]!.until - began).toBeGreaterThanOrEqual(4 * 3_600_000)
   expect(await ctl.run(['hotfix', 'start', 'beta', '--layer', 'app', '--reason', 'x'])).toMatchObject({ code: 2 })
 })
 

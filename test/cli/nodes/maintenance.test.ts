@@ -19,11 +19,11 @@ test('node drain takes a node out of service, and node undrain puts it back', as
     stdout: expect.stringMatching(/beta is drained; put it back into service with: fleetctl node undrain beta/),
   })
   const node = fake.members[1]!.id
-  expect(fake.marks).toMatchObject([{ act: 'drain', node, layer: null, reason: 'new disk' }])
+  expect(fake.nodeOrders).toMatchObject([{ act: 'drain', node, layer: null, reason: 'new disk' }])
   fake.members = fake.members.map(member => (member.id === node ? { ...member, drained: 'new disk' } : member))
   expect((await ctl.run(['members'])).stdout).toMatch(/beta +alive, drained /)
   expect((await ctl.run(['node', 'undrain', 'beta'])).stdout).toMatch(/beta is in service again/)
-  expect(fake.marks.at(-1)).toMatchObject({ act: 'undrain', node })
+  expect(fake.nodeOrders.at(-1)).toMatchObject({ act: 'undrain', node })
   expect((await ctl.run(['node', 'drain', 'beta'])).code).toBe(2)
 })
 
@@ -32,7 +32,7 @@ test.each([
   ['conflict', 6, 'layer app of this host is being replaced'],
   ['no-quorum', 7, 'too few voters answer'],
 ] as const)('node drain prints the reason for a %s error and exits with %i', async (code, exit, why) => {
-  fake.refuseMark = new FleetError(code, why)
+  fake.refuseOrder = new FleetError(code, why)
   expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
     code: exit,
     stderr: expect.stringContaining(why),
@@ -42,12 +42,12 @@ test.each([
 test('node replace submits the same signed request as fleetctl taint', async () => {
   expect((await ctl.run(['node', 'replace', 'beta', '--reason', 'late', '--detach'])).code).toBe(0)
   expect((await ctl.run(['taint', 'beta', '--reason', 'late'])).code).toBe(0)
-  expect(fake.marks[0]).toEqual(fake.marks[1])
+  expect(fake.nodeOrders[0]).toEqual(fake.nodeOrders[1])
 })
 
 test('node consent submits a signed order that allows one host to be updated until --ttl expires', async () => {
   expect((await ctl.run(['node', 'consent', 'beta', '--ttl', '2h', '--reason', 'asked the ward'])).code).toBe(0)
-  const [order] = fake.marks
+  const [order] = fake.nodeOrders
   expect(order).toMatchObject({ act: 'consent', node: fake.members[1]!.id, reason: 'asked the ward' })
   expect(order!.until - Date.now()).toBeGreaterThan(3_600_000)
 })

@@ -13,7 +13,7 @@ import {
   openDismissal,
   openEvent,
   openHealthReport,
-  openMarkOrder,
+  openNodeOrder,
   openOrder,
   openPlan,
   openPush,
@@ -31,8 +31,8 @@ import { CERTIFICATE, INVITE, REVOCATION } from '../../../protocol/statements/ad
 import { COPIES_ORDER } from '../../../protocol/statements/copies.ts'
 import { EVENT } from '../../../protocol/statements/event.ts'
 import { HANDOVER } from '../../../protocol/statements/handover.ts'
-import { MARK_ORDER } from '../../../protocol/statements/mark.ts'
 import { DISMISSAL, HEALTH_REPORT, RECORD, SUSPICION } from '../../../protocol/statements/member.ts'
+import { NODE_ORDER } from '../../../protocol/statements/node-order.ts'
 import { POLICY } from '../../../protocol/statements/policy.ts'
 import { PUSH } from '../../../protocol/statements/push.ts'
 import { ANSWER, QUERY } from '../../../protocol/statements/query.ts'
@@ -76,7 +76,7 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: DISMISSAL, by: NODE_KEY, open: bytes => openDismissal(AUTHORITY, bytes, NOW) },
   { kind: PUSH, by: NODE_KEY, open: bytes => openPush(AUTHORITY, bytes, NOW) },
   { kind: AUDIT_HEAD, by: NODE_KEY, open: bytes => openAuditHead(AUTHORITY, bytes, NOW) },
-  { kind: MARK_ORDER, by: OPERATOR, open: bytes => openMarkOrder(AUTHORITY, bytes, NOW) },
+  { kind: NODE_ORDER, by: OPERATOR, open: bytes => openNodeOrder(AUTHORITY, bytes, NOW) },
   { kind: ANNOUNCEMENT, by: NODE_KEY, open: bytes => open(ANNOUNCEMENT, AUTHORITY.fleet, bytes) },
   { kind: SIGNED_VALUE, by: NODE_KEY, open: bytes => open(SIGNED_VALUE, AUTHORITY.fleet, bytes) },
   { kind: HANDOVER, by: NODE_KEY, open: bytes => open(HANDOVER, AUTHORITY.fleet, bytes) },
@@ -210,7 +210,7 @@ export const STATEMENTS: readonly Statement<unknown>[] = [
     NODE_KEY,
   ),
   signed(AUDIT_HEAD, { node: NODE, epoch: 2, seq: 9, hash: image('h') }, NODE_KEY),
-  signed(MARK_ORDER, { node: NODE, layer: 'app', act: 'hotfix', until: NOW, reason: 'ticket 812' }, OPERATOR),
+  signed(NODE_ORDER, { node: NODE, layer: 'app', act: 'hotfix', until: NOW, reason: 'ticket 812' }, OPERATOR),
   signed(
     ANNOUNCEMENT,
     { group: 'web', epoch: 1, version: 1, notice: new Uint8Array(16), base: null, delta: Uint8Array.of(0x90) },

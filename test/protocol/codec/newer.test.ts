@@ -6,8 +6,8 @@ import {
   HEALTH_REPORT,
   INVITE,
   type Invite,
-  MARK_ORDER,
   markCritical,
+  NODE_ORDER,
   open,
   openEvidence,
   openManifest,
@@ -87,7 +87,7 @@ test.each<[StatementKind<unknown>, object, string]>([
   [PLAN, plan().body, 'coordination'],
   [PLAN, plan().body, 'purpose'],
   [POLICY, POLICY_BODY, 'pushes'],
-  [MARK_ORDER, { node: host.id, layer: null, until: NOW, reason: '' }, 'act'],
+  [NODE_ORDER, { node: host.id, layer: null, until: NOW, reason: '' }, 'act'],
 ])('asks for an upgrade when a signed document has an unknown enum value (%#)', (kind, body, field) => {
   expect(thrown(() => reopened(kind, { ...body, [field]: 'later' }))).toEqual(
     upgrade(`the value "later" for "${field}"`),

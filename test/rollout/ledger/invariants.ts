@@ -1,6 +1,6 @@
 import type { Plan } from '../../../protocol/index.ts'
 import { zoneIn } from '../../../rollout/ledger/rules/budget.ts'
-import { isFenced } from '../../../rollout/ledger/rules/exclusions.ts'
+import { isWrittenOff } from '../../../rollout/ledger/rules/exclusions.ts'
 import { appsOf } from '../../../rollout/ledger/state/read.ts'
 import { coversHost } from '../../../rollout/ledger/state/state.ts'
 import type { LedgerValue } from '../../../rollout/ledger/state/value.ts'
@@ -16,7 +16,7 @@ export function invariants(value: LedgerValue): string[] {
     value.permits.some(a => value.permits.some(b => a !== b && a.node === b.node && (a.app === b.app || coversHost(b))))
   )
     broken.push('a node holds two permits for one app')
-  if (value.permits.some(permit => isFenced(value, permit.node)))
+  if (value.permits.some(permit => isWrittenOff(value, permit.node)))
     broken.push('a node that was written off holds a permit')
   for (const { phase, resumeTo, generation } of appsOf(value)) {
     if ((phase === 'paused') !== (resumeTo !== null))

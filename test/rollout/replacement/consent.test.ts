@@ -98,10 +98,10 @@ test('a reinstall needs operator consent if drift caused it, but not if an opera
   world.submit(planFor(world, { image: v2 }))
   expect(world.run(() => world.rollout.phase === 'done' && world.value.permits.length === 0, 300)).toBe(true)
   for (const host of world.hosts) world.consent(host, none)
-  world.mark(world.hosts[0]!, { reason: 'drift', due: true, ordered: false })
-  world.mark(world.hosts[1]!, { reason: 'manual', due: true, ordered: true })
-  expect(world.run(() => world.hosts[1]!.mark === null, 120)).toBe(true)
-  expect(world.run(() => world.hosts[0]!.mark === null, 120)).toBe(false)
+  world.reinstall(world.hosts[0]!, { reason: 'drift', due: true, ordered: false })
+  world.reinstall(world.hosts[1]!, { reason: 'manual', due: true, ordered: true })
+  expect(world.run(() => world.hosts[1]!.reinstall === null, 120)).toBe(true)
+  expect(world.run(() => world.hosts[0]!.reinstall === null, 120)).toBe(false)
 })
 
 test('a host installs an app for the first time without consent, while hosts that already run it wait', () => {

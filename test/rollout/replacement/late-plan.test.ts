@@ -14,5 +14,7 @@ test('a host that already runs the image reports that if the plan arrives after 
   machine.step(NOW, { type: 'ledger', value, plans })
   hasArrived = true
   // The daemon sends this input for a new plan, before it sends the ledger value again.
-  expect(machine.step(NOW, { type: 'marked', mark: null })).toContainEqual(expect.objectContaining({ type: 'already' }))
+  expect(machine.step(NOW, { type: 'reinstall', reinstall: null })).toContainEqual(
+    expect.objectContaining({ type: 'already' }),
+  )
 })

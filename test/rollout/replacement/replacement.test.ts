@@ -137,10 +137,10 @@ const settled = (seed: number, faults = QUIET) => {
 
 test('between rollouts, nodes marked as drifted reinstall their image within the disruption budget', () => {
   const world = settled(11)
-  for (const host of world.hosts.slice(1)) world.mark(host, drift)
-  expect(world.run(() => world.hosts.every(host => host.mark === null) && world.value.permits.length === 0, 900)).toBe(
-    true,
-  )
+  for (const host of world.hosts.slice(1)) world.reinstall(host, drift)
+  expect(
+    world.run(() => world.hosts.every(host => host.reinstall === null) && world.value.permits.length === 0, 900),
+  ).toBe(true)
   expect(world.hosts.map(host => host.flips)).toEqual([1, 2, 2, 2, 2])
   expect(world.hosts.map(host => host.current)).toEqual(world.hosts.map(() => v2))
   expect(world.maxDisrupted).toBe(1)
@@ -150,8 +150,8 @@ test('between rollouts, nodes marked as drifted reinstall their image within the
 
 test('the next rollout performs a deferred reinstall, even if the image is unchanged', () => {
   const world = settled(12)
-  world.mark(world.hosts[2]!, { reason: 'hotfix: by hand', due: false, ordered: true })
-  expect(world.run(() => world.hosts[2]!.mark === null, 120)).toBe(false)
+  world.reinstall(world.hosts[2]!, { reason: 'hotfix: by hand', due: false, ordered: true })
+  expect(world.run(() => world.hosts[2]!.reinstall === null, 120)).toBe(false)
   world.submit(planFor(world, { image: v2, maxUnavailable: 1 }))
   expect(world.run(() => world.rollout.phase === 'done', 900)).toBe(true)
   expect(world.hosts.map(host => host.flips)).toEqual([1, 1, 2, 1, 1])
@@ -160,7 +160,7 @@ test('the next rollout performs a deferred reinstall, even if the image is uncha
 
 test('a rollout that starts during a reinstall waits for it and respects the disruption budget', () => {
   const world = settled(13)
-  world.mark(world.hosts[1]!, drift)
+  world.reinstall(world.hosts[1]!, drift)
   expect(world.run(() => world.hosts[1]!.machine.view().stage === 'verifying', 300)).toBe(true)
   world.submit(planFor(world, { image: v1, maxUnavailable: 1 }))
   expect(world.run(() => world.rollout.phase === 'done', 900)).toBe(true)
@@ -173,14 +173,14 @@ test('reinstalls every drifted node within the disruption budget, in runs with r
   for (let seed = 0; seed < caseCount(100); seed++) {
     const world = settled(5_000 + seed, ROUGH)
     for (const host of world.hosts)
-      if ((seed + host.flips + world.hosts.indexOf(host)) % 2 === 0) world.mark(host, drift)
+      if ((seed + host.flips + world.hosts.indexOf(host)) % 2 === 0) world.reinstall(host, drift)
     if (seed % 4 === 0) world.run(() => world.hosts.some(host => host.machine.view().stage === 'draining'), 60)
     if (seed % 4 === 0) world.submit(planFor(world, { image: v1, maxUnavailable: 1, maxFailed: 9 }))
-    world.run(() => world.hosts.every(host => host.mark === null), 300)
+    world.run(() => world.hosts.every(host => host.reinstall === null), 300)
     world.setFaults(QUIET)
     const over = () => world.rollout.phase === 'done' && world.value.permits.length === 0
     expect(
-      world.run(() => world.hosts.every(host => host.mark === null) && over(), 3_000),
+      world.run(() => world.hosts.every(host => host.reinstall === null) && over(), 3_000),
       `seed ${seed}`,
     ).toBe(true)
     expect(world.violations, `seed ${seed}`).toEqual([])

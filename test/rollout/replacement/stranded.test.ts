@@ -73,7 +73,7 @@ test.each([
 ])('a host releases a permit that it may have given up before (in doubt: %s, stage: %s)', (mayBeAbandoned, stage) => {
   const { machine, step, observe } = stepper()
   observe(group().roll('v0').roll('v1'))
-  step({ type: 'marked', mark: { reason: 'drift', ordered: false, due: true } })
+  step({ type: 'reinstall', reinstall: { reason: 'drift', ordered: false, due: true } })
   step({ type: 'staged', image: image('v1') })
   step({ type: 'ready', answer: 'ok', reason: '' })
   step({ type: 'granted', permit: { node, token: 1, kind: 'renew', app: 'app', generation: 2 }, mayBeAbandoned })

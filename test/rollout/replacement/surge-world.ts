@@ -151,7 +151,7 @@ export function createCloud(
    * Returns the roster position that an instance inherits once its predecessor has left, as in
    * daemon/rollout/layer/roster-position.ts.
    */
-  const seatOf = (instance: Instance): NodeId | undefined => {
+  const rosterIdOf = (instance: Instance): NodeId | undefined => {
     const names = (one: Instance): boolean => plan?.body.roster.includes(one.node) === true
     for (let one: Instance | null = instance; one !== null; one = one.replaces) {
       if (names(one)) return one === instance ? undefined : one.node
@@ -161,7 +161,7 @@ export function createCloud(
   }
   const observe = (instance: Instance): void => {
     if (instance.up && instance.exists)
-      input(instance, { type: 'ledger', value: cloud.value, plans: knownPlans, seat: seatOf(instance) })
+      input(instance, { type: 'ledger', value: cloud.value, plans: knownPlans, rosterId: rosterIdOf(instance) })
   }
   const input = (instance: Instance, next: ReplacementInput): void => {
     for (const effect of instance.machine.step(cloud.now, next)) perform(instance, effect)
@@ -188,7 +188,7 @@ export function createCloud(
         if (random.float() < cloud.crash) kill(instance)
         else if (result !== undefined) input(instance, result)
       })
-    const seat = seatOf(instance)
+    const seat = rosterIdOf(instance)
     const seated = seat === undefined ? {} : { seat }
     switch (effect.type) {
       case 'state':

@@ -18,13 +18,13 @@ function moveOf(ledger: ReturnType<typeof group>, version: string | null, rest =
     ...{
       now: NOW,
       node,
-      seat: node,
+      rosterId: node,
       host: labels,
       removable: false,
       current: version === null ? null : image(version),
     },
     ...{ value: appState(decodeValue(encodeValue(ledger.value)), 'app', knownPlans), plans: knownPlans },
-    ...{ mark: null, consent: null, failing: false, ...rest },
+    ...{ reinstall: null, consent: null, failing: false, ...rest },
   })
 }
 const goesTo = (version: string, rest = {}) => ({
@@ -80,10 +80,12 @@ describe('a host that the plan does not list', () => {
   })
 
   test('reinstalls an image marked as tainted, even while another layer is being rolled out', () => {
-    const mark = { reason: 'drift', due: true, ordered: false }
+    const reinstall = { reason: 'drift', due: true, ordered: false }
     const ledger = group().roll('v1')
-    expect(moveOf(ledger, 'v1', { mark })).toMatchObject(goesTo('v1', { kind: 'renew' }))
-    expect(moveOf(ledger.start('os', { layer: 'base' }), 'v1', { mark })).toMatchObject(goesTo('v1', { kind: 'renew' }))
+    expect(moveOf(ledger, 'v1', { reinstall })).toMatchObject(goesTo('v1', { kind: 'renew' }))
+    expect(moveOf(ledger.start('os', { layer: 'base' }), 'v1', { reinstall })).toMatchObject(
+      goesTo('v1', { kind: 'renew' }),
+    )
   })
 })
 
@@ -93,8 +95,8 @@ test.each([
   ['restart', { purpose: 'restart', placement: null }, false, 'replace'],
   ['a rollout of the same image', {}, false, 'replace'],
 ] as const)('%s and a hotfix (%j, expired: %s): %s', (_, change, due, type) => {
-  const mark = { reason: 'hotfix: by hand', due, ordered: due }
-  expect(moveOf(group().roll('v1').start('v1', change), 'v1', { node: NODES[0], mark })).toMatchObject({ type })
+  const reinstall = { reason: 'hotfix: by hand', due, ordered: due }
+  expect(moveOf(group().roll('v1').start('v1', change), 'v1', { node: NODES[0], reinstall })).toMatchObject({ type })
 })
 
 describe('conditions that block convergence', () => {
@@ -202,19 +204,19 @@ describe.each([
   ['scale', 'v2', { placement: null }],
 ] as const)('maintenance windows and %s', (command, version, change) => {
   const windows = [{ cron: '0 0 1 1 *', duration: 60_000, zone: 'UTC' }]
-  const mark = { reason: 'drift', ordered: false, due: true }
+  const reinstall = { reason: 'drift', ordered: false, due: true }
   const deployed = () => group().roll('v1').roll('v2', { windows })
 
   test("the command takes effect outside the last deploy's maintenance window", () => {
     const ledger = deployed().start(version, change)
-    expect(moveOf(ledger, 'v2', { node: NODES[0], mark })).toMatchObject({ wanted: { open: true } })
+    expect(moveOf(ledger, 'v2', { node: NODES[0], reinstall })).toMatchObject({ wanted: { open: true } })
     expect(moveOf(ledger, 'v0', { failing: true })).toMatchObject(goesTo(version))
   })
 
   test('after the command, reinstalls and missed updates wait for the window, but a missed rollback does not', () => {
     const ledger = deployed().roll(version, change)
-    expect(moveOf(ledger, version, { mark })).toMatchObject(waits(/maintenance window/))
+    expect(moveOf(ledger, version, { reinstall })).toMatchObject(waits(/maintenance window/))
     expect(moveOf(ledger, 'v0')).toMatchObject(command === 'rollback' ? goesTo(version) : waits(/maintenance window/))
-    expect(moveOf(ledger.roll('v3'), 'v3', { mark })).toMatchObject(goesTo('v3'))
+    expect(moveOf(ledger.roll('v3'), 'v3', { reinstall })).toMatchObject(goesTo('v3'))
   })
 })

@@ -22,7 +22,7 @@ import {
   type LedgerAction,
   type LedgerValue,
   localGenesis,
-  type Mark,
+  type Reinstall,
   type Replacement,
   type ReplacementEffect,
   type ReplacementInput,
@@ -41,8 +41,8 @@ export interface Host {
   machine: Replacement
   current: Digest | null
   intent: Intent | null
-  /** Why the slot must be reinstalled. The mark survives a restart, and is cleared when the host switches slots. */
-  mark: Mark | null
+  /** Why the slot must be reinstalled. It survives a restart, and is cleared when the host switches slots. */
+  reinstall: Reinstall | null
   /** Counts of started drains and completed flips. */
   drains: number
   flips: number
@@ -76,7 +76,7 @@ export interface World {
   readonly violations: string[]
   now: Millis
   submit(plan: Statement<Plan>): void
-  mark(host: Host, mark: Mark): void
+  reinstall(host: Host, reinstall: Reinstall): void
   /**
    * Makes the host require an operator's consent to update, and sets that consent. Both are reset when the daemon is
    * killed.
@@ -121,7 +121,7 @@ export function createWorld(
       machine: undefined as never,
       current: options.initial,
       intent: null,
-      mark: null,
+      reinstall: null,
       drains: 0,
       flips: 0,
       ran: [],
@@ -151,9 +151,9 @@ export function createWorld(
       const result = world.act({ type: 'start', plan: next, now: world.now })
       if (isRefusal(result)) throw new Error(result.reason)
     },
-    mark(host, mark) {
-      host.mark = mark
-      if (host.alive) input(host, { type: 'marked', mark })
+    reinstall(host, reinstall) {
+      host.reinstall = reinstall
+      if (host.alive) input(host, { type: 'reinstall', reinstall })
     },
     consent(host, consent) {
       input(host, { type: 'consent', consent })
@@ -285,8 +285,8 @@ export function createWorld(
           host.current = effect.image
           host.flips += 1
           host.ran.push(effect.image)
-          host.mark = null
-          input(host, { type: 'marked', mark: null })
+          host.reinstall = null
+          input(host, { type: 'reinstall', reinstall: null })
           host.up = options.healthy(effect.image, hosts.indexOf(host))
           later(200, () => ({
             type: 'health',
@@ -340,7 +340,7 @@ export function createWorld(
       layer: 'app',
       current: host.current,
       intent: host.intent,
-      mark: host.mark,
+      reinstall: host.reinstall,
       random: seededRandom(random.int(2 ** 30)),
     })
     input(host, {

@@ -9,7 +9,7 @@ import {
   type LedgerValue,
   type Permit,
   placementAfter,
-  vacantSeat,
+  vacantRosterId,
 } from '../../../rollout/index.ts'
 import { adopt, discover } from './claims.ts'
 import { bootDrain, drainInput } from './drains.ts'
@@ -38,7 +38,7 @@ export function hear(world: World, host: Host, value: LedgerValue): void {
   for (const layer of host.layers) {
     const seat = hasChurn ? standIn(world, host, appState(value, layer.name, plans)) : undefined
     layer.position = seat === undefined ? {} : { seat }
-    input(world, host, layer, { type: 'ledger', value, plans, host: host.member.view.labels, seat })
+    input(world, host, layer, { type: 'ledger', value, plans, host: host.member.view.labels, rosterId: seat })
   }
   drainInput(world, host, { type: 'ledger', value })
 }
@@ -51,7 +51,7 @@ function standIn(world: World, { node, member }: Host, app: AppState): NodeId | 
     plan.select !== undefined &&
     labels.matches(plan.select) === true &&
     [app, placementAfter(app, plan)].every(each => isPlaced(each, node, labels))
-  return vacantSeat(app, plan, { node, selected }, presence(plan))
+  return vacantRosterId(app, plan, { node, selected }, presence(plan))
 }
 
 export function boot(world: World, host: Host): void {

@@ -20,7 +20,7 @@ import { createChecks } from '../checks/checks.ts'
 import type { MachineConfig } from '../config.ts'
 import { type Driver, type FlipOptions, fixedSettings, type HookAnswer, notRemovable } from '../driver.ts'
 import { runLayerHook } from '../hooks.ts'
-import { MAX_MARKS } from '../slots/slot-state.ts'
+import { MAX_TAINTS } from '../slots/slot-state.ts'
 import { createStepQueues } from '../step-queues.ts'
 import { type BootControl, openBootControl } from './boot-control.ts'
 import { SLOTS } from './boot-loader.ts'
@@ -179,7 +179,7 @@ function fellBackFrom({ before, state }: BootControl): Digest | undefined {
 function slotsOf(
   control: () => BootControl,
   inTurn: (signal: undefined, step: () => Promise<void>) => Promise<void>,
-): Pick<Driver, 'current' | 'slots' | 'holds' | 'mark' | 'open'> {
+): Pick<Driver, 'current' | 'slots' | 'holds' | 'changeTaints' | 'open'> {
   /**
    * Returns the slot to roll back to: the one that is not booted, provided that its image was once made the boot
    * default.
@@ -189,9 +189,9 @@ function slotsOf(
   return {
     current() {
       const state = control().state()
-      const { since, marks = [] } = state.slots[state.booted] ?? {}
+      const { since, marks: taints = [] } = state.slots[state.booted] ?? {}
       const [digest, previous] = [imageIn(state, state.booted), imageIn(state, previousSlot(state))]
-      return { digest, slot: state.booted, previous, directory: undefined, since, marks }
+      return { digest, slot: state.booted, previous, directory: undefined, since, taints }
     },
     slots: () =>
       SLOTS.map(name => {
@@ -201,12 +201,14 @@ function slotsOf(
         return { name, digest, role: digest === undefined ? 'empty' : role }
       }),
     holds: () => SLOTS.flatMap(slot => imageIn(control().state(), slot) ?? []),
-    mark: change =>
+    changeTaints: change =>
       inTurn(undefined, () => {
         const state = control().state()
         const content = state.slots[state.booted]!
-        const marked = { ...content, marks: change(content.marks).slice(0, MAX_MARKS) }
-        return control().run([{ type: 'save', state: { ...state, slots: { ...state.slots, [state.booted]: marked } } }])
+        const tainted = { ...content, marks: change(content.marks).slice(0, MAX_TAINTS) }
+        return control().run([
+          { type: 'save', state: { ...state, slots: { ...state.slots, [state.booted]: tainted } } },
+        ])
       }),
     // There is nothing to unlock for a hotfix: the operator remounts a read-only root file system by hand.
     open: async () => undefined,

@@ -2,11 +2,11 @@ import { lstat, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
 import { type Digest, LIMITS, parseDigest } from '../../../../protocol/index.ts'
-import { slotMarkSchema } from '../../../../rollout/index.ts'
+import { taintSchema } from '../../../../rollout/index.ts'
 import { createSerialQueue } from '../../../base/serial-queue.ts'
 import { readRecord, type SparedFiles } from '../../../base/state/index.ts'
 
-export const MAX_MARKS = 16
+export const MAX_TAINTS = 16
 
 const slotName = z.string().regex(/^[a-i]$/)
 const stateSchema = z.object({
@@ -28,7 +28,7 @@ const stateSchema = z.object({
        */
       sharedAt: z.number().nonnegative().optional(),
       /** The slot's taints, which are cleared when the slot's content is replaced. */
-      marks: z.array(slotMarkSchema).max(MAX_MARKS).default([]),
+      marks: z.array(taintSchema).max(MAX_TAINTS).default([]),
     }),
   ),
   current: slotName.nullable(),

@@ -1,8 +1,8 @@
 import { type Digest, FleetError, type Millis } from '../../../../protocol/index.ts'
-import type { SlotMark } from '../../../../rollout/index.ts'
+import type { Taint } from '../../../../rollout/index.ts'
 import { PLAIN_FILES, type SparedFiles } from '../../../base/state/index.ts'
 import type { SlotInfo } from '../driver.ts'
-import { MAX_MARKS, SlotTable, withSlot } from './slot-state.ts'
+import { MAX_TAINTS, SlotTable, withSlot } from './slot-state.ts'
 import { createSlotWriter, type SlotWriter } from './slot-writer.ts'
 
 /** A layer's slots (a, b, ...), of which one is current. A slot's image is listed only after it is synced to disk. */
@@ -25,14 +25,14 @@ export interface Slots extends SlotWriter {
     readonly previous: Digest | undefined
     readonly directory: string | undefined
     readonly since: Millis | undefined
-    readonly marks: readonly SlotMark[]
+    readonly taints: readonly Taint[]
   }
   /** The slot that holds the image, preferring an untainted one. */
   find(image: Digest): string | undefined
   /** The directory of the slot that holds the image, preferring an untainted slot. */
   directoryOf(image: Digest): string | undefined
   /** Sets the taints of the current slot. Resolves once they are on disk. */
-  mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>
+  changeTaints(change: (taints: readonly Taint[]) => readonly Taint[]): Promise<void>
   list(): readonly SlotInfo[]
 }
 
@@ -54,7 +54,7 @@ export function createSlots(directory: string, keep: () => number, files: Spared
         previous: table.held(previous),
         directory: current === null ? undefined : table.path(current),
         since: current === null ? undefined : (slots[current]?.since as Millis | undefined),
-        marks: current === null ? [] : (slots[current]?.marks ?? []),
+        taints: current === null ? [] : (slots[current]?.marks ?? []),
       }
     },
     list: () =>
@@ -90,10 +90,10 @@ export function createSlots(directory: string, keep: () => number, files: Spared
         return { ...withSlot(now, slot, { since: Date.now() }), current: slot, previous: now.current }
       }),
 
-    mark: change =>
+    changeTaints: change =>
       table.commit(now => {
         if (now.current === null) return now
-        return withSlot(now, now.current, { marks: change(now.slots[now.current]!.marks).slice(0, MAX_MARKS) })
+        return withSlot(now, now.current, { marks: change(now.slots[now.current]!.marks).slice(0, MAX_TAINTS) })
       }),
   }
 }

@@ -26,7 +26,7 @@ import {
 } from '../../../../protocol/index.ts'
 import { REVOCATION } from '../../../../protocol/statements/admission.ts'
 import { COPIES_ORDER } from '../../../../protocol/statements/copies.ts'
-import { MARK_ORDER } from '../../../../protocol/statements/mark.ts'
+import { NODE_ORDER } from '../../../../protocol/statements/node-order.ts'
 import { RECOVERY } from '../../../../protocol/statements/recovery.ts'
 import { ORDER } from '../../../../protocol/statements/rollout.ts'
 import { AUTHORITY, INVITE_OF_NODE, INVITED, NODE, OPERATOR, PEER, PEER_KEY, signed } from '../../../fuzz/world.ts'
@@ -66,7 +66,7 @@ const copiesOrder = { ...endorsement, name: 'shop', version: 'v1', copies: 3 }
 /** Signs a taint order. It uses the current time, because future-dated statements are rejected. */
 const mark = (by: KeyPair) => {
   const body = { node: NODE, layer: 'app', act: 'taint', until: 0 as Millis, reason: 'ticket 812' } as const
-  return statement(sign(MARK_ORDER, AUTHORITY.fleet, Date.now() as Millis, body, [by]).bytes)
+  return statement(sign(NODE_ORDER, AUTHORITY.fleet, Date.now() as Millis, body, [by]).bytes)
 }
 const order = { group: 'web', generation: 1, verb: 'pause', reason: 'lunch' } as const
 const token = formatToken({

@@ -6,16 +6,16 @@ const { signal } = new AbortController()
 const DRIFT = { files: 1, bytes: 2, differences: [{ path: 'index.html', what: 'content' }], total: 1 }
 
 function monitored() {
-  const current = { digest: 'd'.repeat(64), directory: '/unused', slot: 'a', since: 1, marks: [] }
+  const current = { digest: 'd'.repeat(64), directory: '/unused', slot: 'a', since: 1, taints: [] }
   const during = vi.fn(async () => DRIFT)
-  const mark = vi.fn()
+  const changeTaints = vi.fn()
   const clocks = { now: () => 0, latest: () => 0 }
   const init = { ...clocks, during, note: vi.fn(), log: { warn: vi.fn() }, random: { int: () => 60_000 } }
   const monitor = createDriftMonitor(init as unknown as DriftMonitorInit)
-  const driver = { current: () => ({ ...current }), mark, settings: () => ({ drift: { every: 60_000 } }) }
-  monitor.watch({ name: 'site', driver, labelOf: () => 'v1', marked: vi.fn() } as unknown as MonitoredLayer)
+  const driver = { current: () => ({ ...current }), changeTaints, settings: () => ({ drift: { every: 60_000 } }) }
+  monitor.watch({ name: 'site', driver, labelOf: () => 'v1', tainted: vi.fn() } as unknown as MonitoredLayer)
   onTestFinished(() => monitor.stop())
-  return { monitor, current, during, mark, compared: () => monitor.report().layers[0]!.compared }
+  return { monitor, current, during, changeTaints, compared: () => monitor.report().layers[0]!.compared }
 }
 
 test.each(['a', 'b'])(
@@ -30,12 +30,12 @@ test.each(['a', 'b'])(
 )
 
 test('discards a scan if its slot was reinstalled while it ran', async () => {
-  const { monitor, current, during, mark, compared } = monitored()
+  const { monitor, current, during, changeTaints, compared } = monitored()
   during.mockImplementationOnce(async () => {
     current.since = 2
     return DRIFT
   })
   await monitor.scan(signal)
   expect(compared()).toBeNull()
-  expect(mark).not.toHaveBeenCalled()
+  expect(changeTaints).not.toHaveBeenCalled()
 })

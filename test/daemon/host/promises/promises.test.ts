@@ -35,7 +35,7 @@ async function host(
   change: { disk?: 'full'; kept?: Uint8Array; config?: object; suspended?: string } = {},
 ) {
   const notes: NewAuditEntry[] = []
-  const marks: string[] = []
+  const taints: string[] = []
   const state = { suspended: change.suspended ?? null, file: change.kept, written: 0 }
   const promises = await createHostPromises({
     config: promisesSchema.parse({
@@ -50,7 +50,7 @@ async function host(
       },
     },
     suspended: () => state.suspended,
-    replace: async (layer, reason) => void marks.push(`${layer}: ${reason}`),
+    replace: async (layer, reason) => void taints.push(`${layer}: ${reason}`),
     setting: { cwd: dir, env: {} },
     audit: {
       note: note => void notes.push(note),
@@ -70,7 +70,7 @@ async function host(
     promises,
     state,
     notes,
-    marks,
+    taints,
     told,
     reaches: (what: string) => eventually(what, () => promises.states()![0]!.state === what),
   }
@@ -138,14 +138,14 @@ test('kills a running repair command when the host is taken out of service or fl
 test('taints the layer when all repair attempts fail, and does not retry the repair after a restart', async () => {
   const repair = { run: 'exit 3', attempts: 2, backoff: '10ms' }
   const config = { layer: 'app', replace: true }
-  const { promises, state, marks, told } = await host(repair, { config })
-  await eventually('the slot to be marked', () => marks.length > 0)
-  expect(marks).toEqual([expect.stringMatching(/^app: promise it is broken: check exec: .*; 2 repairs did not help$/)])
+  const { promises, state, taints, told } = await host(repair, { config })
+  await eventually('the slot to be marked', () => taints.length > 0)
+  expect(taints).toEqual([expect.stringMatching(/^app: promise it is broken: check exec: .*; 2 repairs did not help$/)])
   expect(told('repair').at(-1)).toBe('repair attempt 2 of 2 for promise it finished: exit 3')
   await promises.stop()
   const next = await host(repair, { config, kept: state.file! })
   await next.reaches('broken')
-  expect([next.marks, next.notes]).toEqual([[], []])
+  expect([next.taints, next.notes]).toEqual([[], []])
 })
 
 test('discards saved state in an unknown format', async () => {

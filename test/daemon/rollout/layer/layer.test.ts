@@ -25,7 +25,7 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
   let ledger: LedgerValue = ledgerWith({ app: image('v1') }, format)
   const layer = (name: string, intent: Intent | null, runs: Digest | undefined): Layer => {
     const driver = {
-      current: () => ({ digest: runs, slot: 'a', marks: [] }),
+      current: () => ({ digest: runs, slot: 'a', taints: [] }),
       health: () => ({ health: 'unknown', reason: 'no check has run' }),
       onHealth: () => undefined,
       state: () => ({ state: 'stopped', reason: '', pid: undefined }),

@@ -25,7 +25,7 @@ async function halfFetched(holds: Digest[], change: { authorize?: () => void; st
     host: { onChange: nothing },
   } as unknown as LayerInit
   const progress = createLayerProgress(init.driver, Date.now as never, () => undefined)
-  const parts = { audit: { staged: nothing }, progress, keepMarked: nothing, checkData: nothing }
+  const parts = { audit: { staged: nothing }, progress, saveTaintEvidence: nothing, checkData: nothing }
   const staging = createStaging(init, parts as never, new AbortController().signal)
   const result = staging.stage(image('v2'), undefined)
   await new Promise(setImmediate)

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { createNodeOrders } from '../../../../daemon/rollout/operator/node-orders.ts'
-import { MARK_ORDER, type MarkOrder, type Millis, sign } from '../../../../protocol/index.ts'
+import { type Millis, NODE_ORDER, type NodeOrder, sign } from '../../../../protocol/index.ts'
 import { at, fleet, NOW, node } from '../../../protocol/fleet.ts'
 
 test('a node that lost its list of executed orders rejects orders signed before the loss', async () => {
@@ -25,9 +25,9 @@ test('a node that lost its list of executed orders rejects orders signed before 
     } as never)
   await start(at(100), true)
   const orders = await start(at(200), false)
-  const body: MarkOrder = { node: self, layer: null, act: 'undrain', until: NOW, reason: '' }
+  const body: NodeOrder = { node: self, layer: null, act: 'undrain', until: NOW, reason: '' }
   const give = (signedAt: Millis) =>
-    orders.give(sign(MARK_ORDER, home.id, signedAt, body, [home.operator]).bytes, new AbortController().signal)
+    orders.give(sign(NODE_ORDER, home.id, signedAt, body, [home.operator]).bytes, new AbortController().signal)
   await expect(give(at(99))).rejects.toThrow('lost its list of executed commands')
   await give(at(101))
   expect(undrain).toHaveBeenCalledOnce()

@@ -169,7 +169,7 @@ test('retries after a minute if it fails to mark the image for reinstallation', 
   it.seen('failing')
   it.step({ type: 'not-replaced' })
   it.pass(HOUR)
-  expect(it.when('exhausted')).toEqual([0, PROMISE_TIMES_MS.mark / 1_000])
+  expect(it.when('exhausted')).toEqual([0, PROMISE_TIMES_MS.taint / 1_000])
 })
 
 test('repairs and TTL expiry are not delayed if the clock is set back across a restart', () => {

@@ -1,6 +1,12 @@
 import { expect, test } from 'vitest'
 import { decode, type NodeId } from '../../../../protocol/index.ts'
-import { decodeProposal, decodeRequest, encodeProposal, encodeRequest, vacantSeat } from '../../../../rollout/index.ts'
+import {
+  decodeProposal,
+  decodeRequest,
+  encodeProposal,
+  encodeRequest,
+  vacantRosterId,
+} from '../../../../rollout/index.ts'
 import { NODES, NOW } from '../fixtures.ts'
 import { view } from '../formats.ts'
 import { grant, group } from '../group.ts'
@@ -8,7 +14,7 @@ import { grant, group } from '../group.ts'
 const [a, b, c, outsider] = NODES as [NodeId, NodeId, NodeId, NodeId]
 const skip = (...nodes: NodeId[]) => ({ type: 'skip', nodes, generation: 2 }) as const
 const seatFor = (ledger: ReturnType<typeof group>, node: NodeId, gone: NodeId[]) =>
-  vacantSeat(
+  vacantRosterId(
     ledger.app(),
     ledger.plan().body,
     { node, selected: true },

@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest'
-import { decodeValue, draftRecovery, encodeValue, isFenced, isRefusal, recovered } from '../../../../rollout/index.ts'
-import { fence, MAX_LISTED } from '../../../../rollout/ledger/rules/exclusions.ts'
+import {
+  decodeValue,
+  draftRecovery,
+  encodeValue,
+  isRefusal,
+  isWrittenOff,
+  recovered,
+} from '../../../../rollout/index.ts'
+import { MAX_LISTED, withWrittenOff } from '../../../../rollout/ledger/rules/exclusions.ts'
 import { MAX_READMITTED } from '../../../../rollout/ledger/rules/readmit.ts'
 import { later, NODES, NOW } from '../fixtures.ts'
 import { grant, group } from '../group.ts'
@@ -64,7 +71,7 @@ test('a command to readmit a host must be signed', () => {
 test('readmits a written-off host that the ledger stores only as a hash, and leaves the others written off', () => {
   const ledger = group()
   const others = Array.from({ length: MAX_LISTED.fenced + 1 }, (_, n) => `node${n}`)
-  ledger.value = { ...ledger.value, ...fence(ledger.value, [b, a, ...others]) }
+  ledger.value = { ...ledger.value, ...withWrittenOff(ledger.value, [b, a, ...others]) }
   const { value } = ledger.act(order('readmit', a, 1))
-  expect([b, a, ...others].filter(node => !isFenced(value, node))).toEqual([a])
+  expect([b, a, ...others].filter(node => !isWrittenOff(value, node))).toEqual([a])
 })

@@ -14,8 +14,8 @@ function stalled(ledger: Group = group().roll('v1').start('v2').step(a)): Group 
 
 const moveOf = (ledger: Group) =>
   nextMove({
-    ...{ now: NOW, value: ledger.app(), plans: knownPlans, node: b, seat: b, host: labels, current: image('v1') },
-    ...{ failing: false, removable: true, mark: null, consent: null },
+    ...{ now: NOW, value: ledger.app(), plans: knownPlans, node: b, rosterId: b, host: labels, current: image('v1') },
+    ...{ failing: false, removable: true, reinstall: null, consent: null },
   })
 
 describe('a rollout that stalled while waiting for a host to request its permit', () => {

@@ -13,7 +13,7 @@ import {
   draftRecovery,
   encodeValue,
   isDenied,
-  isFenced,
+  isWrittenOff,
   type LedgerAction,
   type LedgerValue,
   recovered,
@@ -56,8 +56,8 @@ const aged = tenYears()
 
 function expectNothingForgotten(value: LedgerValue): void {
   const days = Array.from({ length: DAYS }, (_, day) => day)
-  expect(days.filter(day => !isDenied(value, image(`bad ${day}`)) || !isFenced(value, host(day)))).toEqual([])
-  expect(days.filter(day => isDenied(value, image(`good ${day}`)) || isFenced(value, host(DAYS + day)))).toEqual([])
+  expect(days.filter(day => !isDenied(value, image(`bad ${day}`)) || !isWrittenOff(value, host(day)))).toEqual([])
+  expect(days.filter(day => isDenied(value, image(`good ${day}`)) || isWrittenOff(value, host(DAYS + day)))).toEqual([])
 }
 
 test('retains every denylisted image and written-off host after ten years of daily failures', () => {

@@ -62,7 +62,7 @@ export function answerTo(host: Host, effect: ReplacementEffect, token: number | 
     case 'retire':
       if (fails) return { type: 'retire-failed', reason }
       // The run goes on as the new host.
-      Object.assign(disk, { current: host.checked, intent: null, mark: null })
+      Object.assign(disk, { current: host.checked, intent: null, reinstall: null })
       return void host.boot()
     case 'already':
     case 'unwell':
@@ -133,10 +133,10 @@ function flip(host: Host, { image, actBy }: Effect<'flip'>, fails: boolean): Ans
     else disk.report = actBy !== null && dice.oneIn(2) ? { token, state: 'switching' } : null
     if (disk.report?.state === 'switching') return void host.boot()
   }
-  if (kind !== 'surge') Object.assign(disk, { current: image, mark: null })
+  if (kind !== 'surge') Object.assign(disk, { current: image, reinstall: null })
   if (kind === 'trial' && !dice.oneIn(8)) return void host.boot()
   if (kind === 'agent' && dice.oneIn(2)) return void host.boot()
   host.started(image)
-  host.input({ type: 'marked', mark: disk.mark })
+  host.input({ type: 'reinstall', reinstall: disk.reinstall })
   return { type: 'flipped', image }
 }

@@ -39,9 +39,9 @@ export const EVENTS: Record<string, (host: Host) => void> = {
   },
   taint(host) {
     const { dice, disk } = host
-    const mark = { reason: 'drift', ordered: dice.oneIn(2), due: !dice.oneIn(4) }
-    disk.mark = dice.oneIn(6) ? null : { ...mark, ...(dice.oneIn(3) && { reconfigures: true }) }
-    host.input({ type: 'marked', mark: disk.mark })
+    const reinstall = { reason: 'drift', ordered: dice.oneIn(2), due: !dice.oneIn(4) }
+    disk.reinstall = dice.oneIn(6) ? null : { ...reinstall, ...(dice.oneIn(3) && { reconfigures: true }) }
+    host.input({ type: 'reinstall', reinstall: disk.reinstall })
   },
   consent(host) {
     const until = host.date(host.now + host.dice.pick(-1, 1_000, 60_000))

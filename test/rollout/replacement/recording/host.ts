@@ -2,7 +2,7 @@ import { type Digest, type Health, INSTALLED_SYSTEM, type Millis } from '../../.
 import type {
   Attempts,
   Intent,
-  Mark,
+  Reinstall,
   Replacement,
   ReplacementEffect,
   ReplacementInit,
@@ -42,7 +42,7 @@ export class Host {
   readonly disk: {
     current: Digest | null
     intent: Intent | null
-    mark: Mark | null
+    reinstall: Reinstall | null
     attempts: Attempts | null
     report: SwitchReport | null
   }
@@ -68,7 +68,7 @@ export class Host {
     const first = dice.oneIn(3) ? null : IMAGES[0]!
     this.ledgers = new Ledgers(dice, this.kind, first, () => this.date())
     this.checked = dice.oneIn(6) ? null : first
-    this.disk = { current: this.checked, intent: null, mark: null, attempts: null, report: null }
+    this.disk = { current: this.checked, intent: null, reinstall: null, attempts: null, report: null }
     this.events = Object.values(script.events).filter(() => dice.oneIn(4))
     const flaws = ['bad', 'crashes', 'flaps', 'silent', 'cuts the network'] as const
     for (const image of IMAGES) this.programs.set(image, dice.int(5) < 2 ? dice.pick(...flaws) : 'good')
@@ -149,9 +149,10 @@ export class Host {
     const { ledgers, dice } = this
     const isLocal = ledgers.isLocal()
     if (!isLocal && this.isOffline()) return
-    const seat = ledgers.group.generation % 11 === 10 ? ledgers.known(ledgers.group.plan!)?.body.roster[0] : undefined
+    const rosterId =
+      ledgers.group.generation % 11 === 10 ? ledgers.known(ledgers.group.plan!)?.body.roster[0] : undefined
     const input = { type: 'ledger', value: ledgers.value(isLocal), plans: ledgers.known } as const
-    this.after(dice.int(30), () => this.input(isLocal ? input : { ...input, host: labels, seat }))
+    this.after(dice.int(30), () => this.input(isLocal ? input : { ...input, host: labels, rosterId }))
   }
 
   /** Starts an image's program, whose health is then unknown. */
@@ -198,7 +199,7 @@ export class Host {
       layer: 'app',
       current: disk.current === INSTALLED_SYSTEM ? null : disk.current,
       intent: disk.intent,
-      mark: disk.mark,
+      reinstall: disk.reinstall,
       dateOf: this.date,
       seed: dice.int(2 ** 30),
     }

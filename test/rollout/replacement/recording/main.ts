@@ -14,16 +14,20 @@ import type { CreateMachine } from './host.ts'
 import { createCurrent, digestOf, GOLDEN_FILE, play, readGolden } from './trace.ts'
 
 const ROOT = join(import.meta.dirname, '../../../..')
-/** The commit whose effects were recorded first. Its machine takes flags, and it has no recording of its own. */
+/** The commit whose effects were recorded first. Its machine takes flags and other names, and has no recording of its own. */
 const FIRST = '48080713'
 const FIRST_ENTRY = `
   import { seededRandom } from './protocol/index.ts'
   import { createReplacement } from './rollout/replacement/index.ts'
-  export const createCurrent = (kind, system, init) =>
-    createReplacement({
-      ...init, system, random: seededRandom(init.seed),
+  const renamed = input =>
+    input.type === 'reinstall' ? { type: 'marked', mark: input.reinstall } : { ...input, seat: input.rosterId }
+  export function createCurrent(kind, system, init) {
+    const { step, view } = createReplacement({
+      ...init, system, random: seededRandom(init.seed), mark: init.reinstall,
       surges: kind === 'surge', removable: kind === 'app', hasFallback: kind === 'agent',
-    })`
+    })
+    return { step: (now, input) => step(now, renamed(input)), view }
+  }`
 const ENTRY = "export { createCurrent } from './test/rollout/replacement/recording/trace.ts'"
 
 async function machineAt(commit: string): Promise<CreateMachine> {

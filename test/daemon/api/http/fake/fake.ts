@@ -12,10 +12,10 @@ import type {
   ImageDetail,
   Info,
   InviteToken,
-  MarkOrder,
   MemberView,
   MonitorItem,
   NodeId,
+  NodeOrder,
   Order,
   Plan,
   QueryAnswerView,
@@ -66,11 +66,11 @@ export interface Fake {
   /** Items that the monitor stream sends on connect. The stream then stays open until the client disconnects. */
   happened: MonitorItem[]
   /** The signed orders received by `POST /v1/marks`, such as taints and drains. */
-  marks: MarkOrder[]
+  nodeOrders: NodeOrder[]
   /** Overrides the default `divergence` response. */
   divergence: Divergence | undefined
   /** If set, `POST /v1/marks` throws this error, as if the target node had rejected the order. */
-  refuseMark: FleetError | undefined
+  refuseOrder: FleetError | undefined
   /** The host's drain status. */
   drain: DrainView | null
   /** The lines of the daemon's audit log. */

@@ -84,9 +84,9 @@ export function fakeService(): Fake {
     status: IDLE,
     history: [],
     checkup: CHECKUP,
-    marks: [],
+    nodeOrders: [],
     divergence: undefined,
-    refuseMark: undefined,
+    refuseOrder: undefined,
     drain: null,
     log: [],
     push(change) {

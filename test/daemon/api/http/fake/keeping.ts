@@ -1,5 +1,5 @@
 import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
-import { createAuditCheck, FleetError, type Millis, openMarkOrder, readLine } from '../../../../../protocol/index.ts'
+import { createAuditCheck, FleetError, type Millis, openNodeOrder, readLine } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
 import { divergenceFrom, EVIDENCE, KEPT } from './samples.ts'
 
@@ -8,9 +8,9 @@ export const keepingCalls = ({ fake, trip, demand }: Ground) =>
   ({
     async 'POST /v1/marks'({ body: { statement } }) {
       trip()
-      const { body } = openMarkOrder(demand(), statement, Date.now() as Millis)
-      if (fake.refuseMark !== undefined) throw fake.refuseMark
-      fake.marks.push(body)
+      const { body } = openNodeOrder(demand(), statement, Date.now() as Millis)
+      if (fake.refuseOrder !== undefined) throw fake.refuseOrder
+      fake.nodeOrders.push(body)
       if (body.act === 'drain')
         fake.drain = {
           ...{ act: 'stay', token: 7, since: 1_700_000_000_000 as Millis, reason: body.reason },

@@ -268,12 +268,12 @@ test('writes the previous OS image again when returning to it, if its partition 
 
 test('reinstalls a tainted OS on the other partition, and returns to the tainted copy on rollback', async () => {
   await install('v1')
-  await driver.mark(() => [{ why: 'manual', reason: 'suspect', by: '', at: 1, due: 0 }])
+  await driver.changeTaints(() => [{ why: 'manual', reason: 'suspect', by: '', at: 1, due: 0 }])
   await tryOut('v1')
-  expect(driver.current()).toMatchObject({ slot: 'a', marks: [] })
+  expect(driver.current()).toMatchObject({ slot: 'a', taints: [] })
   await flip('v1', true)
   await boot()
-  expect(driver.current()).toMatchObject({ slot: 'b', marks: [{ why: 'manual' }] })
+  expect(driver.current()).toMatchObject({ slot: 'b', taints: [{ why: 'manual' }] })
 })
 
 test('avoids a reboot loop when the boot loader ignores a rollback', async () => {

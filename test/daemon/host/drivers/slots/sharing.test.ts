@@ -21,7 +21,7 @@ beforeEach(async () => {
 afterEach(() => place.close())
 
 const fileOf = (slot: string): string => join(place.directory, 'slots', slot, 'file')
-const taint = () => slots.mark(() => [{ why: 'hotfix', reason: '', by: '', at: millis(0), due: millis(0) }])
+const taint = () => slots.changeTaints(() => [{ why: 'hotfix', reason: '', by: '', at: millis(0), due: millis(0) }])
 
 async function install(name: string, sharing?: Sharing, meanwhile?: (donor: Donor) => Promise<void>): Promise<void> {
   const unpack = async (directory: string, donor?: Donor): Promise<void> => {

@@ -63,25 +63,25 @@ describe('slots', () => {
     const drift = { why: 'drift', reason: 'data (content)', by: '', at: 1 as Millis, due: 0 as Millis } as const
     const slots = await open()
     await install(slots, 'v1')
-    await slots.mark(marks => [...marks, drift])
+    await slots.changeTaints(taints => [...taints, drift])
     const again = await open()
-    expect(again.current()).toMatchObject({ slot: 'a', marks: [drift] })
+    expect(again.current()).toMatchObject({ slot: 'a', taints: [drift] })
     await again.fill(image('v1'), content('v1'), never)
     expect(again.find(image('v1'))).toBe('b')
-    expect(again.current()).toMatchObject({ slot: 'a', marks: [drift] })
+    expect(again.current()).toMatchObject({ slot: 'a', taints: [drift] })
     await again.use(image('v1'))
-    expect(again.current()).toMatchObject({ slot: 'b', marks: [], previous: image('v1') })
+    expect(again.current()).toMatchObject({ slot: 'b', taints: [], previous: image('v1') })
     expect(again.current().since).toBeGreaterThan(0)
   })
 
   it('rolls back to a tainted slot if it holds the only copy of the image, and keeps the taint', async () => {
     const slots = await open()
     await install(slots, 'v1')
-    await slots.mark(() => [{ why: 'manual', reason: 'x', by: '', at: 1 as Millis, due: 0 as Millis }])
+    await slots.changeTaints(() => [{ why: 'manual', reason: 'x', by: '', at: 1 as Millis, due: 0 as Millis }])
     await install(slots, 'v2')
-    expect(slots.current().marks).toEqual([])
+    expect(slots.current().taints).toEqual([])
     await slots.use(image('v1'))
-    expect(slots.current()).toMatchObject({ slot: 'a', marks: [{ why: 'manual' }] })
+    expect(slots.current()).toMatchObject({ slot: 'a', taints: [{ why: 'manual' }] })
   })
 
   it('unpacks into a free slot, or else into the oldest slot that is neither current nor previous', async () => {

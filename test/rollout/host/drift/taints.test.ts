@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Millis, NodeId } from '../../../../protocol/index.ts'
-import { markOf, nextDue, type SlotMark, taintsOf, tooOldAt, withMark } from '../../../../rollout/index.ts'
+import { nextDue, reinstallFor, type Taint, taintsOf, tooOldAt, withTaint } from '../../../../rollout/index.ts'
 
 const at = (value: number): Millis => value as Millis
-const mark: fc.Arbitrary<SlotMark> = fc.record({
+const taint: fc.Arbitrary<Taint> = fc.record({
   why: fc.constantFrom('manual', 'drift', 'hotfix', 'age', 'promise'),
   reason: fc.string({ maxLength: 8 }),
   by: fc.constant(''),
@@ -14,10 +14,10 @@ const mark: fc.Arbitrary<SlotMark> = fc.record({
 
 test('merges taints with the same cause, keeping the latest details and the first timestamp', () => {
   fc.assert(
-    fc.property(fc.array(mark, { maxLength: 20 }), given => {
-      const marks = given.reduce<SlotMark[]>(withMark, [])
-      expect(taintsOf(marks)).toEqual([...new Set(given.map(({ why }) => why))].sort())
-      for (const kept of marks) {
+    fc.property(fc.array(taint, { maxLength: 20 }), given => {
+      const taints = given.reduce<Taint[]>(withTaint, [])
+      expect(taintsOf(taints)).toEqual([...new Set(given.map(({ why }) => why))].sort())
+      for (const kept of taints) {
         const same = given.filter(({ why }) => why === kept.why)
         expect(kept).toEqual({ ...same.at(-1)!, at: same[0]!.at })
       }
@@ -27,16 +27,16 @@ test('merges taints with the same cause, keeping the latest details and the firs
 
 test('a hotfix postpones automatic reinstalls, but not those that an operator requested', () => {
   fc.assert(
-    fc.property(fc.array(mark, { maxLength: 6 }), fc.integer({ min: 0, max: 1_000 }).map(at), (given, now) => {
-      const marks = given.reduce<SlotMark[]>(withMark, [])
+    fc.property(fc.array(taint, { maxLength: 6 }), fc.integer({ min: 0, max: 1_000 }).map(at), (given, now) => {
+      const taints = given.reduce<Taint[]>(withTaint, [])
       const isDue = (then: Millis): boolean => {
-        const isOpen = marks.some(({ why, due }) => why === 'hotfix' && due > then)
-        return marks.some(({ due, by }) => due <= then && (by !== '' || !isOpen))
+        const isOpen = taints.some(({ why, due }) => why === 'hotfix' && due > then)
+        return taints.some(({ due, by }) => due <= then && (by !== '' || !isOpen))
       }
-      expect(markOf(marks, now)?.due ?? false).toBe(isDue(now))
-      const next = nextDue(marks, now)
-      if (next === undefined) expect(marks.every(({ due }) => due <= now)).toBe(true)
-      else expect(markOf(marks, next)?.due).toBe(isDue(next))
+      expect(reinstallFor(taints, now)?.due ?? false).toBe(isDue(now))
+      const next = nextDue(taints, now)
+      if (next === undefined) expect(taints.every(({ due }) => due <= now)).toBe(true)
+      else expect(reinstallFor(taints, next)?.due).toBe(isDue(next))
     }),
   )
 })

@@ -1,8 +1,8 @@
 import * as z from 'zod'
 import { fields, type Millis, millis, type NodeId, sha256 } from '../../../protocol/index.ts'
 
-/** A taint: the reason why a slot must be reinstalled, now or later. */
-export const slotMarkSchema = z.object({
+/** Why a slot must be reinstalled, now or later. Stored state and the API list these as `marks`. */
+export const taintSchema = z.object({
   /**
    * `manual`: set by an operator. `drift`: the slot differs from its image. `hotfix`: it was opened for manual changes.
    * `age`: it has run too long. `promise`: a host promise is broken and repairs failed.
@@ -15,41 +15,38 @@ export const slotMarkSchema = z.object({
   /** When the slot must be reinstalled: immediately, or when the hotfix expires. */
   due: fields.time,
 })
-export type SlotMark = z.infer<typeof slotMarkSchema>
+export type Taint = z.infer<typeof taintSchema>
 
-/**
- * Adds a taint (a reason to reinstall a slot). If one of the same kind exists, the new taint replaces it and inherits
- * its start time.
- */
-export function withMark(marks: readonly SlotMark[], mark: SlotMark): SlotMark[] {
-  const before = marks.find(({ why }) => why === mark.why)
-  const others = marks.filter(({ why }) => why !== mark.why)
-  return [...others, { ...mark, at: before?.at ?? mark.at }]
+/** If a taint of the same kind exists, the new one replaces it and inherits its start time. */
+export function withTaint(taints: readonly Taint[], taint: Taint): Taint[] {
+  const before = taints.find(({ why }) => why === taint.why)
+  const others = taints.filter(({ why }) => why !== taint.why)
+  return [...others, { ...taint, at: before?.at ?? taint.at }]
 }
 
 /** The kinds of taint to publish to other members, deduplicated and sorted. */
-export const taintsOf = (marks: readonly SlotMark[]): string[] => [...new Set(marks.map(({ why }) => why))].sort()
+export const taintsOf = (taints: readonly Taint[]): string[] => [...new Set(taints.map(({ why }) => why))].sort()
 
 /** Merges a slot's taints into one input for the replacement state machine; null if there are none. */
-export function markOf(
-  marks: readonly SlotMark[],
+export function reinstallFor(
+  taints: readonly Taint[],
   now: Millis,
 ): { reason: string; due: boolean; ordered: boolean } | null {
-  if (marks.length === 0) return null
+  if (taints.length === 0) return null
   // An unexpired hotfix allows manual changes to the slot. It postpones the reinstalls that the node itself asked for
   // (`by` is empty), but not those that operators ordered.
-  const isOpen = marks.some(({ why, due }) => why === 'hotfix' && due > now)
-  const due = marks.filter(mark => mark.due <= now && (!isOpen || mark.by !== ''))
+  const isOpen = taints.some(({ why, due }) => why === 'hotfix' && due > now)
+  const due = taints.filter(taint => taint.due <= now && (!isOpen || taint.by !== ''))
   return {
-    reason: marks.map(({ why, reason }) => `${why}: ${reason}`).join('; '),
+    reason: taints.map(({ why, reason }) => `${why}: ${reason}`).join('; '),
     due: due.length > 0,
     ordered: due.some(({ by }) => by !== ''),
   }
 }
 
 /** The next future time at which one of these taints requires the slot to be reinstalled. */
-export function nextDue(marks: readonly SlotMark[], now: Millis): Millis | undefined {
-  const ahead = marks.map(({ due }) => due).filter(due => due > now)
+export function nextDue(taints: readonly Taint[], now: Millis): Millis | undefined {
+  const ahead = taints.map(({ due }) => due).filter(due => due > now)
   return ahead.length === 0 ? undefined : millis(Math.min(...ahead))
 }
 

@@ -11,7 +11,7 @@ import type { StatementKind } from './statement.ts'
  * `taint` marks a slot for reinstallation. `hotfix` opens a slot for manual changes and reinstalls it at `until`;
  * `extend` postpones the reinstall, and `clear` starts it now.
  */
-export const markOrderSchema = z.object({
+export const nodeOrderSchema = z.object({
   node: nodeId,
   /** Null means all layers of the node, and is used with `taint`, `drain`, `undrain` and `consent`. */
   layer: label.nullable(),
@@ -23,9 +23,9 @@ export const markOrderSchema = z.object({
   until: time,
   reason,
 })
-export type MarkOrder = z.infer<typeof markOrderSchema>
-export const MARK_ORDER: StatementKind<MarkOrder> = {
+export type NodeOrder = z.infer<typeof nodeOrderSchema>
+export const NODE_ORDER: StatementKind<NodeOrder> = {
   domain: 'fleetd/mark/1',
-  schema: markOrderSchema,
+  schema: nodeOrderSchema,
   maxBytes: LIMITS.order,
 }
