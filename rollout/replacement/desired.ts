@@ -20,7 +20,7 @@ import { type HostLabels, isPlaced, selectorsOf } from '../placement/index.ts'
 /** The inputs for deciding which image one layer of one host should run. */
 export interface DesiredInput {
   readonly now: Millis
-  readonly value: AppState
+  readonly app: AppState
   readonly plans: PlanLookup
   readonly node: NodeId
   readonly host: HostLabels
@@ -65,7 +65,7 @@ const selects = (host: HostLabels, select: Selector | null): boolean => select !
  * updates within a rollout: see target.ts.
  */
 export function desiredImage(given: DesiredInput): Desired {
-  const input = { ...given, value: settled(given.value) }
+  const input = { ...given, value: settled(given.app) }
   const { value, plans, host, current } = input
   const { layer, target } = value
   if (selectorsOf(value).some(selector => host.matches(selector) === undefined))
@@ -82,15 +82,15 @@ export function desiredImage(given: DesiredInput): Desired {
     : towardsTarget(input, target)
 }
 
-function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan | undefined): Desired | undefined {
-  if (value.isRemoved) return { type: 'stop', cause: 'undeployed', reason: 'the app was undeployed' }
+function reasonToStop({ app, node, host, current }: DesiredInput, active: Plan | undefined): Desired | undefined {
+  if (app.isRemoved) return { type: 'stop', cause: 'undeployed', reason: 'the app was undeployed' }
   // Check the whole history: a host that missed the end of an earlier failed rollout still runs that rollout's image.
   const wasStopped = ({ image, end }: HistoryEntry): boolean =>
     image === current &&
-    ['host-failed', 'hosts-lost', 'pre-deploy-failed', 'no-host'].includes((end ?? value).reason.code)
-  if (value.stopped && (current === null || value.history.some(wasStopped)))
+    ['host-failed', 'hosts-lost', 'pre-deploy-failed', 'no-host'].includes((end ?? app).reason.code)
+  if (app.stopped && (current === null || app.history.some(wasStopped)))
     return { type: 'stop', cause: 'failed', reason: "the app's first release failed" }
-  if (isPlaced(value, node, host) || (active !== undefined && isNeededBy(active, value, node))) return undefined
+  if (isPlaced(app, node, host) || (active !== undefined && isNeededBy(active, app, node))) return undefined
   return { type: 'stop', cause: 'unplaced', reason: 'the app is placed on other hosts' }
 }
 
@@ -99,11 +99,11 @@ function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan
  * changes the assigned hosts, it does, since the new hosts must start the app first. Otherwise the host's replica has
  * moved away, and the app is needed there only until the host has finished its update.
  */
-function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
+function isNeededBy(plan: Plan, app: AppState, node: NodeId): boolean {
   const index = rosterIndex(plan, node)
-  if (index < 0 || !isForward(activePhase(value))) return false
+  if (index < 0 || !isForward(activePhase(app))) return false
   if (plan.placement !== undefined || isUndeployment(plan.version)) return true
-  return value.phase !== 'paused' && ![value.ok, value.failed, value.writtenOff].some(bits => hasBit(bits, index))
+  return app.phase !== 'paused' && ![app.ok, app.failed, app.writtenOff].some(bits => hasBit(bits, index))
 }
 
 /**
@@ -111,28 +111,28 @@ function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
  * waits for the outcome. A failing host switches at once, since it has nothing to lose and would otherwise count
  * against the rollout's limit on unavailable hosts.
  */
-function duringRollout({ now, value, host, current, failing }: DesiredInput, plan: Statement<Plan>): Desired {
+function duringRollout({ now, app, host, current, failing }: DesiredInput, plan: Statement<Plan>): Desired {
   const { image, previous, select = null, notAfter } = plan.body
   const isSelected = selects(host, select)
-  if (activePhase(value) === 'reversing') {
+  if (activePhase(app) === 'reversing') {
     const goesBack = current === image ? select !== null : isSelected && failing
     if (goesBack && previous !== null && previous !== current)
       return { type: 'move', kind: 'revert', image: previous, plan }
   } else if (isSelected && failing && current !== image && now <= notAfter) {
-    if (!hasFailed(value, plan.body) && !awaitsPreDeploy(value, plan.body))
+    if (!hasFailed(app, plan.body) && !awaitsPreDeploy(app, plan.body))
       return { type: 'move', kind: 'replace', image, plan }
   }
   const follows = isSelected ? '; this node is not listed in its plan, and will update after the rollout finishes' : ''
-  return stay('rollout', `generation ${value.generation} is ${value.phase}${follows}`)
+  return stay('rollout', `generation ${app.generation} is ${app.phase}${follows}`)
 }
 
 /**
  * Moves the host back to its original operating system if the host runs the layer's first image and that image was
  * rolled back. No successful plan then says what the layer should run, so the rolled-back plan authorizes the move.
  */
-function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | undefined {
-  const past = value.history.findLast(({ image }) => image === current)
-  const plan = past !== undefined && (past.end ?? value).phase === 'rolled-back' ? plans(past.plan) : undefined
+function toInstalledSystem({ app, plans, current }: DesiredInput): Desired | undefined {
+  const past = app.history.findLast(({ image }) => image === current)
+  const plan = past !== undefined && (past.end ?? app).phase === 'rolled-back' ? plans(past.plan) : undefined
   return plan?.body.previous === INSTALLED_SYSTEM
     ? { type: 'move', kind: 'revert', image: INSTALLED_SYSTEM, plan }
     : undefined
@@ -187,11 +187,11 @@ function excludedBy(scope: Terms | undefined): Desired {
 }
 
 function forwardTo(
-  { now, value }: DesiredInput,
+  { now, app }: DesiredInput,
   { generation, image, force, expires }: Terms,
   plan: Statement<Plan>,
 ): Desired {
-  if ((isDenied(value, image) && !force) || (value.plan === plan.id && hasFailed(value, plan.body)))
+  if ((isDenied(app, image) && !force) || (app.plan === plan.id && hasFailed(app, plan.body)))
     return stay(
       'held',
       `the target image ${plan.body.version} has failed in this group; roll it out with --force, or roll out a different image`,
@@ -212,9 +212,9 @@ export const isLeftOut = ({ scopes }: Target, host: HostLabels): boolean =>
  * Returns the image to look up in the plan's `lineage` (its list of earlier images), normally the host's current image.
  * An image whose rollout never completed is in no such list, so its predecessor is returned instead.
  */
-export function positionOf({ value, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
+export function positionOf({ app, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
   if (lineage.some(({ image }) => image === current)) return current
-  const origin = value.history.findLast(past => past.image === current)
+  const origin = app.history.findLast(past => past.image === current)
   const before = origin && plans(origin.plan)?.body.previous
   return before === INSTALLED_SYSTEM ? current : (before ?? current)
 }

@@ -59,27 +59,27 @@ export const PRE_DEPLOY_GATE = gate('waiting for the pre-deploy command')
  * Makes a node wait for the pre-deploy command. This gate is checked last, so that the command runs only once a host is
  * otherwise ready to update.
  */
-export const preDeployGate = (value: AppState, plan: Plan): Gate | undefined =>
-  isForward(activePhase(value)) && awaitsPreDeploy(value, plan) ? PRE_DEPLOY_GATE : undefined
+export const preDeployGate = (app: AppState, plan: Plan): Gate | undefined =>
+  isForward(activePhase(app)) && awaitsPreDeploy(app, plan) ? PRE_DEPLOY_GATE : undefined
 
 /**
  * Makes a node wait while the rollout soaks between stages, and until the node's own stage (canary or wave) begins. A
  * node that fails its health checks waits only for the soak.
  */
-export function stageGate(value: AppState, plan: Plan, index: number, failing: boolean): Gate | undefined {
-  if (value.phase === 'soaking')
-    return gate(`${describePhase(value, plan)}, until ${new Date(value.soakUntil).toISOString()}`)
-  if (activePhase(value) === 'soaking') return gate('waiting for the updated hosts to stay healthy')
-  if (failing || index < stageEnd(value, plan)) return undefined
+export function stageGate(app: AppState, plan: Plan, index: number, failing: boolean): Gate | undefined {
+  if (app.phase === 'soaking')
+    return gate(`${describePhase(app, plan)}, until ${new Date(app.soakUntil).toISOString()}`)
+  if (activePhase(app) === 'soaking') return gate('waiting for the updated hosts to stay healthy')
+  if (failing || index < stageEnd(app, plan)) return undefined
   if (plan.canary > 0)
     return gate(`waiting for ${plan.canary === 1 ? 'the canary' : `${plan.canary} canaries`} to be healthy`)
   const own = stagesOf(plan).findIndex(end => index < end)
-  return gate(`this node is in wave ${own + 1} of ${plan.waves.length}; wave ${value.wave + 1} is in progress`)
+  return gate(`this node is in wave ${own + 1} of ${plan.waves.length}; wave ${app.wave + 1} is in progress`)
 }
 
 /** Returns why no permit is available for this node, or undefined if one is. `plan` is the app's current plan. */
 export function noPermitFree(
-  value: AppState,
+  app: AppState,
   plan: Plan | undefined,
   { node, rosterId }: { readonly node: NodeId; readonly rosterId: NodeId },
   budget: number,
@@ -87,12 +87,12 @@ export function noPermitFree(
   const zones = plan?.zones ?? null
   // A permit granted just before the daemon was killed still belongs to this node, and a new request returns that
   // permit.
-  const own = value.permits.find(permit => permit.node === node)
+  const own = app.permits.find(permit => permit.node === node)
   if (own?.kind === 'reboot') return `waiting for the host to reboot (it holds reboot permit ${own.token})`
   if (own?.kind === 'drain')
     return `the host is drained (it holds permit ${own.token}); its update will continue once it is undrained`
   if (own !== undefined) return undefined
-  const permits = value.permits.filter(permit => disrupts(value, permit))
+  const permits = app.permits.filter(permit => disrupts(app, permit))
   if (permits.length >= budget) return `other hosts are using the whole disruption budget of ${budget}`
   if (zones === null) return undefined
   const zone = zoneIn(plan, rosterId)
@@ -107,22 +107,22 @@ export function noPermitFree(
  * once `FAR` permits would have to be released before the node's turn.
  */
 export function queuePosition(
-  value: AppState,
+  app: AppState,
   plan: Plan,
   rosterId: NodeId,
   kind: PermitKind,
 ): { before: number; behind: number } {
   const { zones } = plan
-  const held = new Set(value.permits.map(rosterIdOf))
+  const held = new Set(app.permits.map(rosterIdOf))
   const room = zones?.names.map(
-    name => zones.cap - value.permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === name).length,
+    name => zones.cap - app.permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === name).length,
   )
-  const free = Math.max(1, plan.maxUnavailable - value.permits.length)
+  const free = Math.max(1, plan.maxUnavailable - app.permits.length)
   let before = 0
   for (const [index, other] of plan.roster.entries()) {
     if (other === rosterId || before + 1 - free >= FAR) break
-    const ok = hasBit(value.ok, index)
-    const pending = kind === 'revert' ? ok : !ok && !hasBit(value.failed, index) && !hasBit(value.writtenOff, index)
+    const ok = hasBit(app.ok, index)
+    const pending = kind === 'revert' ? ok : !ok && !hasBit(app.failed, index) && !hasBit(app.writtenOff, index)
     if (!pending || held.has(other)) continue
     const zone = zones?.of[index]
     if (room !== undefined && zone !== undefined) {

@@ -98,14 +98,13 @@ const nothing = (reason: string): Move => ({ type: 'nothing', reason })
  * `fleetctl rollout explain` prints the reasons.
  */
 export function nextMove(input: TargetInput): Move {
-  const { node, value } = input
-  const plan = value.plan === null ? undefined : input.plans(value.plan)
+  const { node, app } = input
+  const plan = app.plan === null ? undefined : input.plans(app.plan)
   const situation = { plan, ...input }
   const desired = desiredImage(input)
   if (desired.type === 'stop' && input.removable) return stop(situation, desired)
-  if (isWrittenOff(value, node)) return nothing(WRITTEN_OFF)
-  if (value.plan !== null && plan === undefined)
-    return nothing(`plan ${value.generation} has not reached this node yet`)
+  if (isWrittenOff(app, node)) return nothing(WRITTEN_OFF)
+  if (app.plan !== null && plan === undefined) return nothing(`plan ${app.generation} has not reached this node yet`)
   if (desired.type === 'stay' && desired.cause === 'undecided') return nothing(desired.reason)
   const step = plan && rosterStep(situation as InRollout)
   if (step !== undefined && step.type !== 'nothing') return step
@@ -120,7 +119,7 @@ export function nextMove(input: TargetInput): Move {
  * toward the app's capacity.
  */
 function stop(
-  { now, value, plan, rosterId, current, consent }: Situation,
+  { now, app, plan, rosterId, current, consent }: Situation,
   { cause, reason }: Extract<Desired, { type: 'stop' }>,
 ): Move {
   if (current !== null)
@@ -128,15 +127,15 @@ function stop(
       ? { type: 'remove', reason }
       : nothing(`${reason}, but the host's group is protected: waiting for an operator's consent (${consent.ask})`)
   const index = plan?.body.roster.indexOf(rosterId) ?? -1
-  const isAwaited = index >= 0 && activePhase(value) === 'reversing' && hasBit(value.ok, index)
+  const isAwaited = index >= 0 && activePhase(app) === 'reversing' && hasBit(app.ok, index)
   return isAwaited ? { type: 'already', image: plan!.body.previous! } : nothing(reason)
 }
 
 /** Returns the image for an empty slot. Installing it disrupts nothing, so it waits for no permit or rollout. */
-function firstImage({ value, node, host, current, removable }: TargetInput, desired: Desired): Digest | undefined {
-  if (current !== null || !isPlaced(value, node, host)) return undefined
+function firstImage({ app, node, host, current, removable }: TargetInput, desired: Desired): Digest | undefined {
+  if (current !== null || !isPlaced(app, node, host)) return undefined
   if (desired.type === 'move') return desired.image
-  const { target, assignment } = value
+  const { target, assignment } = app
   // A host that is assigned a replica must install the app's target image, even if the plans that rolled out that image
   // did not select the host.
   return target === null || (removable && assignment === null && isLeftOut(target, host)) ? undefined : target.image
@@ -145,63 +144,61 @@ function firstImage({ value, node, host, current, removable }: TargetInput, desi
 const heldReason = (desired: Desired): string | undefined =>
   desired.type === 'stay' && (desired.cause === 'held' || desired.cause === 'unselected') ? desired.reason : undefined
 
-function idleReason({ value, plan }: Situation, desired: Desired): string {
+function idleReason({ app, plan }: Situation, desired: Desired): string {
   if (desired.type === 'stop')
     return `${desired.reason}, but the layer is in this host's configuration, so it is not stopped`
-  if (value.generation === 0 && value.target === null) return `nothing has been rolled out to layer ${value.layer} yet`
+  if (app.generation === 0 && app.target === null) return `nothing has been rolled out to layer ${app.layer} yet`
   if (desired.type === 'stay' && (desired.cause === 'rollout' || plan === undefined)) return desired.reason
-  return (
-    (value.phase !== 'done' && describePhase(value, plan?.body)) || `generation ${value.generation} is ${value.phase}`
-  )
+  return (app.phase !== 'done' && describePhase(app, plan?.body)) || `generation ${app.generation} is ${app.phase}`
 }
 
 /**
  * Whether the node must not install the plan's image on its own. That is so if the plan lists this node, and is either
  * still running or has failed on this node.
  */
-function isBoundByRoster({ rosterId, value, plan }: Situation, move: Extract<Desired, { type: 'move' }>): boolean {
+function isBoundByRoster({ rosterId, app, plan }: Situation, move: Extract<Desired, { type: 'move' }>): boolean {
   const index = plan?.body.roster.indexOf(rosterId) ?? -1
   if (index < 0 || move.plan.id !== plan?.id || move.kind === 'revert') return false
-  return hasBit(value.failed, index) || !isOver(value.phase)
+  return hasBit(app.failed, index) || !isOver(app.phase)
 }
 
 /** Returns this node's next step in the current rollout, or undefined if it has no step to take. */
 function rosterStep(situation: InRollout): Move | undefined {
-  const { rosterId, current, value, plan } = situation
+  const { rosterId, current, app, plan } = situation
   const index = plan.body.roster.indexOf(rosterId)
   if (index < 0) return undefined
-  const phase = activePhase(value)
+  const phase = activePhase(app)
   if (isForward(phase)) return forward(situation, index)
   if (phase === 'reversing') return backward(situation, index)
-  if (current !== null && isBehind(value, plan.body, index))
+  if (current !== null && isBehind(app, plan.body, index))
     return phase === 'done' ? forward(situation, index) : backward(situation, index)
-  return phase === 'done' && hasBit(value.failed, index) ? failedBefore(situation, index) : undefined
+  return phase === 'done' && hasBit(app.failed, index) ? failedBefore(situation, index) : undefined
 }
 
 /**
  * Explains a failure that the ledger recorded for this node's place in the rollout. The host that failed may have been
  * this node, or another that took its place while it was gone.
  */
-function failedBefore({ value, plan: { body } }: InRollout, index: number): Move {
-  const generation = `generation ${value.generation}`
-  if (hasBit(value.ok, index)) return nothing(`this host was updated in ${generation}, but became unhealthy afterwards`)
+function failedBefore({ app, plan: { body } }: InRollout, index: number): Move {
+  const generation = `generation ${app.generation}`
+  if (hasBit(app.ok, index)) return nothing(`this host was updated in ${generation}, but became unhealthy afterwards`)
   return rollbackImage(body) === null
     ? nothing(`the update failed in ${generation} on this host, or on one that took its place; ${cannotRollBack(body)}`)
     : nothing(`the update failed in ${generation} on this host, or on one that took its place, and was rolled back`)
 }
 
 function forward(situation: InRollout, index: number): Move {
-  const { now, current, value, plan, reinstall, failing } = situation
+  const { now, current, app, plan, reinstall, failing } = situation
   const { body } = plan
-  if (hasBit(value.failed, index)) return failedBefore(situation, index)
+  if (hasBit(app.failed, index)) return failedBefore(situation, index)
   if (now > body.notAfter) return nothing(`plan ${body.generation} expired on ${new Date(body.notAfter).toISOString()}`)
-  if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
+  if (hasBit(app.ok, index)) return nothing(`already updated in generation ${body.generation}`)
   // A change of placement alone is not about the hosts that stay, so it leaves their open hotfixes alone.
   const staysAsIs = reinstall === null || (!reinstall.due && movesOnly(body))
   if (current === body.image && staysAsIs) return { type: 'already', image: current }
-  const preDeploy = preDeployGate(value, body)
+  const preDeploy = preDeployGate(app, body)
   const blocked =
-    stageGate(value, body, index, failing) ??
+    stageGate(app, body, index, failing) ??
     windowGate(body, now) ??
     consentGate(situation, plan, preDeploy !== undefined && body.previous !== null) ??
     preDeploy
@@ -209,9 +206,9 @@ function forward(situation: InRollout, index: number): Move {
 }
 
 function backward(situation: InRollout, index: number): Move {
-  const { current, value, plan } = situation
+  const { current, app, plan } = situation
   const { previous, generation } = plan.body
-  if (!hasBit(value.ok, index))
+  if (!hasBit(app.ok, index))
     return nothing(`generation ${generation} is rolling back; this node has nothing to roll back`)
   if (previous === null) return nothing(`generation ${generation} has no previous image to roll back to`)
   if (current === previous) return { type: 'already', image: current }
@@ -241,10 +238,10 @@ const isOperation = (plan: Plan): boolean => plan.purpose !== undefined || moves
  * Makes a catch-up or reinstall wait for a maintenance window. A restart, rollback or scale has no windows, so that it
  * runs at once. After it has ended, those of the deploy before it apply again.
  */
-function deployWindowGate({ now, value, plans }: Situation, plan: Plan): Gate | undefined {
-  const isRunning = value.generation === plan.generation && !isOver(settled(value).phase)
+function deployWindowGate({ now, app, plans }: Situation, plan: Plan): Gate | undefined {
+  const isRunning = app.generation === plan.generation && !isOver(settled(app).phase)
   if (isRunning || !isOperation(plan)) return windowGate(plan, now)
-  const deploy = value.history
+  const deploy = app.history
     .flatMap(past => plans(past.plan)?.body ?? [])
     .findLast(past => past.generation <= plan.generation && (past.windows.length > 0 || !isOperation(past)))
   return windowGate(deploy ?? plan, now)
@@ -254,7 +251,7 @@ function deployWindowGate({ now, value, plans }: Situation, plan: Plan): Gate | 
  * In a legacy ledger, makes this layer wait while another layer's rollout is paused or rolling back. If this layer is
  * failing, it does not wait for a rollback.
  */
-const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | undefined =>
+const otherLayerGate = ({ app: { blockedBy }, failing }: Situation): Gate | undefined =>
   blockedBy === undefined || (blockedBy.phase === 'reversing' && failing)
     ? undefined
     : gate(
@@ -266,11 +263,11 @@ const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | un
  * only a taint set by an operator causes a reinstall.
  */
 function reinstall(situation: Situation): Move | undefined {
-  const { current, value, plans, reinstall } = situation
+  const { current, app, plans, reinstall } = situation
   if (reinstall?.due !== true || current === null) return undefined
-  const { phase } = settled(value)
+  const { phase } = settled(app)
   if (phase === 'aborted' ? !reinstall.ordered : !isOver(phase)) return undefined
-  const last = value.history.at(-1)
+  const last = app.history.at(-1)
   const plan = (last && plans(last.plan)) ?? situation.newestPlan
   if (plan === undefined) return undefined
   const blocked =
@@ -284,20 +281,20 @@ function reinstall(situation: Situation): Move | undefined {
 type Change = Pick<ReplacementTarget, 'image' | 'version' | 'kind' | 'converges'> & { readonly plan: Statement<Plan> }
 
 function replace(situation: Situation, change: Change, blocked: Gate | undefined): Move {
-  const { value, rosterId, failing } = situation
+  const { app, rosterId, failing } = situation
   const { plan, image, version, kind, converges } = change
   const full = noPermitFree(
-    value,
+    app,
     situation.plan?.body,
     situation,
-    converges ? value.budget.hosts : plan.body.maxUnavailable,
+    converges ? app.budget.hosts : plan.body.maxUnavailable,
   )
   const { before, behind } =
-    converges || failing ? { before: 0, behind: 0 } : queuePosition(value, plan.body, rosterId, kind)
-  const paused = value.phase === 'paused' && !isPausedByStall(value)
+    converges || failing ? { before: 0, behind: 0 } : queuePosition(app, plan.body, rosterId, kind)
+  const paused = app.phase === 'paused' && !isPausedByStall(app)
   const passing = kind === 'replace' && image !== plan.body.image
   const waitingFor = paused
-    ? ['the rollout is paused', describePhase(value, situation.plan?.body)].filter(Boolean).join(': ')
+    ? ['the rollout is paused', describePhase(app, situation.plan?.body)].filter(Boolean).join(': ')
     : (blocked?.reason ?? full ?? 'asking for a permit')
   return {
     type: 'replace',

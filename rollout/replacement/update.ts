@@ -8,11 +8,11 @@ import type { Input, ReplaceIntent } from './types.ts'
 
 // Which update a layer should make, and whether one that it has begun is still wanted.
 
-export function moveOf(m: ReplacementState, value: AppState): Move {
+export function moveOf(m: ReplacementState, app: AppState): Move {
   const { rosterId, host, plans, newestPlan } = m.ledger
   return nextMove({
     now: m.dateOf(m.now),
-    value,
+    app,
     node: m.node,
     rosterId,
     host,
@@ -72,16 +72,16 @@ export function intentFor(m: ReplacementState, wanted: ReplacementTarget, grant:
  * Returns why an update must be cancelled before its flip, or undefined. The rollout or maintenance window may have
  * ended, or the plan expired, since the permit was granted.
  */
-export function reasonToCancel(m: ReplacementState, intent: ReplaceIntent, value: AppState): string | undefined {
-  if (intent.converges === true) return reasonNotToConverge(m, intent, value)
-  if (value.plan !== intent.plan)
-    return `another rollout${value.plan === null ? '' : ` (generation ${value.generation})`} started before this node was updated`
-  if (value.phase === 'aborted') return 'the rollout was aborted before this node was updated'
+export function reasonToCancel(m: ReplacementState, intent: ReplaceIntent, app: AppState): string | undefined {
+  if (intent.converges === true) return reasonNotToConverge(m, intent, app)
+  if (app.plan !== intent.plan)
+    return `another rollout${app.plan === null ? '' : ` (generation ${app.generation})`} started before this node was updated`
+  if (app.phase === 'aborted') return 'the rollout was aborted before this node was updated'
   if (intent.kind !== 'replace') return undefined
-  if (activePhase(value) === 'reversing') return 'the rollout is rolling back'
+  if (activePhase(app) === 'reversing') return 'the rollout is rolling back'
   const plan = m.ledger.plans(intent.plan)?.body
   if (plan === undefined) return "this host no longer has the rollout's plan"
-  if (hasFailed(value, plan)) return 'the rollout has reached its failure limit'
+  if (hasFailed(app, plan)) return 'the rollout has reached its failure limit'
   const date = m.dateOf(m.now)
   const disrupts = m.current !== null || m.strategy.withoutImage !== 'nothing'
   if (disrupts && !hasConsent(m.consent, intent.plan, date))
@@ -89,17 +89,15 @@ export function reasonToCancel(m: ReplacementState, intent: ReplaceIntent, value
   if (date > plan.notAfter) return `plan ${plan.generation} expired before this node was updated`
   if (!windowsAt(plan.windows, date).open) return 'the maintenance window closed before this node was updated'
   // The host may have heard of a newer plan while `value` was being read.
-  return m.ledger.app!.generation > value.generation
-    ? 'a newer plan has superseded the plan for this update'
-    : undefined
+  return m.ledger.app!.generation > app.generation ? 'a newer plan has superseded the plan for this update' : undefined
 }
 
 /** Returns a reason to cancel an update made outside a rollout, if the ledger no longer calls for that update. */
-function reasonNotToConverge(m: ReplacementState, intent: ReplaceIntent, value: AppState): string | undefined {
-  const move = moveOf(m, value)
+function reasonNotToConverge(m: ReplacementState, intent: ReplaceIntent, app: AppState): string | undefined {
+  const move = moveOf(m, app)
   if (move.type === 'nothing') return move.reason
   const wanted = move.type === 'replace' ? move.wanted : undefined
   if (!wanted?.converges || wanted.image !== intent.to || wanted.kind !== intent.kind)
-    return `rollout generation ${value.generation} has changed what this node should run`
+    return `rollout generation ${app.generation} has changed what this node should run`
   return wanted.open ? undefined : wanted.waitingFor
 }

@@ -217,11 +217,11 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
 
     async 'GET /v1/rollouts/:group/hosts'({ params, query }, signal) {
       const whole = groups.known(params.group)
-      const value = whole && (query.app === undefined ? newestRollout(whole) : appState(whole, query.app))
-      const plan = value && planOf(value)
-      if (value === undefined || plan === undefined) return { generation: value?.generation ?? 0, hosts: [] }
+      const app = whole && (query.app === undefined ? newestRollout(whole) : appState(whole, query.app))
+      const plan = app && planOf(app)
+      if (app === undefined || plan === undefined) return { generation: app?.generation ?? 0, hosts: [] }
       const lookup = { find: members().find, peers: appPeers, now: node.now }
-      return { generation: value.generation, hosts: await rolloutHosts(value, plan, lookup, signal) }
+      return { generation: app.generation, hosts: await rolloutHosts(app, plan, lookup, signal) }
     },
   }
 }

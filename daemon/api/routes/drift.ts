@@ -44,7 +44,7 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
         const group = own
           ? { value: own.value, members: members.filter(({ id }) => id === self), plan: own.plans, blockersOf }
           : { value: value!, members, plan: rollouts.plans.get, blockersOf }
-        const { value: app, involved } = await observeLayer(layer, group, rollouts.appPeers, {
+        const { app, involved } = await observeLayer(layer, group, rollouts.appPeers, {
           asks: 'off-target',
           signal,
         })

@@ -2,12 +2,8 @@ import { FleetError, type NodeId } from '../../../protocol/index.ts'
 import type { AppState, Refusal } from '../../../rollout/index.ts'
 
 /** Converts a ledger's refusal into an error. The code `conflict` means that a later retry may succeed. */
-export function refusalError(
-  what: string,
-  refusal: Refusal,
-  value: Pick<AppState, 'generation' | 'phase'>,
-): FleetError {
-  const detail = { generation: value.generation, phase: value.phase, refused: refusal.refused }
+export function refusalError(what: string, refusal: Refusal, app: Pick<AppState, 'generation' | 'phase'>): FleetError {
+  const detail = { generation: app.generation, phase: app.phase, refused: refusal.refused }
   switch (refusal.refused) {
     case 'conflict':
     case 'stale':

@@ -100,15 +100,15 @@ export function orderRefused(
   })
 }
 
-export function phaseChanged(note: AuditWriter, value: AppState, reason: string): void {
+export function phaseChanged(note: AuditWriter, app: AppState, reason: string): void {
   note({
     kind: 'rollout-phase',
-    subject: value.group,
-    text: `generation ${value.generation} is ${value.phase}${because(reason)}`,
+    subject: app.group,
+    text: `generation ${app.generation} is ${app.phase}${because(reason)}`,
     detail: {
-      generation: `${value.generation}`,
-      phase: value.phase,
-      ...(value.plan === null ? {} : { plan: value.plan }),
+      generation: `${app.generation}`,
+      phase: app.phase,
+      ...(app.plan === null ? {} : { plan: app.plan }),
     },
   })
 }

@@ -24,9 +24,9 @@ export const isOffline = (member: MemberSnapshot, isSilent: boolean, now: Millis
   member.heardAt !== undefined && (!isReachable(member) || (isSilent && now - member.heardAt > QUIET_MS))
 
 /** Counts an app's releases newer than `current`, ignoring rolled-back ones. Undefined if `current` is not found. */
-export function releasesBehind(value: AppState, plans: PlanLookup, current: Digest | null): number | undefined {
-  const standing = value.history.filter(({ end }) => {
-    const phase = end?.phase ?? activePhase(value)
+export function releasesBehind(app: AppState, plans: PlanLookup, current: Digest | null): number | undefined {
+  const standing = app.history.filter(({ end }) => {
+    const phase = end?.phase ?? activePhase(app)
     return phase !== 'reversing' && phase !== 'rolled-back'
   })
   const images = [...standing.flatMap(({ plan }) => plans(plan)?.body.lineage ?? []), ...standing]
@@ -43,17 +43,17 @@ export function releasesBehind(value: AppState, plans: PlanLookup, current: Dige
  * unreachable, because an update can briefly disconnect a device.
  */
 export function awaitedOffline(
-  value: AppState,
+  app: AppState,
   plan: Plan,
   find: (node: NodeId) => MemberSnapshot | undefined,
   offline: ReadonlySet<NodeId>,
 ): readonly NodeId[] {
   const isSteady = (node: NodeId): boolean => (find(node)?.class ?? 'intermittent') !== 'intermittent'
-  if (isOver(value.phase) || plan.roster.some(isSteady)) return []
+  if (isOver(app.phase) || plan.roster.some(isSteady)) return []
   const isAway = (node: NodeId): boolean => find(node)?.class === 'intermittent' && !isReachable(find(node))
-  const holders = value.permits.filter(({ kind }) => kind !== 'drain').map(({ node }) => node)
+  const holders = app.permits.filter(({ kind }) => kind !== 'drain').map(({ node }) => node)
   if (!holders.every(isAway)) return []
   if (holders.length >= plan.maxUnavailable) return holders
-  const waiting = awaited(value, plan)
+  const waiting = awaited(app, plan)
   return waiting.every(node => offline.has(node) || isAway(node)) ? waiting : []
 }

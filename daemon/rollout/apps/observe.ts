@@ -61,15 +61,15 @@ export async function observeLayer(
   group: ObservedGroup,
   peers: AppPeers,
   { asks, signal }: { readonly asks: 'all' | 'off-target'; readonly signal: AbortSignal },
-): Promise<{ value: AppState; manifest: Manifest | undefined; involved: Observed[] }> {
+): Promise<{ app: AppState; manifest: Manifest | undefined; involved: Observed[] }> {
   const { members } = group
-  const value = asShown(group.value, appState(group.value, name, group.plan))
-  const plan = value.plan === null ? undefined : group.plan(value.plan)?.body
-  const target = value.target?.image
-  const expected = target ?? (value.plan === null ? undefined : value.history.at(-1)?.image)
+  const app = asShown(group.value, appState(group.value, name, group.plan))
+  const plan = app.plan === null ? undefined : group.plan(app.plan)?.body
+  const target = app.target?.image
+  const expected = target ?? (app.plan === null ? undefined : app.history.at(-1)?.image)
   // Use the plan's placement during an app's first rollout, because the ledger has no placement for the app yet.
-  const placed = target === undefined && plan !== undefined ? placementAfter(value, plan) : value
-  await compileSelectors([...selectorsOf(value), placed.placement?.tags ?? []])
+  const placed = target === undefined && plan !== undefined ? placementAfter(app, plan) : app
+  await compileSelectors([...selectorsOf(app), placed.placement?.tags ?? []])
   const manifest = expected && (await peers.manifest(expected, signal))
   const release = manifest?.release
   const isUndeployed = release?.undeploy !== undefined
@@ -94,7 +94,7 @@ export async function observeLayer(
     isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || isWanted(member),
   )
   const byName = await sortInTurns(involved, (a, b) => compare(a.member.name, b.member.name))
-  return { value, manifest, involved: await withStanding(byName, value, group) }
+  return { app, manifest, involved: await withStanding(byName, app, group) }
 }
 
 /**
@@ -121,16 +121,16 @@ async function ask(
   return all.map(seen => answers.get(seen) ?? seen)
 }
 
-function withStanding(hosts: readonly Seen[], value: AppState, group: ObservedGroup): Promise<Observed[]> {
+function withStanding(hosts: readonly Seen[], app: AppState, group: ObservedGroup): Promise<Observed[]> {
   const now = Date.now() as Millis
   const bearers = new Map<string, number>()
   for (const { name } of group.members) bearers.set(name, (bearers.get(name) ?? 0) + 1)
   return mapInTurns(hosts, seen => {
     const { member, layer, report } = seen
-    const waits = report !== undefined && layer?.state === 'waiting' && isOver(value.phase)
-    const blocked = waits ? group.blockersOf(member.id, value.layer) : undefined
+    const waits = report !== undefined && layer?.state === 'waiting' && isOver(app.phase)
+    const blocked = waits ? group.blockersOf(member.id, app.layer) : undefined
     const hasNamesake = bearers.get(member.name)! > 1
-    const facts = { ...seen, now, value, plans: group.plan, labels: labelsOf(member), hasNamesake, blocked }
+    const facts = { ...seen, now, app, plans: group.plan, labels: labelsOf(member), hasNamesake, blocked }
     return { ...facts, standing: standingOf(facts) }
   })
 }

@@ -28,7 +28,7 @@ interface Lookup {
 
 /** Lists each host in a rollout's roster, with its outcome and its current stage. */
 export async function rolloutHosts(
-  value: AppState,
+  app: AppState,
   plan: Statement<Plan>,
   { peers, find, now }: Lookup,
   signal: AbortSignal,
@@ -38,11 +38,11 @@ export async function rolloutHosts(
     ([at, node]): RolloutHost => ({
       node,
       name: find(node)?.name ?? node,
-      ...outcomeOf(value, node, at),
+      ...outcomeOf(app, node, at),
       ...NO_PROGRESS,
     }),
   )
-  const holders = new Set(value.permits.map(({ node }) => node))
+  const holders = new Set(app.permits.map(({ node }) => node))
   const reachable = hosts.filter(({ node }) => isReachable(find(node)))
   const followed = [
     ...reachable.filter(({ node }) => holders.has(node)),
@@ -57,7 +57,7 @@ export async function rolloutHosts(
     // Use pushed progress where supported, but poll intermittent devices: only a request shows whether they are online.
     const pushes = capabilitiesOf(member).pushesProgress && member.class !== 'intermittent'
     const report = await (pushes
-      ? peers.progress.read(member, plan.body.layer, last => occasionToAsk(value, plan, host, last))
+      ? peers.progress.read(member, plan.body.layer, last => occasionToAsk(app, plan, host, last))
       : peers.report(host.node, plan.body.layer, signal)
     ).catch(() => undefined)
     if (isOffline(member, report === undefined, now())) offline.add(host.node)
@@ -68,7 +68,7 @@ export async function rolloutHosts(
   }
   const answers = new Map(await Promise.all(followed.map(async host => [host, await withProgress(host)] as const)))
   const asked = hosts.map(host => answers.get(host) ?? host)
-  const awaited = new Set(awaitedOffline(value, plan.body, find, offline))
+  const awaited = new Set(awaitedOffline(app, plan.body, find, offline))
   return asked.map(host => (awaited.has(host.node) ? { ...host, awaitedOffline: true } : host))
 }
 
@@ -110,10 +110,10 @@ function occasionToAsk(
   return isExplained ? '' : `${plan.id} ${outcome} ${isOver(phase) || phase === 'paused' ? phase : ''}`
 }
 
-function outcomeOf(value: AppState, node: NodeId, index: number): Pick<RolloutHost, 'outcome' | 'passedOver'> {
-  if (hasBit(value.failed, index)) return { outcome: 'failed' }
-  const outcome = hasBit(value.ok, index) ? 'ok' : 'pending'
-  if (!hasBit(value.writtenOff, index)) return { outcome }
-  if (isWrittenOff(value, node)) return { outcome: 'written-off' }
+function outcomeOf(app: AppState, node: NodeId, index: number): Pick<RolloutHost, 'outcome' | 'passedOver'> {
+  if (hasBit(app.failed, index)) return { outcome: 'failed' }
+  const outcome = hasBit(app.ok, index) ? 'ok' : 'pending'
+  if (!hasBit(app.writtenOff, index)) return { outcome }
+  if (isWrittenOff(app, node)) return { outcome: 'written-off' }
   return outcome === 'ok' ? { outcome } : { outcome: 'written-off', passedOver: true }
 }

@@ -65,48 +65,48 @@ export async function appStatuses(
 
 const isActive = ({ rollout }: AppView): boolean => rollout !== null && !isOver(rollout.phase)
 
-async function appStatus(app: string, group: GroupState, peers: AppPeers, signal: AbortSignal): Promise<AppView> {
-  const { value, manifest, involved } = await observeLayer(app, group, peers, { asks: 'all', signal })
-  const rollout = value.plan === null || value.phase === 'done' ? undefined : value.history.at(-1)
-  const target = value.target?.image
-  const { reason, blocked, remedy } = group.statusOf(app)
+async function appStatus(name: string, group: GroupState, peers: AppPeers, signal: AbortSignal): Promise<AppView> {
+  const { app, manifest, involved } = await observeLayer(name, group, peers, { asks: 'all', signal })
+  const rollout = app.plan === null || app.phase === 'done' ? undefined : app.history.at(-1)
+  const target = app.target?.image
+  const { reason, blocked, remedy } = group.statusOf(name)
   const hosts = await mapInTurns(involved, seen => hostView(seen, group.now))
   const onTarget = hosts.filter(({ digest, standing }, at) => {
     const { layer } = involved[at]!
-    return standing === undefined && (digest === target || (layer !== undefined && isAsInstalled(layer, value)))
+    return standing === undefined && (digest === target || (layer !== undefined && isAsInstalled(layer, app)))
   })
-  const memory = manifest?.release && memoryLimitOf(manifest.release) > 0 ? await shortageOf(value, group) : undefined
+  const memory = manifest?.release && memoryLimitOf(manifest.release) > 0 ? await shortageOf(app, group) : undefined
   return {
-    app,
-    group: value.group,
+    app: name,
+    group: app.group,
     target:
       target === undefined
         ? null
-        : { digest: target, version: manifest ? `${manifest.name}:${manifest.version}` : versionOf(target, value) },
+        : { digest: target, version: manifest ? `${manifest.name}:${manifest.version}` : versionOf(target, app) },
     rollout:
       rollout === undefined
         ? null
         : {
             generation: rollout.generation,
-            phase: value.phase,
+            phase: app.phase,
             image: { digest: rollout.image, version: rollout.version },
             reason,
-            ...(value.local
-              ? { local: true, ...(value.terms?.expires == null ? {} : { expires: value.terms.expires }) }
+            ...(app.local
+              ? { local: true, ...(app.terms?.expires == null ? {} : { expires: app.terms.expires }) }
               : {}),
             ...(blocked === undefined ? {} : { blocked }),
             ...(remedy === undefined ? {} : { remedy }),
           },
-    earlier: earlierOf(value, group, involved),
-    pace: paceOf(value, group, involved),
+    earlier: earlierOf(app, group, involved),
+    pace: paceOf(app, group, involved),
     onTarget: onTarget.length,
     healthy: onTarget.filter(({ health }) => health === 'passing').length,
     hosts,
-    ...(value.placement === null ? {} : { placement: value.placement }),
-    ...(value.assignment === null ? {} : { assigned: value.assignment.length }),
-    ...dataViewOf(value, group),
+    ...(app.placement === null ? {} : { placement: app.placement }),
+    ...(app.assignment === null ? {} : { assigned: app.assignment.length }),
+    ...dataViewOf(app, group),
     ...(memory === undefined ? {} : { memory }),
-    ...(value.assignment === null ? {} : layerLimitOf(value, group)),
+    ...(app.assignment === null ? {} : layerLimitOf(app, group)),
   }
 }
 
@@ -132,14 +132,10 @@ async function shortageOf(app: AppState, { value, members, memory, now }: GroupS
  * Lists the app's earlier images, newest first. The ledger keeps only a few rollouts. Older images come from the image
  * history (`lineage`) in those rollouts' plans or, failing that, from the hosts' spare slots.
  */
-function earlierOf(
-  value: AppState,
-  { value: whole, plan }: GroupState,
-  hosts: readonly Observed[],
-): AppView['earlier'] {
-  const target = value.target?.image
-  const own = value.history
-  const isDone = (past: HistoryEntry): boolean => (past.end ?? value).phase === 'done'
+function earlierOf(app: AppState, { value: whole, plan }: GroupState, hosts: readonly Observed[]): AppView['earlier'] {
+  const target = app.target?.image
+  const own = app.history
+  const isDone = (past: HistoryEntry): boolean => (past.end ?? app).phase === 'done'
   // A plan's `lineage` (its list of earlier images) needs no `isDone` filter. It lists only completed rollouts, and a
   // rollout's outcome cannot change once the next one has started.
   const completed = [...own.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...own.filter(isDone)]
@@ -148,12 +144,12 @@ function earlierOf(
   const hasForgotten = appsOf(whole).flatMap(({ history }) => history).length < whole.generation
   if (completed.length > 0 || !hasForgotten) return [...new Map(completed.toReversed()).values()]
   const previous = hosts.find(({ layer, report }) => layer?.digest === target && report?.previous)?.report?.previous
-  const isUsable = previous != null && previous.digest !== target && !isDenied(value, previous.digest)
+  const isUsable = previous != null && previous.digest !== target && !isDenied(app, previous.digest)
   return isUsable && !isUndeployment(previous.version) ? [previous] : []
 }
 
-function paceOf(value: AppState, { plan, members }: GroupState, hosts: readonly Observed[]): AppView['pace'] {
-  const plans = value.history.filter(past => !isUndeployment(past.version)).flatMap(past => plan(past.plan)?.body ?? [])
+function paceOf(app: AppState, { plan, members }: GroupState, hosts: readonly Observed[]): AppView['pace'] {
+  const plans = app.history.filter(past => !isUndeployment(past.version)).flatMap(past => plan(past.plan)?.body ?? [])
   const last = plans.findLast(({ purpose }) => purpose === undefined) ?? plans.at(-1)
   if (last === undefined) return null
   const { strategy, minHealthy, deadline, maxUnavailable, zones, orderBy } = last
@@ -174,7 +170,7 @@ const versionOf = (image: Digest, { history }: AppState): string | null =>
   history.findLast(past => past.image === image)?.version ?? null
 
 function hostView(seen: Observed, now: () => Millis): AppHost {
-  const { value, member, layer, standing, report, isSilent = false } = seen
+  const { app, member, layer, standing, report, isSilent = false } = seen
   const lastSeen = isOffline(member, isSilent, now()) ? lastSeenOf(seen, now()) : undefined
   const cause = hostCauseOf({ ...seen, lastSeen })
   return {
@@ -184,7 +180,7 @@ function hostView(seen: Observed, now: () => Millis): AppHost {
     digest: layer?.digest ?? null,
     version: layer?.version ?? null,
     // A dead device stays listed as alive for minutes, with the health that it last reported.
-    health: lastSeen !== undefined || (isSilent && isWrittenOff(value, member.id)) ? 'unknown' : layerHealthOf(seen),
+    health: lastSeen !== undefined || (isSilent && isWrittenOff(app, member.id)) ? 'unknown' : layerHealthOf(seen),
     problem: cause === undefined ? null : problemText(cause),
     ...(lastSeen && { lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))) }),
     ...(lastSeen?.behind === undefined ? {} : { behind: lastSeen.behind }),
@@ -193,8 +189,8 @@ function hostView(seen: Observed, now: () => Millis): AppHost {
   }
 }
 
-const lastSeenOf = ({ value, plans, member, layer, standing }: Observed, now: Millis): LastSeen => ({
+const lastSeenOf = ({ app, plans, member, layer, standing }: Observed, now: Millis): LastSeen => ({
   agoMs: now - member.heardAt!,
   ran: layer === undefined ? 'nothing' : runningName(layer),
-  behind: standing?.state === 'unselected' ? undefined : releasesBehind(value, plans, layer?.digest ?? null),
+  behind: standing?.state === 'unselected' ? undefined : releasesBehind(app, plans, layer?.digest ?? null),
 })

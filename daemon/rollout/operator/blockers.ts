@@ -45,7 +45,7 @@ export const blockerLookup = ({ directory, trust }: Pick<NodeContext, 'directory
 })
 
 export interface BlockerScope {
-  readonly value: AppState
+  readonly app: AppState
   readonly plan: Plan
   readonly members: BlockerLookup
   /** The wall clock. */
@@ -70,23 +70,23 @@ export const restartsDaemon = (members: Pick<BlockerLookup, 'find'>, node: NodeI
   layer === AGENT_LAYER || members.find(node)?.layers.some(each => each.layer === layer && each.wholeHost) === true
 
 /** Whether a permit's holder may be down for this rollout, and is not overdue. */
-const isDueBack = ({ value, plan, members, now }: BlockerScope, { node, kind, generation, since }: Permit): boolean =>
+const isDueBack = ({ app, plan, members, now }: BlockerScope, { node, kind, generation, since }: Permit): boolean =>
   (kind === 'replace' || kind === 'revert') &&
-  generation === value.generation &&
+  generation === app.generation &&
   now < since + plan.deadline &&
-  restartsDaemon(members, node, value.layer)
+  restartsDaemon(members, node, app.layer)
 
 const holdersOf = ({ permits }: AppState): Set<NodeId> => new Set(permits.map(({ node }) => node))
 
 /** Returns the hosts that block an active or paused rollout. Undefined if any host can make progress. */
 export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
-  const { value, plan, members } = scope
-  if (isOver(value.phase) || value.local) return undefined
-  if (activePhase(value) === 'soaking')
-    return describe('the new image may have taken hosts down', soakBlockers(value, plan, members), value, members)
-  if (value.permits.some(permit => isBusy(members, permit) || isDueBack(scope, permit))) return undefined
-  const waiting = awaited(value, plan)
-  const holders = holdersOf(value)
+  const { app, plan, members } = scope
+  if (isOver(app.phase) || app.local) return undefined
+  if (activePhase(app) === 'soaking')
+    return describe('the new image may have taken hosts down', soakBlockers(app, plan, members), app, members)
+  if (app.permits.some(permit => isBusy(members, permit) || isDueBack(scope, permit))) return undefined
+  const waiting = awaited(app, plan)
+  const holders = holdersOf(app)
   const live = waiting.filter(node => isReachable(members.find(node)) && !holders.has(node))
   if (live.length > 0)
     return (
@@ -94,21 +94,21 @@ export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
       (plan.strategy === 'at-once' ? undefined : systemBlockers(scope, live))
     )
   // The budget is not the obstacle: the remaining hosts are down, or are drained and may not be skipped.
-  const drained = value.permits.filter(({ node }) => rosterIndex(plan, node) >= 0).map(({ node }) => node)
+  const drained = app.permits.filter(({ node }) => rosterIndex(plan, node) >= 0).map(({ node }) => node)
   return describe(
     'the rollout is waiting for hosts that are out of service',
     waiting.length > 0 ? waiting : drained,
-    value,
+    app,
     members,
   )
 }
 
 /** Returns the hosts that prevent a member from getting a permit for a layer, during or between rollouts. */
 export function memberBlockers(scope: BlockerScope, node: NodeId): Blocked | undefined {
-  const { value, members } = scope
-  if (!isOver(value.phase)) return rolloutBlockers(scope)
-  if (value.permits.some(permit => permit.node === node || isBusy(members, permit))) return undefined
-  return budgetBlockers(scope, [node], value.budget.hosts) ?? systemBlockers(scope, [node])
+  const { app, members } = scope
+  if (!isOver(app.phase)) return rolloutBlockers(scope)
+  if (app.permits.some(permit => permit.node === node || isBusy(members, permit))) return undefined
+  return budgetBlockers(scope, [node], app.budget.hosts) ?? systemBlockers(scope, [node])
 }
 
 /**
@@ -116,22 +116,22 @@ export function memberBlockers(scope: BlockerScope, node: NodeId): Blocked | und
  * grant a permit to one of `candidates`, or to a failing host that goes before them.
  */
 function budgetBlockers(
-  { value, plan, members, countsAllLayers }: BlockerScope,
+  { app, plan, members, countsAllLayers }: BlockerScope,
   candidates: readonly NodeId[],
   budget: number,
 ): Blocked | undefined {
-  const { layer } = value
+  const { layer } = app
   const zoneOf = (node: NodeId): string => members.find(node)?.zone ?? ''
   const refusalOf = (node: NodeId, unavailable: readonly UnavailableMember[]) =>
-    overAppBudget(value, plan, { node, zone: zoneOf(node), unavailable }, budget)
+    overAppBudget(app, plan, { node, zone: zoneOf(node), unavailable }, budget)
   const unavailableFor = (node: NodeId): readonly UnavailableMember[] =>
     (plan.strategy === 'surge'
-      ? members.down(value.group)
-      : value.hasOwnBudget
-        ? members.notServingByApp(value.group, node)
-        : members.notServing(value.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
-    ).filter(other => !isWrittenOff(value, other.node) && disrupts(value, other))
-  const holders = holdersOf(value)
+      ? members.down(app.group)
+      : app.hasOwnBudget
+        ? members.notServingByApp(app.group, node)
+        : members.notServing(app.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
+    ).filter(other => !isWrittenOff(app, other.node) && disrupts(app, other))
+  const holders = holdersOf(app)
   const isCandidate = new Set(candidates)
   const roomByZone = new Map<string, boolean>()
   /** Whether the budget allows a permit for this node, counting existing permits but not unavailable hosts. */
@@ -144,7 +144,7 @@ function budgetBlockers(
     const member = members.find(node)
     if (member === undefined || !isReachable(member)) return false
     const isEmpty = !member.layers.some(each => each.layer === layer && (each.digest !== null || each.wholeHost))
-    if (!(isEmpty && value.hasOwnBudget) && !failingLayers(member).includes(layer)) return false
+    if (!(isEmpty && app.hasOwnBudget) && !failingLayers(member).includes(layer)) return false
     if (holders.has(node) || !hasRoom(node)) return false
     return isCandidate.has(node) || member.layers.some(each => each.layer === layer && PREPARING.includes(each.state))
   }
@@ -162,16 +162,16 @@ function budgetBlockers(
   if (candidates.some(goesFirst) || unavailable.some(goesFirst)) return undefined
   const limit =
     refusalOf(askers[0]!, counted)?.refused === 'zone'
-      ? `the limit of ${value.budget.perZone} per zone`
+      ? `the limit of ${app.budget.perZone} per zone`
       : `the budget of ${budget}`
   const blockers = new Set([
-    ...value.permits.filter(permit => disrupts(value, permit)).map(({ node }) => node),
+    ...app.permits.filter(permit => disrupts(app, permit)).map(({ node }) => node),
     ...unavailable,
   ])
   return describe(
-    `${limit}${layer === plan.layer || !value.hasOwnBudget ? '' : ` for ${layer}`} is used up`,
+    `${limit}${layer === plan.layer || !app.hasOwnBudget ? '' : ` for ${layer}`} is used up`,
     [...blockers],
-    value,
+    app,
     members,
   )
 }
@@ -181,50 +181,45 @@ function budgetBlockers(
  * every waiting host in `candidates` runs an app whose disruption budget is used up.
  */
 function systemBlockers(scope: BlockerScope, candidates: readonly NodeId[]): Blocked | undefined {
-  const { value, members, appOf } = scope
-  if (appOf === undefined || !value.hasOwnBudget) return undefined
+  const { app, members, appOf } = scope
+  if (appOf === undefined || !app.hasOwnBudget) return undefined
   let blocked: Blocked | undefined
   for (const node of candidates.slice(0, MAX_LISTED)) {
     const layers = members.find(node)?.layers ?? []
-    if (!layers.some(({ layer, wholeHost, health }) => layer === value.layer && wholeHost && health !== 'failing'))
+    if (!layers.some(({ layer, wholeHost, health }) => layer === app.layer && wholeHost && health !== 'failing'))
       return undefined
     blocked = layers
-      .filter(({ layer, digest }) => digest !== null && layer !== value.layer && layer !== AGENT_LAYER)
+      .filter(({ layer, digest }) => digest !== null && layer !== app.layer && layer !== AGENT_LAYER)
       .map(({ layer }) => appOf(layer))
       .filter(app => !app.permits.some(permit => isBusy(members, permit)))
-      .map(app => budgetBlockers({ ...scope, value: app }, [node], app.budget.hosts))
+      .map(app => budgetBlockers({ ...scope, app }, [node], app.budget.hosts))
       .find(each => each !== undefined)
     if (blocked === undefined) break
   }
   return blocked
 }
 
-function describe(
-  lead: string,
-  nodes: readonly NodeId[],
-  value: AppState,
-  members: BlockerLookup,
-): Blocked | undefined {
+function describe(lead: string, nodes: readonly NodeId[], app: AppState, members: BlockerLookup): Blocked | undefined {
   if (nodes.length === 0) return undefined
-  const facts = nodes.slice(0, MAX_LISTED).map(node => serviceFactsOf(node, value, members))
+  const facts = nodes.slice(0, MAX_LISTED).map(node => serviceFactsOf(node, app, members))
   const hosts = facts.map(host => diagnoseHost(host, members.named(host.name)))
   const named = hosts.slice(0, MAX_NAMED).map(hostText)
   const more = nodes.length > MAX_NAMED ? ` and ${nodes.length - MAX_NAMED} more` : ''
   return { hosts, message: `${lead}: ${named.join(', ')}${more}` }
 }
 
-export function serviceFactsOf(id: NodeId, value: AppState, members: BlockerLookup): ServiceFacts {
+export function serviceFactsOf(id: NodeId, app: AppState, members: BlockerLookup): ServiceFacts {
   const member = members.find(id)
-  const permit = value.permits.find(({ node }) => node === id)
+  const permit = app.permits.find(({ node }) => node === id)
   const name = member?.name ?? permit?.name ?? id
-  const reclaimAfterMs = value.hasOwnBudget ? members.reclaimAfterMs?.(value.group) : undefined
+  const reclaimAfterMs = app.hasOwnBudget ? members.reclaimAfterMs?.(app.group) : undefined
   return {
     id,
     name,
     status: member?.status,
     layers: member?.layers,
     permit,
-    isWrittenOff: isWrittenOff(value, id),
+    isWrittenOff: isWrittenOff(app, id),
     reclaimAfterMs,
   }
 }

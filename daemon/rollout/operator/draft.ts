@@ -107,22 +107,22 @@ export async function draftOf(
   placed: PlacementDraft,
   images: PastImages,
 ): Promise<Draft> {
-  const value = settled(appState(ledger, layer, plans))
+  const app = settled(appState(ledger, layer, plans))
   const perApp = capabilitiesOfLedger(ledger).perAppRollouts || mayConvert(ledger, layer, members)
   const active = rolloutBefore(ledger, layer, perApp, plans)
   const hasLayer = (member: Member): boolean =>
     member.group === group && member.layers.some(each => each.layer === layer)
   const isSystem = (member: Member): boolean =>
     member.group === group && member.layers.some(each => each.layer === layer && each.wholeHost)
-  const { group } = value
-  const drains = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
+  const { group } = app
+  const drains = new Set(app.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
   const isDrained = (id: NodeId): boolean => drains.has(id)
   const byId = new Map(members.map(member => [member.id, member]))
   // The plan lists offline intermittent hosts in two cases:
   // - with `coordination: local`, where each host updates by itself when it receives the plan;
   // - for a release whose hosts are all offline, so that the first host to return tries it.
   const isPresent = (member: Member): boolean =>
-    isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isWrittenOff(value, member.id)
+    isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isWrittenOff(app, member.id)
   const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
   const isEligible = (member: Member): boolean =>
     isReachable(member) || (takesAway && (member.status === 'away' || member.status === 'overdue'))
@@ -138,7 +138,7 @@ export async function draftOf(
     const canCreate = release === undefined ? hasAgent : capabilitiesOf(member).understandsReleases
     const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
     if (!selected.has(member.id)) {
-      if (running !== undefined && !isWrittenOff(value, member.id)) unselected += 1
+      if (running !== undefined && !isWrittenOff(app, member.id)) unselected += 1
       return
     }
     // A drained host is included even if it is switched off. It catches up when it returns.
@@ -148,12 +148,12 @@ export async function draftOf(
         ? `the host has no layer ${layer}`
         : perApp && !capabilitiesOf(member).readsPerAppLedger
           ? "the host's fleetd is too old for the group's ledger; upgrade fleetd"
-          : isWrittenOff(value, member.id)
+          : isWrittenOff(app, member.id)
             ? `it was written off${isReachable(member) ? `; ${diagnoseHost({ ...member, isWrittenOff: true }, members).remedy}` : ''}`
             : drained || isEligible(member)
               ? surgeExclusion(member, byId)
               : `it is ${member.status}`
-    const isBack = isWrittenOff(value, member.id) && isReachable(member)
+    const isBack = isWrittenOff(app, member.id) && isReachable(member)
     if (reason !== undefined)
       excluded.push({ node: member.id, name: member.name, reason, ...(isBack ? { writtenOff: true } : {}) })
     else {
@@ -178,20 +178,20 @@ export async function draftOf(
   const replacesAny = roster.some(({ digest }) => digest !== null)
   const usesBudget = (member: Member): boolean =>
     !perApp || (replacesAny && hasLayer(member) && placed.hosts.has(member.id))
-  const expiringBarriers = expiringBarriersOf(value, plans, members, roster)
+  const expiringBarriers = expiringBarriersOf(app, plans, members, roster)
   return {
     group,
     layer,
     generation: ledger.generation + 1,
-    previous: value.target?.image ?? (isRestorable && roster.length > 0 ? INSTALLED_SYSTEM : null),
-    phase: (active ?? value).phase,
+    previous: app.target?.image ?? (isRestorable && roster.length > 0 ? INSTALLED_SYSTEM : null),
+    phase: (active ?? app).phase,
     ...(active === undefined
       ? {}
       : { waitsFor: { app: active.layer, generation: active.generation, cause: active.reason.code } }),
     ...placed.change,
     ...(stopping.length === 0 ? {} : { stopping }),
-    denied: image !== undefined && isDenied(value, image) ? [...new Set([image, ...value.denied])] : value.denied,
-    ...(await constraintsOf(value, plans, image, members, images)),
+    denied: image !== undefined && isDenied(app, image) ? [...new Set([image, ...app.denied])] : app.denied,
+    ...(await constraintsOf(app, plans, image, members, images)),
     ...(expiringBarriers.length > 0 && { expiringBarriers }),
     roster,
     excluded,
@@ -199,7 +199,7 @@ export async function draftOf(
     ...(members.some(isSystem) && { wholeHost: true }),
     down: members
       .filter(({ id, group: of, status }) => of === group && (status === 'failed' || isDrained(id)))
-      .filter(member => !isWrittenOff(value, member.id) && usesBudget(member))
+      .filter(member => !isWrittenOff(app, member.id) && usesBudget(member))
       .map(({ id, name }) => ({ node: id, name })),
   }
 }

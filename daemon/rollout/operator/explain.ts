@@ -74,12 +74,12 @@ export function createExplanations(init: {
    */
   async function adviceOn(member: Member, status: LayerStatus, whole: LedgerValue): Promise<string[]> {
     const plans = ledger.plans.get
-    const value = asShown(whole, appState(whole, status.layer, plans))
+    const app = asShown(whole, appState(whole, status.layer, plans))
     const { phase, cause, blocked, remedy } = statusIn(whole, status.layer)
     const isBlocker = blocked?.hosts.some(({ node }) => node === member.id) === true
     const blockers = status.state === 'waiting' || isBlocker ? blockersOf(member.id, status.layer) : undefined
-    await compileSelectors(selectorsOf(value))
-    const standing = standingOf({ now: wallClock(), value, plans, labels: labelsOf(member), member, layer: status })
+    await compileSelectors(selectorsOf(app))
+    const standing = standingOf({ now: wallClock(), app, plans, labels: labelsOf(member), member, layer: status })
     const command = standing?.state === 'held' ? standing.remedy : undefined
     return [
       ...(blockers === undefined ? [] : [blockers.message]),

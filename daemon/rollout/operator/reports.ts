@@ -91,15 +91,15 @@ export function createRolloutReports(
   const missingIn = ({ phase, pending, image }: RolloutStatusView): MissingImage | undefined =>
     isForward(phase) && pending > 0 && image !== null ? holders.missing(image.digest, image.version) : undefined
 
-  function viewOf({ value: whole, plans }: EffectiveLedger, app?: string): RolloutStatusView {
-    const value = app === undefined ? newestRollout(whole, plans) : appState(whole, app, plans)
-    const plan = value.plan === null ? undefined : plans(value.plan)
-    const restarts = (id: NodeId): boolean => restartsDaemon(members, id, value.layer)
-    const status = { ...statusOf(value, plan, nameOf, restarts), ...archivedOutcome(value, nameOf) }
+  function viewOf({ value: whole, plans }: EffectiveLedger, name?: string): RolloutStatusView {
+    const app = name === undefined ? newestRollout(whole, plans) : appState(whole, name, plans)
+    const plan = app.plan === null ? undefined : plans(app.plan)
+    const restarts = (id: NodeId): boolean => restartsDaemon(members, id, app.layer)
+    const status = { ...statusOf(app, plan, nameOf, restarts), ...archivedOutcome(app, nameOf) }
     const blocked =
       plan &&
       rolloutBlockers({
-        value,
+        app,
         plan: plan.body,
         members,
         now: wallClock(),
@@ -107,20 +107,20 @@ export function createRolloutReports(
         appOf: layer => appState(whole, layer, plans),
       })
     const missingImage = missingIn(status)
-    const isWaiting = !value.local && isForward(activePhase(value)) && status.pending > 0
+    const isWaiting = !app.local && isForward(activePhase(app)) && status.pending > 0
     const hasExpired = isWaiting && plan !== undefined && wallClock() > plan.body.notAfter
     // Omit rollouts with `coordination: local` that are only waiting for offline devices. Listing them as active would
     // make it ambiguous which rollout an operator's command refers to.
     const otherActive = activeIn(whole)
       .filter(other => !isOver(settled(other).phase))
       .map(({ layer }) => layer)
-      .filter(layer => layer !== value.layer)
+      .filter(layer => layer !== app.layer)
     return {
       ...status,
       ...(missingImage && { missingImage, reason: joined(status.reason, describeMissing(missingImage).text) }),
       ...(hasExpired && { reason: joined(status.reason, EXPIRED) }),
       ...(blocked === undefined ? {} : { blocked }),
-      ...remediesOf(value, plans, nameOf, blocked !== undefined),
+      ...remediesOf(app, plans, nameOf, blocked !== undefined),
       ...(otherActive.length === 0 ? {} : { otherActive }),
     }
   }
@@ -144,14 +144,14 @@ export function createRolloutReports(
 
   function blockersOf(id: NodeId, layer: string): Blocked | undefined {
     const whole = ledger.known(members.find(id)?.group ?? '')
-    const value = whole && appState(whole, layer, plans)
-    const last = value?.history.at(-1)?.plan ?? whole?.plan
+    const app = whole && appState(whole, layer, plans)
+    const last = app?.history.at(-1)?.plan ?? whole?.plan
     const plan = last == null ? undefined : plans(last)?.body
     return (
-      value &&
+      app &&
       plan &&
       memberBlockers(
-        { value, plan, members, now: wallClock(), countsAllLayers, appOf: other => appState(whole!, other, plans) },
+        { app, plan, members, now: wallClock(), countsAllLayers, appOf: other => appState(whole!, other, plans) },
         id,
       )
     )

@@ -148,29 +148,29 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   const executeOrder = async (order: Statement<Order>, signal: AbortSignal): Promise<RolloutStatusView> => {
     const { group, generation, verb } = order.body
     const whole = await readOrThrow(ledger, group, signal)
-    const value =
-      rolloutsIn(whole, plans.get).find(app => app.generation === generation) ?? newestRollout(whole, plans.get)
-    if (value.generation !== generation) {
+    const app =
+      rolloutsIn(whole, plans.get).find(each => each.generation === generation) ?? newestRollout(whole, plans.get)
+    if (app.generation !== generation) {
       throw new FleetError(
         'conflict',
-        `the ${verb} command was signed for rollout generation ${generation}, but the newest generation of group ${group} is ${value.generation}`,
-        { detail: { generation: value.generation } },
+        `the ${verb} command was signed for rollout generation ${generation}, but the newest generation of group ${group} is ${app.generation}`,
+        { detail: { generation: app.generation } },
       )
     }
-    const plan = value.plan === null ? undefined : plans.get(value.plan)?.body
-    const app = value.plan === null ? undefined : value.layer
-    assertMayOrder(trust.demand(), order, app)
-    if (verb === 'undo' && plan !== undefined) assertUndoable(value, plan)
+    const plan = app.plan === null ? undefined : plans.get(app.plan)?.body
+    const layer = app.plan === null ? undefined : app.layer
+    assertMayOrder(trust.demand(), order, layer)
+    if (verb === 'undo' && plan !== undefined) assertUndoable(app, plan)
     // Reject a future-dated order to write off or readmit a node, because the order with the later timestamp wins. It
     // would override any opposite order given before that time.
     if (isNodeVerb(verb)) assertNotFromTheFuture(order, wallClock())
-    const action = actionOf(order, value, wallClock())
+    const action = actionOf(order, app, wallClock())
     const what = `${verb} of generation ${generation}`
-    const done = statusOrThrow(await ledger.propose(group, action, signal), what, app)
+    const done = statusOrThrow(await ledger.propose(group, action, signal), what, layer)
     const vacated =
       action.type === 'write-off' ? positionVacatedBy(action.node, rostersOf(whole, plans.get), members) : undefined
     if (vacated === undefined) return done
-    return statusOrThrow(await ledger.propose(group, { ...action, node: vacated } as LedgerAction, signal), what, app)
+    return statusOrThrow(await ledger.propose(group, { ...action, node: vacated } as LedgerAction, signal), what, layer)
   }
 
   return {
@@ -242,12 +242,12 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
  * Throws `refused` if the plan redeployed the image that was already running. Undoing it would report a rollback but
  * change no host.
  */
-function assertUndoable(value: AppState, plan: Plan): void {
-  if (repeatOf(value, plan) === null) return
-  const { group, generation, history } = value
+function assertUndoable(app: AppState, plan: Plan): void {
+  if (repeatOf(app, plan) === null) return
+  const { group, generation, history } = app
   const earlier = history.findLast(({ image, end }) => image !== plan.image && end?.phase === 'done')
   const undo = `fleetctl rollout undo --group ${group}`
-  const abort = isOver(value.phase) ? '' : `"fleetctl rollout abort --group ${group}", then `
+  const abort = isOver(app.phase) ? '' : `"fleetctl rollout abort --group ${group}", then `
   const remedy =
     earlier === undefined
       ? `run "${undo}" with an up-to-date fleetctl, which searches for an earlier image to roll back to`

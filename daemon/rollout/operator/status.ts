@@ -34,45 +34,45 @@ import { runView } from '../jobs/views.ts'
 
 /** Builds the API view of an app's rollout. `plan` is undefined if this node does not have the rollout's plan. */
 export function statusOf(
-  value: AppState,
+  app: AppState,
   plan: Statement<Plan> | undefined,
   nameOf: (node: NodeId) => string,
   isWholeHostOn: (node: NodeId) => boolean = () => false,
 ): RolloutStatusView {
   const total = plan?.body.roster.length ?? 0
-  const { ok, failed } = countSettled(value)
-  const skipped = (plan?.body.roster ?? []).filter((_, at) => isSkipped(value, at))
-  const writtenOff = skipped.filter(node => isWrittenOff(value, node)).length
+  const { ok, failed } = countSettled(app)
+  const skipped = (plan?.body.roster ?? []).filter((_, at) => isSkipped(app, at))
+  const writtenOff = skipped.filter(node => isWrittenOff(app, node)).length
   const passedOver = skipped.length - writtenOff
-  const preDeploy = preDeployOf(value)
-  const { code, node, detail } = causeOf(value, plan?.body)
+  const preDeploy = preDeployOf(app)
+  const { code, node, detail } = causeOf(app, plan?.body)
   const reboots = ({ kind, generation, node }: Permit): boolean =>
-    (kind === 'replace' || kind === 'revert') && generation === value.generation && isWholeHostOn(node)
+    (kind === 'replace' || kind === 'revert') && generation === app.generation && isWholeHostOn(node)
   return {
-    group: value.group,
-    ...(value.layer === '' ? {} : { app: value.layer }),
-    generation: value.generation,
-    phase: value.phase,
+    group: app.group,
+    ...(app.layer === '' ? {} : { app: app.layer }),
+    generation: app.generation,
+    phase: app.phase,
     image: plan === undefined ? null : { digest: plan.body.image, version: plan.body.version },
-    target: plan === undefined ? null : (value.target?.image ?? null),
+    target: plan === undefined ? null : (app.target?.image ?? null),
     total,
     ok,
     failed,
     pending: Math.max(0, total - ok - failed - skipped.length),
     ...(passedOver === 0 ? {} : { passedOver }),
     ...(writtenOff === 0 ? {} : { writtenOff }),
-    permits: value.permits.map(permit => ({
+    permits: app.permits.map(permit => ({
       ...permitView(permit, nameOf),
       ...(plan &&
         reboots(permit) && { rebootBy: millis(Math.min(permit.since + plan.body.deadline, Number.MAX_SAFE_INTEGER)) }),
     })),
-    ...(plan === undefined ? {} : { strategy: plan.body.strategy, repeat: repeatOf(value, plan.body) }),
+    ...(plan === undefined ? {} : { strategy: plan.body.strategy, repeat: repeatOf(app, plan.body) }),
     ...(plan?.body.reversible === false && { irreversible: plan.body.followsIrreversible ?? plan.body.version }),
-    waves: plan === undefined ? [] : wavesOf(value, plan.body),
-    reason: describePhase(value, plan?.body, nameOf),
+    waves: plan === undefined ? [] : wavesOf(app, plan.body),
+    reason: describePhase(app, plan?.body, nameOf),
     cause: { code, detail, ...(node === undefined ? {} : { node, name: nameOf(node) }) },
     ...(preDeploy && { preDeploy: runView(preDeploy, nameOf) }),
-    ...(value.stopped ? { stopped: true } : {}),
+    ...(app.stopped ? { stopped: true } : {}),
   }
 }
 
@@ -104,53 +104,56 @@ export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutSt
  * Suggests what an operator can do about a paused or aborted rollout, using only orders that the ledger would accept.
  */
 export function remediesOf(
-  value: AppState,
+  app: AppState,
   plans: PlanLookup,
   nameOf: (node: NodeId) => string,
   isBlocked: boolean,
 ): Pick<RolloutStatusView, 'remedy' | 'alternatives'> {
-  const { group, layer: app, phase, target } = value
-  const plan = value.plan === null ? undefined : plans(value.plan)?.body
+  const { group, layer, phase, target } = app
+  const plan = app.plan === null ? undefined : plans(app.plan)?.body
   if (plan === undefined) return {}
-  if (phase === 'aborted' && target !== null && target.image !== plan.image && countSettled(value).ok > 0)
-    return { remedy: remedyForHeld(value, plans, plan.image, target.image) }
+  if (phase === 'aborted' && target !== null && target.image !== plan.image && countSettled(app).ok > 0)
+    return { remedy: remedyForHeld(app, plans, plan.image, target.image) }
   if (phase !== 'paused') return {}
-  const isGoingForward = isForward(activePhase(value))
-  const canUndo = isGoingForward && plan.reversible && plan.previous !== null && repeatOf(value, plan) === null
-  const ends = [...(canUndo ? [orderRemedy('undo', { group, app })] : []), orderRemedy('abort', { group, app })]
-  if (isGoingForward && hasFailed(value, plan)) return { remedy: ends[0]!, alternatives: ends.slice(1) }
-  if (value.reason.code !== 'stalled') return { remedy: orderRemedy('resume', { group, app }), alternatives: ends }
+  const isGoingForward = isForward(activePhase(app))
+  const canUndo = isGoingForward && plan.reversible && plan.previous !== null && repeatOf(app, plan) === null
+  const ends = [
+    ...(canUndo ? [orderRemedy('undo', { group, app: layer })] : []),
+    orderRemedy('abort', { group, app: layer }),
+  ]
+  if (isGoingForward && hasFailed(app, plan)) return { remedy: ends[0]!, alternatives: ends.slice(1) }
+  if (app.reason.code !== 'stalled') return { remedy: orderRemedy('resume', { group, app: layer }), alternatives: ends }
   // A stalled rollout resumes by itself once a host can proceed, so suggest diagnosing the next host first.
-  const [next] = isBlocked ? [] : awaited(value, plan).map(nameOf)
+  const [next] = isBlocked ? [] : awaited(app, plan).map(nameOf)
   if (next === undefined) return { alternatives: ends }
   const remedy = { advice: `to see what ${next} is waiting for`, command: `fleetctl rollout explain ${next}` }
-  const retry = { ...orderRemedy('resume', { group, app }), advice: 'to retry a drain hook that failed' }
+  const retry = { ...orderRemedy('resume', { group, app: layer }), advice: 'to retry a drain hook that failed' }
   return { remedy, alternatives: [retry, ...ends] }
 }
 
 /** Describes a plan's stages: the canaries and the rest, or its waves. Empty if the plan has a single stage. */
-function wavesOf(value: AppState, plan: Plan): WaveView[] {
+function wavesOf(app: AppState, plan: Plan): WaveView[] {
   const ends = stagesOf(plan)
   if (ends.length < 2) return []
-  const phase = activePhase(value)
+  const phase = activePhase(app)
   return ends.map((end, at) => {
     const view = { nodes: 0, ok: 0, failed: 0 }
     for (let index = stageStart(plan, at); index < end; index++) {
       view.nodes += 1
-      if (hasBit(value.failed, index)) view.failed += 1
-      else if (hasBit(value.ok, index)) view.ok += 1
+      if (hasBit(app.failed, index)) view.failed += 1
+      else if (hasBit(app.ok, index)) view.ok += 1
     }
     const state =
-      at < value.wave || phase === 'done'
+      at < app.wave || phase === 'done'
         ? 'over'
-        : at > value.wave
+        : at > app.wave
           ? 'waiting'
           : phase === 'soaking'
             ? 'soaking'
             : phase === 'canary' || phase === 'rolling'
               ? 'going'
               : 'over'
-    return { ...view, state, until: state === 'soaking' ? value.soakUntil : null }
+    return { ...view, state, until: state === 'soaking' ? app.soakUntil : null }
   })
 }
 

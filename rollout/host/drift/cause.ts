@@ -47,7 +47,7 @@ type Member = Pick<
 /** What is known about one layer of one member. */
 export interface HostFacts {
   readonly now: Millis
-  readonly value: AppState
+  readonly app: AppState
   readonly plans: PlanLookup
   readonly labels: HostLabels
   readonly member: Member
@@ -67,11 +67,11 @@ const IDLE: readonly LayerStatus['state'][] = ['running', 'empty', 'failed']
 
 /** Returns the most pressing reason why a host is unhealthy or not on its target image. Undefined if all is well. */
 export function hostCauseOf(facts: HostFacts): HostCause | undefined {
-  const { value, member, layer, report, lastSeen } = facts
+  const { app, member, layer, report, lastSeen } = facts
   if (lastSeen !== undefined) return { code: 'offline', status: member.status, lastSeen }
   const absence = outOfService({ ...serviceFactsOf(facts), drainReason: member.drained })
   if (absence !== undefined) return absence
-  if (value.hasOwnBudget && !capabilitiesOf(member).readsPerAppLedger)
+  if (app.hasOwnBudget && !capabilitiesOf(member).readsPerAppLedger)
     return { code: 'too-old-for-ledger', version: member.version }
   const lag = whyOffTarget(facts)
   if (layer === undefined) return lag?.code === 'unselected' ? undefined : whyMissing(facts)
@@ -80,11 +80,11 @@ export function hostCauseOf(facts: HostFacts): HostCause | undefined {
     const detail = report?.reason ?? (member.layers.length === 1 ? member.reason : undefined)
     return { code: health === 'failing' ? 'unhealthy' : 'health-unknown', detail }
   }
-  if (isUpdated(layer, value)) return undefined
+  if (isUpdated(layer, app)) return undefined
   const runs = runningName(layer)
   if (lag !== undefined && lag.code !== 'unselected') return { ...lag, runs }
   // An app has no target until its first rollout completes.
-  if (lag === undefined && settled(value).target === null && !isAsInstalled(layer, value))
+  if (lag === undefined && settled(app).target === null && !isAsInstalled(layer, app))
     return { code: 'converging', state: layer.state, detail: report?.explanation, runs }
   return layer.settingsChanged === true ? { code: 'settings-changed', layer: layer.layer } : undefined
 }
@@ -103,14 +103,14 @@ export function standingOf(facts: HostFacts): Standing | undefined {
 }
 
 function whyOffTarget(facts: HostFacts): HostCause | undefined {
-  const { value, layer, report, blocked } = facts
-  const target = settled(value).target?.image
+  const { app, layer, report, blocked } = facts
+  const target = settled(app).target?.image
   const desired = desiredOf(facts)
   if (desired.type === 'stop' && desired.cause !== 'failed') return { code: 'unselected', detail: desired.reason }
   if (target === undefined || layer?.digest === target) return undefined
   if (isUnselected(facts)) return { code: 'unselected' }
   const detail = report?.explanation
-  if (!isOver(value.phase)) return { code: 'rollout', generation: value.generation, phase: value.phase, detail }
+  if (!isOver(app.phase)) return { code: 'rollout', generation: app.generation, phase: app.phase, detail }
   if (layer === undefined) return { code: 'not-installed' }
   const hold = whyHeld(facts, layer, desired, target)
   if (hold !== undefined) return hold
@@ -125,23 +125,23 @@ function whyOffTarget(facts: HostFacts): HostCause | undefined {
   return { code: isStuck ? 'stuck' : 'converging', state, detail }
 }
 
-function whyMissing({ value, member, report }: HostFacts): HostCause {
-  if (value.stopped) return { code: 'stopped' }
+function whyMissing({ app, member, report }: HostFacts): HostCause {
+  if (app.stopped) return { code: 'stopped' }
   if (!capabilitiesOf(member).understandsReleases) return { code: 'too-old-for-releases', version: member.version }
   if (member.layers.length >= LIMITS.layers) return { code: 'layer-limit' }
-  return { code: report === undefined && !isOver(value.phase) ? 'not-reported' : 'not-installed' }
+  return { code: report === undefined && !isOver(app.phase) ? 'not-reported' : 'not-installed' }
 }
 
 /** Returns why the member stays on its image until an operator acts. Undefined if it will update by itself. */
 function whyHeld(facts: HostFacts, layer: LayerStatus, desired: Desired, target: Digest): HostCause | undefined {
-  const { value, plans, member } = facts
+  const { app, plans, member } = facts
   // An empty layer gets the group's image without an operator.
   if (runsNothing(layer) || catchesUp(facts)) return undefined
-  const remedy = remedyForHeld(value, plans, layer.digest ?? undefined, target)
+  const remedy = remedyForHeld(app, plans, layer.digest ?? undefined, target)
   if (desired.type === 'stay') return { code: 'held', reason: desired.reason, remedy }
   const index = positionOf(facts)
-  if (value.phase === 'done' && index >= 0 && hasBit(value.failed, index))
-    return { code: 'update-failed', generation: value.generation, remedy }
+  if (app.phase === 'done' && index >= 0 && hasBit(app.failed, index))
+    return { code: 'update-failed', generation: app.generation, remedy }
   return capabilitiesOf(member).catchesUp ? undefined : { code: 'too-old-to-converge', remedy }
 }
 
@@ -164,15 +164,15 @@ const isUpdated = ({ digest, state }: LayerStatus, { phase, history, target }: A
   digest === history.at(-1)?.image &&
   digest !== target?.image
 
-function serviceFactsOf({ value, member: { id, name, status, layers }, hasNamesake }: HostFacts): ServiceFacts {
+function serviceFactsOf({ app, member: { id, name, status, layers }, hasNamesake }: HostFacts): ServiceFacts {
   return {
     id,
     name,
     status,
     layers,
     hasNamesake,
-    permit: permitsOf(value).get(id),
-    isWrittenOff: isWrittenOff(value, id),
+    permit: permitsOf(app).get(id),
+    isWrittenOff: isWrittenOff(app, id),
   }
 }
 
@@ -184,14 +184,14 @@ function permitsOf({ permits }: AppState): ReadonlyMap<NodeId, Permit> {
 }
 const indexes = new WeakMap<readonly Permit[], ReadonlyMap<NodeId, Permit>>()
 
-function desiredOf({ now, value, plans, labels, member, layer }: HostFacts): Desired {
+function desiredOf({ now, app, plans, labels, member, layer }: HostFacts): Desired {
   const current = layer?.digest ?? (layer?.wholeHost ? INSTALLED_SYSTEM : null)
-  return desiredImage({ now, value, plans, host: labels, node: member.id, current, failing: false })
+  return desiredImage({ now, app, plans, host: labels, node: member.id, current, failing: false })
 }
 
 /** The member's position in the roster of the app's rollout, or -1. */
-function positionOf({ value, plans, member }: HostFacts): number {
-  const plan = value.plan === null ? undefined : plans(value.plan)
+function positionOf({ app, plans, member }: HostFacts): number {
+  const plan = app.plan === null ? undefined : plans(app.plan)
   return plan === undefined ? -1 : rosterIndex(plan.body, member.id)
 }
 
@@ -199,33 +199,33 @@ function positionOf({ value, plans, member }: HostFacts): number {
  * Whether the member is left out of both the running rollout, if any, and the plan that set the group's desired image.
  */
 function isUnselected(facts: HostFacts): boolean {
-  const { value, labels } = facts
-  const isRunning = !isOver(value.phase)
-  if (isRunning && (positionOf(facts) >= 0 || (value.terms?.select != null && labels.matches(value.terms.select))))
+  const { app, labels } = facts
+  const isRunning = !isOver(app.phase)
+  if (isRunning && (positionOf(facts) >= 0 || (app.terms?.select != null && labels.matches(app.terms.select))))
     return false
-  const desired = desiredOf(isRunning ? { ...facts, value: { ...value, phase: 'done' } } : facts)
+  const desired = desiredOf(isRunning ? { ...facts, app: { ...app, phase: 'done' } } : facts)
   return desired.type === 'stay' && desired.cause === 'unselected' && !catchesUp(facts)
 }
 
 /** Whether the member has yet to apply a finished plan, e.g. because the member was drained during the rollout. */
 function catchesUp(facts: HostFacts): boolean {
-  const { value, plans } = facts
+  const { app, plans } = facts
   const index = positionOf(facts)
-  return index >= 0 && isBehind(value, plans(value.plan!)!.body, index)
+  return index >= 0 && isBehind(app, plans(app.plan!)!.body, index)
 }
 
 /** Suggests a command that brings the whole group onto one image when some members are stuck on `current`. */
-export function remedyForHeld(value: AppState, plans: PlanLookup, current: Digest | undefined, target: Digest): Remedy {
-  const { group, layer } = value
-  const last = value.history.at(-1)
-  const isOnAborted = last !== undefined && (last.end ?? value).phase === 'aborted' && last.image === current
+export function remedyForHeld(app: AppState, plans: PlanLookup, current: Digest | undefined, target: Digest): Remedy {
+  const { group, layer } = app
+  const last = app.history.at(-1)
+  const isOnAborted = last !== undefined && (last.end ?? app).phase === 'aborted' && last.image === current
   const isReversible = last !== undefined && plans(last.plan)?.body.reversible === true
   if (isOnAborted && isReversible && last.end === null) return orderRemedy('undo', { group, app: layer })
   // An irreversible image cannot be rolled back, so roll it out to the remaining hosts instead.
   const image = isOnAborted && !isReversible ? last.image : target
   const start = `fleetctl rollout start --group ${group} --layer ${layer} --image`
-  if (image !== target && isDenied(value, image))
+  if (image !== target && isDenied(app, image))
     return { advice: 'the image has failed and is irreversible; to replace it', command: `${start} FIXED_IMAGE` }
-  const force = isDenied(value, image) ? ' --force' : ''
+  const force = isDenied(app, image) ? ' --force' : ''
   return { advice: 'to put all hosts on the same image', command: `${start} ${image}${force}` }
 }

@@ -25,15 +25,15 @@ export type LayerDivergence = Divergence['layers'][number]
  * Compares the images that members report with a layer's target. During a rollout, neither the old nor the new image
  * counts as divergent. For a failed member, the last reported image is used.
  */
-export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): LayerDivergence {
-  const { layer } = value
-  const wanted = value.target?.image ?? null
-  const targetRollout = value.history.findLast(
+export function divergenceOf(app: AppState, hosts: readonly LayerHost[]): LayerDivergence {
+  const { layer } = app
+  const wanted = app.target?.image ?? null
+  const targetRollout = app.history.findLast(
     past => past.image === wanted && (past.end === null || past.end.phase === 'done'),
   )
-  const newest = value.history.at(-1)
-  const accepted = [wanted, ...(newest !== undefined && !isOver(value.phase) ? [newest.image] : [])]
-  const since = targetRollout === undefined ? null : (targetRollout.end?.at ?? value.progressAt)
+  const newest = app.history.at(-1)
+  const accepted = [wanted, ...(newest !== undefined && !isOver(app.phase) ? [newest.image] : [])]
+  const since = targetRollout === undefined ? null : (targetRollout.end?.at ?? app.progressAt)
   const stragglers = hosts.flatMap(({ member, layer: status, standing }): LayerDivergence['stragglers'] => {
     const host = {
       node: member.id,
@@ -47,10 +47,10 @@ export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): Laye
     return status?.settingsChanged === true ? [{ ...host, since: null, reason }] : []
   })
   return {
-    group: value.group,
+    group: app.group,
     layer,
     wanted: wanted === null ? null : { digest: wanted, version: targetRollout?.version ?? null },
-    running: runningOf(value, hosts),
+    running: runningOf(app, hosts),
     stragglers,
     unselected: hosts.filter(({ standing }) => standing?.state === 'unselected').length,
     ...(hosts.some(({ layer }) => layer?.wholeHost) && { wholeHost: true }),

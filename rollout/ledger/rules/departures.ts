@@ -10,21 +10,21 @@ import { awaited } from './stall.ts'
 // yet, another host takes the departed member's place, because skipping a canary would let an untested image through.
 
 /** The hosts in the plan that the rollout is still waiting for, except those that hold a permit. */
-function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
-  if (value.local || isOver(value.phase)) return []
-  const held = new Set(value.permits.flatMap(permit => [permit.node, rosterIdOf(permit)]))
-  return awaited(value, plan).filter(node => !held.has(node))
+function pending(app: RolloutState, plan: Plan): readonly NodeId[] {
+  if (app.local || isOver(app.phase)) return []
+  const held = new Set(app.permits.flatMap(permit => [permit.node, rosterIdOf(permit)]))
+  return awaited(app, plan).filter(node => !held.has(node))
 }
 
-const isUntested = (value: RolloutState, plan: Plan): boolean =>
-  activePhase(value) !== 'reversing' && plan.image !== plan.previous && countBits(value.ok) === 0
+const isUntested = (app: RolloutState, plan: Plan): boolean =>
+  activePhase(app) !== 'reversing' && plan.image !== plan.previous && countBits(app.ok) === 0
 
 /**
  * Returns the pending hosts that the rollout may skip if they are gone. When rolling out a new image, none may be
  * skipped until one host has updated successfully.
  */
-export const skippable = (value: RolloutState, plan: Plan): readonly NodeId[] =>
-  isUntested(value, plan) ? [] : pending(value, plan)
+export const skippable = (app: RolloutState, plan: Plan): readonly NodeId[] =>
+  isUntested(app, plan) ? [] : pending(app, plan)
 
 /** This node's view of the other members' availability. */
 export interface Presence {
@@ -39,22 +39,22 @@ export interface Presence {
  * time.
  */
 export function vacantRosterId(
-  value: RolloutState,
+  app: RolloutState,
   plan: Plan,
   self: { readonly node: NodeId; readonly selected: boolean },
   { isGone, canStandIn }: Presence,
 ): NodeId | undefined {
-  const held = value.permits.find(({ node }) => node === self.node)
+  const held = app.permits.find(({ node }) => node === self.node)
   // This node may hold a permit in place of an absent host. Stop acting for that host once it is back. Voters
   // then refuse requests made in its place, so if the reply that granted the permit was lost, no retry could succeed.
   if (held !== undefined) return held.seat !== undefined && isGone(held.seat) ? held.seat : undefined
-  if (!isUntested(value, plan)) return undefined
-  const waiting = pending(value, plan)
+  if (!isUntested(app, plan)) return undefined
+  const waiting = pending(app, plan)
   if (waiting.length === 0 || !waiting.every(node => node !== self.node && isGone(node))) return undefined
-  if (value.permits.some(({ kind }) => kind === 'replace')) return undefined
+  if (app.permits.some(({ kind }) => kind === 'replace')) return undefined
   // Also skip hosts that were given up as lost (`isWrittenOff`). They may still be running, but can get no permit.
   const next = plan.roster.find(
-    (node, index) => !hasBit(value.failed, index) && !isWrittenOff(value, node) && !isGone(node) && canStandIn(node),
+    (node, index) => !hasBit(app.failed, index) && !isWrittenOff(app, node) && !isGone(node) && canStandIn(node),
   )
   const isNext = next === undefined ? self.selected && !plan.roster.includes(self.node) : next === self.node
   return isNext ? waiting[0] : undefined

@@ -14,7 +14,7 @@ export function stagesOf(plan: Plan): readonly number[] {
 }
 
 /** How many hosts, counted from the start of the plan's list, the current canary or wave and all earlier ones cover. */
-export const stageEnd = (value: RolloutState, plan: Plan): number => stagesOf(plan)[value.wave] ?? plan.roster.length
+export const stageEnd = (app: RolloutState, plan: Plan): number => stagesOf(plan)[app.wave] ?? plan.roster.length
 
 /** The phase that a rollout is in, or was in when it was paused. */
 export const activePhase = ({ phase, resumeTo }: Pick<Progress, 'phase' | 'resumeTo'>): RolloutPhase =>
@@ -27,11 +27,10 @@ export const isForward = (phase: RolloutPhase): phase is 'canary' | 'rolling' | 
 /** The index in the plan's roster of the first node that stage number `wave` updates. */
 export const stageStart = (plan: Plan, wave: number): number => (wave === 0 ? 0 : (stagesOf(plan)[wave - 1] ?? 0))
 
-export const isLastStage = (value: RolloutState, plan: Plan): boolean => value.wave >= stagesOf(plan).length - 1
+export const isLastStage = (app: RolloutState, plan: Plan): boolean => app.wave >= stagesOf(plan).length - 1
 
 /** How long the current stage must stay healthy after all its nodes are updated, in milliseconds. */
-export const soakOf = (value: RolloutState, plan: Plan): number =>
-  isLastStage(value, plan) ? plan.analysis : plan.soak
+export const soakOf = (app: RolloutState, plan: Plan): number => (isLastStage(app, plan) ? plan.analysis : plan.soak)
 
 /** Phase of a stage while its nodes are being replaced. */
 export const phaseOf = (plan: Plan, wave: number): 'canary' | 'rolling' =>
@@ -83,45 +82,45 @@ const isUnderWay = ({ permits }: RolloutState): boolean =>
  * Whether a node was skipped while drained and must still catch up with a finished rollout or rollback. The node does
  * not install the new image if the rollout has reached its failure limit.
  */
-export function isBehind(value: RolloutState, plan: Plan, index: number): boolean {
-  if (index < 0 || hasBit(value.writtenOff, index)) return false
-  if (value.phase === 'rolled-back') return hasBit(value.ok, index)
-  return value.phase === 'done' && !hasBit(value.ok, index) && !hasBit(value.failed, index) && !hasFailed(value, plan)
+export function isBehind(app: RolloutState, plan: Plan, index: number): boolean {
+  if (index < 0 || hasBit(app.writtenOff, index)) return false
+  if (app.phase === 'rolled-back') return hasBit(app.ok, index)
+  return app.phase === 'done' && !hasBit(app.ok, index) && !hasBit(app.failed, index) && !hasFailed(app, plan)
 }
 
 /** Returns the current stage's soak time in milliseconds, or undefined if the stage is not complete yet. */
-export function soakAfterStage(value: RolloutState, plan: Plan): number | undefined {
-  const end = stageEnd(value, plan)
+export function soakAfterStage(app: RolloutState, plan: Plan): number | undefined {
+  const end = stageEnd(app, plan)
   // A stage may finish without its drained nodes, but only once the image has been tested: the canary stage must be
   // over, and at least one node updated.
-  const passed = value.phase !== 'canary' && countBits(value.ok) > 0 ? drained(value, plan) : new Set<number>()
-  for (let index = 0; index < end; index++) if (!hasFinished(value, index) && !passed.has(index)) return undefined
-  const last = isLastStage(value, plan)
-  if (last && isUnderWay(value)) return undefined
-  return last || leftAfter(value, plan, end) ? soakOf(value, plan) : 0
+  const passed = app.phase !== 'canary' && countBits(app.ok) > 0 ? drained(app, plan) : new Set<number>()
+  for (let index = 0; index < end; index++) if (!hasFinished(app, index) && !passed.has(index)) return undefined
+  const last = isLastStage(app, plan)
+  if (last && isUnderWay(app)) return undefined
+  return last || leftAfter(app, plan, end) ? soakOf(app, plan) : 0
 }
 
 /**
  * Whether a rollout has finished with the host at `index` in its plan. A failed canary does not count as finished: it
  * triggers a rollback, unless an operator promotes the rollout.
  */
-function hasFinished(value: RolloutState, index: number): boolean {
-  if (hasBit(value.ok, index) || hasBit(value.writtenOff, index)) return true
-  return value.phase !== 'canary' && hasBit(value.failed, index)
+function hasFinished(app: RolloutState, index: number): boolean {
+  if (hasBit(app.ok, index) || hasBit(app.writtenOff, index)) return true
+  return app.phase !== 'canary' && hasBit(app.failed, index)
 }
 
 /** Whether any node remains after this stage. If none does, the soak between stages is skipped. */
-function leftAfter(value: RolloutState, plan: Plan, end: number): boolean {
-  for (let index = end; index < plan.roster.length; index++) if (!hasFinished(value, index)) return true
+function leftAfter(app: RolloutState, plan: Plan, end: number): boolean {
+  for (let index = end; index < plan.roster.length; index++) if (!hasFinished(app, index)) return true
   return false
 }
 
 /** Whether a rollback is complete. */
-export function isReversed(value: RolloutState, plan: Plan): boolean {
-  const passed = drained(value, plan)
+export function isReversed(app: RolloutState, plan: Plan): boolean {
+  const passed = drained(app, plan)
   for (let index = 0; index < plan.roster.length; index++)
-    if (hasBit(value.ok, index) && !hasBit(value.writtenOff, index) && !passed.has(index)) return false
-  return !isUnderWay(value)
+    if (hasBit(app.ok, index) && !hasBit(app.writtenOff, index) && !passed.has(index)) return false
+  return !isUnderWay(app)
 }
 
 /** Whether the phase ends a generation, so that a new plan may start. */

@@ -9,13 +9,13 @@ import { activePhase, stageEnd } from './stages.ts'
  * - if maintenance windows were closed at the start or end of that period, unless it is rolling back. A single window
  *   shorter than the period therefore cannot cause a stall.
  */
-export function missedProgressDeadline(value: RolloutState, plan: Plan, now: Millis): string | undefined {
-  if (value.phase !== 'canary' && value.phase !== 'rolling' && value.phase !== 'reversing') return undefined
-  if (value.local) return undefined
+export function missedProgressDeadline(app: RolloutState, plan: Plan, now: Millis): string | undefined {
+  if (app.phase !== 'canary' && app.phase !== 'rolling' && app.phase !== 'reversing') return undefined
+  if (app.local) return undefined
   const timeoutMs = plan.deadline + plan.progressDeadline
-  const idleMs = now - value.progressAt
+  const idleMs = now - app.progressAt
   if (idleMs < timeoutMs) return undefined
-  if (value.phase !== 'reversing') {
+  if (app.phase !== 'reversing') {
     const open = (at: number): boolean => windowsAt(plan.windows, at as Millis).open
     if (!open(now) || !open(now - timeoutMs)) return undefined
   }
@@ -24,15 +24,15 @@ export function missedProgressDeadline(value: RolloutState, plan: Plan, now: Mil
 }
 
 /** The nodes that a rollout is waiting for: permit holders and the stage's pending nodes, except drained ones. */
-export function awaited(value: RolloutState, plan: Plan): readonly NodeId[] {
-  const back = activePhase(value) === 'reversing'
-  const holders = value.permits.filter(({ kind }) => kind !== 'drain').map(({ node }) => node)
-  const drained = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
-  const end = stageEnd(value, plan)
+export function awaited(app: RolloutState, plan: Plan): readonly NodeId[] {
+  const back = activePhase(app) === 'reversing'
+  const holders = app.permits.filter(({ kind }) => kind !== 'drain').map(({ node }) => node)
+  const drained = new Set(app.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
+  const end = stageEnd(app, plan)
   const pending = plan.roster.filter((node, index) => {
-    if (hasBit(value.writtenOff, index) || drained.has(node)) return false
-    const ok = hasBit(value.ok, index)
-    return back ? ok : index < end && !ok && !hasBit(value.failed, index)
+    if (hasBit(app.writtenOff, index) || drained.has(node)) return false
+    const ok = hasBit(app.ok, index)
+    return back ? ok : index < end && !ok && !hasBit(app.failed, index)
   })
   return [...new Set([...holders, ...pending])]
 }

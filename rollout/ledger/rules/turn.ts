@@ -9,32 +9,32 @@ import { isBehind, soakOf, stageEnd, stagesOf } from './stages.ts'
  * get none.
  */
 export function permitKindFor(
-  value: RolloutState,
+  app: RolloutState,
   plan: Plan,
   index: number,
   failing: boolean,
 ): Permit['kind'] | Refusal {
-  switch (value.phase) {
+  switch (app.phase) {
     case 'canary':
     case 'rolling':
-      if (hasBit(value.ok, index)) return refuse('unchanged', 'the node was already updated in this rollout')
-      if (hasBit(value.failed, index))
+      if (hasBit(app.ok, index)) return refuse('unchanged', 'the node was already updated in this rollout')
+      if (hasBit(app.failed, index))
         return refuse('turn', 'the node failed in this rollout, so it gets no further update permit')
-      if (failing || index < stageEnd(value, plan)) return 'replace'
+      if (failing || index < stageEnd(app, plan)) return 'replace'
       return refuse(
         'turn',
-        value.phase === 'canary'
+        app.phase === 'canary'
           ? 'the canary hosts must be updated before this node'
-          : `wave ${value.wave + 1} of ${stagesOf(plan).length} is in progress, and this node is in a later wave`,
+          : `wave ${app.wave + 1} of ${stagesOf(plan).length} is in progress, and this node is in a later wave`,
       )
     case 'soaking':
-      return refuse('turn', `waiting for the updated hosts to stay healthy for ${soakOf(value, plan) / 1000} s`)
+      return refuse('turn', `waiting for the updated hosts to stay healthy for ${soakOf(app, plan) / 1000} s`)
     case 'reversing':
-      return hasBit(value.ok, index) ? 'revert' : refuse('unchanged', 'the node has nothing to roll back')
+      return hasBit(app.ok, index) ? 'revert' : refuse('unchanged', 'the node has nothing to roll back')
     case 'paused':
       return refuse('phase', 'the rollout is paused')
     default:
-      if (isBehind(value, plan, index)) return value.phase === 'done' ? 'replace' : 'revert'
-      return refuse('phase', `cannot grant an update permit: generation ${value.generation} is ${value.phase}`)
+      if (isBehind(app, plan, index)) return app.phase === 'done' ? 'replace' : 'revert'
+      return refuse('phase', `cannot grant an update permit: generation ${app.generation} is ${app.phase}`)
   }
 }

@@ -117,7 +117,7 @@ test('a new host needs a permit and operator consent to install its first system
 
 test('undoing the first OS rollout also reverts a host that the plan does not list', () => {
   const ledger = group('per-app').roll('v1', { previous: INSTALLED_SYSTEM }).order('undo').finish()
-  const input = { now: NOW, plans: knownPlans, node: NODES[5]!, host: labels, failing: false, value: ledger.app() }
+  const input = { now: NOW, plans: knownPlans, node: NODES[5]!, host: labels, failing: false, app: ledger.app() }
   expect(desiredImage({ ...input, current: image('v1') })).toMatchObject({ kind: 'revert', image: INSTALLED_SYSTEM })
   expect(desiredImage({ ...input, current: INSTALLED_SYSTEM })).toMatchObject({ type: 'stay' })
 })

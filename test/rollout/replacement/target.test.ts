@@ -23,7 +23,7 @@ function moveOf(ledger: ReturnType<typeof group>, version: string | null, rest =
       removable: false,
       current: version === null ? null : image(version),
     },
-    ...{ value: appState(decodeValue(encodeValue(ledger.value)), 'app', knownPlans), plans: knownPlans },
+    ...{ app: appState(decodeValue(encodeValue(ledger.value)), 'app', knownPlans), plans: knownPlans },
     ...{ reinstall: null, consent: null, failing: false, ...rest },
   })
 }
@@ -67,7 +67,7 @@ describe('a host that the plan does not list', () => {
     const ledger = group('legacy').roll('v1').roll('v2')
     for (let count = 0; count < 20; count++) ledger.roll(`other-${count}`, { layer: 'other' })
     const { older: _, ...value } = ledger.value
-    expect(moveOf(ledger, 'v1', { value: appState(value, 'app', knownPlans) })).toMatchObject(
+    expect(moveOf(ledger, 'v1', { app: appState(value, 'app', knownPlans) })).toMatchObject(
       stays(/no longer records which hosts/),
     )
   })

@@ -21,7 +21,7 @@ function rollout(
   now = OVERDUE,
 ) {
   const signed = plan({ roster: NODES.slice(0, 3), maxUnavailable: 1, ...body })
-  const value = appState(
+  const app = appState(
     applied(
       ledgerWith(body.previous ? { app: body.previous } : {}),
       { type: 'start', plan: signed, now: NOW },
@@ -37,11 +37,11 @@ function rollout(
   }))
   const members = createMemberDirectory(seededRandom(1))
   members.attach({ members: () => all, find: (node: string) => all.find(({ id }) => id === node) } as never)
-  const message = rolloutBlockers({ value, plan: signed.body, members, now })?.message
+  const message = rolloutBlockers({ app, plan: signed.body, members, now })?.message
   return {
     message,
-    remedies: remediesOf(value, () => signed, String, message !== undefined),
-    status: statusOf(value, signed, node => node),
+    remedies: remediesOf(app, () => signed, String, message !== undefined),
+    status: statusOf(app, signed, node => node),
   }
 }
 

@@ -46,7 +46,7 @@ const memberWith = (changes: object) => ({
 function factsOf(ledger: Group, changes: object = {}, more: object = {}) {
   const member = memberWith(changes)
   const layer = member.layers.find(each => each.layer === 'app')
-  return { now: NOW, value: ledger.app(), plans: knownPlans, labels, member, layer, ...more }
+  return { now: NOW, app: ledger.app(), plans: knownPlans, labels, member, layer, ...more }
 }
 
 const FAILING = { layers: [running('v1', { health: 'failing' })] }
@@ -76,7 +76,7 @@ const CASES: Record<Exclude<HostCause['code'], Elsewhere>, [facts: () => object,
     /^its fleetd 0.9.0 is too old for the group's ledger/,
   ],
   stopped: [
-    () => factsOf(onV1(), NO_LAYER, { value: { ...onV1().app(), stopped: true, target: null } }),
+    () => factsOf(onV1(), NO_LAYER, { app: { ...onV1().app(), stopped: true, target: null } }),
     /^it is stopped$/,
   ],
   'too-old-for-releases': [
@@ -209,7 +209,7 @@ async function surfacesOf({ value }: Group, changes: object, others: object[] = 
     })),
     drains: { report: () => null },
   })
-  const { value: app, involved } = await observeLayer('app', state, peers, { asks: 'off-target' })
+  const { app, involved } = await observeLayer('app', state, peers, { asks: 'off-target' })
   const layer = divergenceOf(app, involved)
   const ledgers = [{ group: 'web', ledger: { ...value, permits: [] } }]
   const [finding] = TARGETS.inspect({

@@ -41,9 +41,9 @@ const memberAt = (at: number, status = 'alive') => ({ id: NODES[at]!, name: `n${
 /**
  * Computes the convergence state of a live host that runs `digest`. Only plans with an empty `select` match this host.
  */
-function convergence(value: AppState, digest: Digest | null, more: Partial<HostFacts> = {}) {
+function convergence(app: AppState, digest: Digest | null, more: Partial<HostFacts> = {}) {
   const layer = { digest, state: 'waiting' } as const
-  return standingOf({ now: NOW, value, plans: knownPlans, labels, member: memberAt(0), layer, ...more })
+  return standingOf({ now: NOW, app, plans: knownPlans, labels, member: memberAt(0), layer, ...more })
 }
 
 describe('standingOf', () => {

@@ -14,7 +14,7 @@ function stalled(ledger: Group = group().roll('v1').start('v2').step(a)): Group 
 
 const moveOf = (ledger: Group) =>
   nextMove({
-    ...{ now: NOW, value: ledger.app(), plans: knownPlans, node: b, rosterId: b, host: labels, current: image('v1') },
+    ...{ now: NOW, app: ledger.app(), plans: knownPlans, node: b, rosterId: b, host: labels, current: image('v1') },
     ...{ failing: false, removable: true, reinstall: null, consent: null },
   })
 
