@@ -36,7 +36,9 @@ const program = values.profile === undefined ? join(dirname(FLEETD), 'test/patie
 if (program !== FLEETD) await bundleDaemon(program, { 'membership/profiles.ts': 'bench/fleet/profiles.ts' })
 
 const atMost = (what: string, value: number, unit: string, limit: number): Figure => ({
-  ...{ what, value, unit },
+  what,
+  value,
+  unit,
   target: `at most ${limit}`,
   held: value <= limit,
 })

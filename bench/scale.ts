@@ -125,7 +125,11 @@ function startDaemon(box: Sandbox): Promise<Daemon> {
   const probe = `NODE_OPTIONS=--require ${JSON.stringify(join(import.meta.dirname, 'scale/probe.cjs'))}`
   const profiles = values.profiles === undefined ? [] : [`SCALE_PROFILES=${resolve(values.profiles)}`]
   return box.start({
-    ...{ name: 'voter', group: GROUP, init: true, program, within: ['env', probe, ...profiles] },
+    name: 'voter',
+    group: GROUP,
+    init: true,
+    program,
+    within: ['env', probe, ...profiles],
     flags: ['--profile', 'lan', '--log-level', 'info', '--no-relay'],
   })
 }

@@ -117,7 +117,10 @@ export class LoopbackFleet {
   #start(index: number, group: string, how: { init: true } | { join: string[] }): Promise<Daemon> {
     const { program, profile } = this.#setting
     return this.#box.start({
-      ...{ ...how, name: `n${index}`, group, program },
+      ...how,
+      name: `n${index}`,
+      group,
+      program,
       readySeconds: PATIENCE_SECONDS,
       within: index < FAVOURED ? [] : ['nice', '-n', '10'],
       listen: [`${addressOf(index)}:${DAEMON_PORT}`],

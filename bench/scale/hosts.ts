@@ -61,8 +61,18 @@ export class MockHost {
   record(address: Address): Statement<NodeRecord> {
     const { node, name, zone, certificate } = this
     const body: NodeRecord = {
-      ...{ node, name, zone, certificate, epoch: 1, seq: ++this.#seq, presence: 'here', addresses: [address] },
-      ...{ class: 'cloud', group: GROUP, tags: { role: 'web', rack: name.slice(-2) }, version: '0.3.0' },
+      node,
+      name,
+      zone,
+      certificate,
+      epoch: 1,
+      seq: ++this.#seq,
+      presence: 'here',
+      addresses: [address],
+      class: 'cloud',
+      group: GROUP,
+      tags: { role: 'web', rack: name.slice(-2) },
+      version: '0.3.0',
       features: [...FEATURES, RUNS_RELEASES],
       services: [{ name: APP, port: 8080, protocol: 'tcp' }],
     }
@@ -72,7 +82,12 @@ export class MockHost {
   healthReport({ digest, version }: Release, state: LayerState): Statement<HealthReport> {
     const vector = Array.from({ length: 8 }, () => Math.random() / 1_000)
     const body: HealthReport = {
-      ...{ node: this.node, epoch: 1, seq: ++this.#seq, health: 'passing', reason: '', taint: [] },
+      node: this.node,
+      epoch: 1,
+      seq: ++this.#seq,
+      health: 'passing',
+      reason: '',
+      taint: [],
       layers: [{ layer: APP, digest, version, state, progress: 1, health: 'passing' }],
       images: [digest],
       whole: 1,

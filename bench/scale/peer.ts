@@ -43,15 +43,13 @@ export async function startMockPeer({ fleet, hosts, running, daemon }: MockPeerI
   const sink = await startSink()
   const table = createTable(createNodeIndex())
   const network = createLibp2pNetwork({
-    ...{
-      key: self.key,
-      listen: ['127.0.0.1:0'],
-      advertise: [],
-      interfaces: [],
-      mdns: false,
-      lanOnly: true,
-      relay: false,
-    },
+    key: self.key,
+    listen: ['127.0.0.1:0'],
+    advertise: [],
+    interfaces: [],
+    mdns: false,
+    lanOnly: true,
+    relay: false,
     admission: { credentials: () => ({ fleet, certificate: self.certificate }), judge: () => ({ admitted: true }) },
     log: pino({ level: 'silent' }),
   })
@@ -80,7 +78,9 @@ export async function startMockPeer({ fleet, hosts, running, daemon }: MockPeerI
       if (topic === 'members') refute(message)
       return 'accept'
     },
-    ...{ linkDown() {}, heard() {}, discovered() {} },
+    linkDown() {},
+    heard() {},
+    discovered() {},
   })
   for (const host of hosts) {
     const record = host.record(addressOf(host))

@@ -19,9 +19,23 @@ export function planFor(draft: RolloutDraft, daemon: NodeId, hosts: readonly Moc
   const { generation, previous, select, image } = draft
   const roster = [daemon, ...hosts.map(({ node }) => node)]
   return PLAN.schema.parse({
-    ...{ group: GROUP, layer: APP, generation, previous, select, roster, image: image.digest, version: image.version },
-    ...{ strategy: 'rolling', canary: 0, maxUnavailable: Math.ceil(roster.length / 4), maxFailed: 1 },
-    ...{ minHealthy: 0, deadline: HOUR_MS, notAfter: millis(wallClock() + HOUR_MS), force: false, reason: '' },
+    group: GROUP,
+    layer: APP,
+    generation,
+    previous,
+    select,
+    roster,
+    image: image.digest,
+    version: image.version,
+    strategy: 'rolling',
+    canary: 0,
+    maxUnavailable: Math.ceil(roster.length / 4),
+    maxFailed: 1,
+    minHealthy: 0,
+    deadline: HOUR_MS,
+    notAfter: millis(wallClock() + HOUR_MS),
+    force: false,
+    reason: '',
   })
 }
 

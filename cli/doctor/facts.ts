@@ -22,8 +22,14 @@ export async function gather(context: Context): Promise<Facts> {
   const fleetctl = VERSION
   if (info.fleet === null)
     return {
-      ...{ fleetctl, info, checkup: await client.call('GET /v1/checkup') },
-      ...{ members: [], rollouts: [], ledgers: [], promises: [], releases: [] },
+      fleetctl,
+      info,
+      checkup: await client.call('GET /v1/checkup'),
+      members: [],
+      rollouts: [],
+      ledgers: [],
+      promises: [],
+      releases: [],
     }
   const [{ members }, { promises }, authority] = await Promise.all([
     client.call('GET /v1/members'),

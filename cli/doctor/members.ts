@@ -86,7 +86,10 @@ export function diagnoseMember(
   const ledger = ledgers.find(each => each.group === group)?.ledger
   const listed = members.find(member => member.id === id)
   const host = {
-    ...{ id, name, status: listed?.status, layers: listed?.layers },
+    id,
+    name,
+    status: listed?.status,
+    layers: listed?.layers,
     permit: permitsOf(facts).find(({ node }) => node === id),
     isWrittenOff: ledger?.fenced.includes(id) === true,
     reclaimAfterMs: policy && ledger?.perApp === true ? reclaimAfterOf(policy, group) : undefined,

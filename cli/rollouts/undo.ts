@@ -148,6 +148,7 @@ function paceOf(
     maxUnavailable: strategy === 'at-once' ? 1 : Math.max(1, Math.min(maxUnavailable, hosts - 1)),
     ...(maxPerZone == null ? {} : { maxPerZone }),
     ...(orderBy === undefined ? {} : { orderBy }),
-    ...{ minHealthy, deadline },
+    minHealthy,
+    deadline,
   }
 }

@@ -123,7 +123,13 @@ function assertRecordFits(config: Config, invite: InviteToken | undefined): void
   const services = Object.entries(config.services).map(([name, { port, protocol }]) => ({ name, port, protocol }))
   const record: NodeRecord = {
     ...labelsUnder(token, configuredLabels(config)),
-    ...{ node, name: config.name, epoch: now, seq: 1, presence: 'here', version: '0.0.0', features: [...FEATURES] },
+    node,
+    name: config.name,
+    epoch: now,
+    seq: 1,
+    presence: 'here',
+    version: '0.0.0',
+    features: [...FEATURES],
     memory: Number.MAX_SAFE_INTEGER,
     // Addresses need no check, because the daemon omits any that do not fit into the record.
     addresses: [],

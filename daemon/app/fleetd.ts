@@ -73,7 +73,13 @@ export async function startFleetd(
   const prepareToLeave: NodeDeps['prepareToLeave'] = () =>
     (prepared ??= host.evacuation.beforeLeave().then(host.giveUpPermit).then(ledger.voters.leave))
   const nodeDeps: NodeDeps = {
-    ...{ config, version, dataDir, logTap, now, requestStop, shutDown },
+    config,
+    version,
+    dataDir,
+    logTap,
+    now,
+    requestStop,
+    shutDown,
     startedAt: now(),
     labels: node.labels,
     prepareToLeave,

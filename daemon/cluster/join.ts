@@ -150,7 +150,13 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       !dataDir.damage.hasLost('state/peers') &&
       (await hasMetNobody())
     events = await createEvents({
-      ...{ network, trust, isFounder, directory: dataDir.path, now, random, log },
+      network,
+      trust,
+      isFounder,
+      directory: dataDir.path,
+      now,
+      random,
+      log,
       damage: dataDir.damage,
       bus: eventBus,
       knows: members.knows,

@@ -63,7 +63,17 @@ export function createLedger(
   const handovers = new HandoverStore(node.dataDir, trust)
   const members = ledgerMembersOf(node, plans, handovers)
   const groups: LedgerTable = createLedgerTable({
-    ...{ network, trust, members, plans, handovers, validator, now, latest, fleetClock, random, log },
+    network,
+    trust,
+    members,
+    plans,
+    handovers,
+    validator,
+    now,
+    latest,
+    fleetClock,
+    random,
+    log,
     dataDir: node.dataDir,
     rules: groupRulesOf(node),
     hasHadPeers: async () => (await node.dataDir.peers.load().catch(() => [])).length > 0,

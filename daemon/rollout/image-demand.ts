@@ -16,8 +16,10 @@ export function createImageDemand(
   layers: Pick<LayerSet, 'all' | 'imagesInUse'>,
 ): ImageDemand {
   const viewWith = (isWhole: RetentionView['isWhole']): RetentionView => ({
-    ...{ self: network.self, members: directory.all() },
-    ...{ plans: ledger.plans.get, isWhole },
+    self: network.self,
+    members: directory.all(),
+    plans: ledger.plans.get,
+    isWhole,
   })
   const followedBy = (layer: string): LedgerValue | undefined =>
     ledger.host.local().get(layer)?.value ?? ledger.known(labels().group)

@@ -59,7 +59,9 @@ export function replicaHosts(
       // not also start elsewhere.
       const mayRun = capabilitiesOf(member).acceptsReleases || (placement.failover === null && assigned.has(node))
       return {
-        ...{ node, zone, state: stateOf(view, member, placement, hostPermits.get(node)) },
+        node,
+        zone,
+        state: stateOf(view, member, placement, hostPermits.get(node)),
         matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
         dataRank: dataRankOf(node),

@@ -26,8 +26,19 @@ export function softwareOf(image: string): Software | undefined {
 }
 
 const SCHEMES: Readonly<Record<string, number>> = {
-  ...{ http: 80, ws: 80, https: 443, wss: 443, postgres: 5432, postgresql: 5432, mysql: 3306, mariadb: 3306 },
-  ...{ mongodb: 27017, redis: 6379, amqp: 5672, nats: 4222, smtp: 25 },
+  http: 80,
+  ws: 80,
+  https: 443,
+  wss: 443,
+  postgres: 5432,
+  postgresql: 5432,
+  mysql: 3306,
+  mariadb: 3306,
+  mongodb: 27017,
+  redis: 6379,
+  amqp: 5672,
+  nats: 4222,
+  smtp: 25,
 }
 
 /** Returns the default port of a URL scheme. The scheme may include a driver, as in `postgresql+asyncpg`. */

@@ -29,8 +29,16 @@ export function releaseManifest(
   release: Release,
 ): Manifest {
   const manifest: Manifest = {
-    ...{ labels: {}, provenance: {}, requires: {}, barrier: false, reversible: true },
-    ...{ format: 2, name, version: version ?? '', ...content, release },
+    labels: {},
+    provenance: {},
+    requires: {},
+    barrier: false,
+    reversible: true,
+    format: 2,
+    name,
+    version: version ?? '',
+    ...content,
+    release,
   }
   return version === undefined ? { ...manifest, version: short(digestOf(manifest)) } : manifest
 }

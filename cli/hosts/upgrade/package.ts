@@ -26,8 +26,14 @@ const MAX_MANIFEST_BYTES = 64 * 1024
 const KINDS = "fleetd's Debian package, its tarball, or a directory such as /usr/lib/fleetd"
 /** Maps ELF `e_machine` values (see elf(5)) to Node's architecture names. */
 const MACHINES: Readonly<Record<number, string>> = {
-  ...{ 3: 'ia32', 21: 'ppc64', 22: 's390x', 40: 'arm', 62: 'x64' },
-  ...{ 183: 'arm64', 243: 'riscv64', 258: 'loong64' },
+  3: 'ia32',
+  21: 'ppc64',
+  22: 's390x',
+  40: 'arm',
+  62: 'x64',
+  183: 'arm64',
+  243: 'riscv64',
+  258: 'loong64',
 }
 
 /** An opened fleetd package. `content` holds the directory with fleetd.js. The caller must close `content`. */

@@ -67,9 +67,15 @@ async function hostsOf({ client }: Context, group: string | undefined): Promise<
 const groupsOf = (hosts: readonly Host[]): string[] => [...new Set(hosts.map(({ group }) => group))].sort()
 
 const manifestOf = ({ version, architecture }: Package, content: ContentFields): Manifest => ({
-  ...{ format: 1, name: 'fleetd', version: storedVersion(version), ...content },
+  format: 1,
+  name: 'fleetd',
+  version: storedVersion(version),
+  ...content,
   labels: architecture === undefined ? {} : { [ARCHITECTURE_LABEL]: architecture },
-  ...{ provenance: {}, requires: {}, barrier: false, reversible: true },
+  provenance: {},
+  requires: {},
+  barrier: false,
+  reversible: true,
 })
 
 /**

@@ -103,7 +103,9 @@ export class Expiry {
     return [...records.values()].map(({ node, at, pushed }) => {
       const image = this.init.images.get(pushed.image)?.manifest
       return {
-        ...{ node, at, pushed },
+        node,
+        at,
+        pushed,
         isNeeded: tagged.has(pushed.manifest) || isUsed(pushed.image),
         cameByDigest: image === undefined || image.version === `sha256-${pushed.manifest}`,
         content: image?.blobs?.map(([digest]) => digest),

@@ -21,8 +21,17 @@ export function bundleHandlers(deps: Deps) {
     return (await appPeers.preflight(deps.cluster.network.self, question, signal)).problem
   }
   const bundleDeps = {
-    ...{ store, trust, images, pushes, plans, retention, rollouts },
-    ...{ acceptPolicy, spread, labels, problemWith },
+    store,
+    trust,
+    images,
+    pushes,
+    plans,
+    retention,
+    rollouts,
+    acceptPolicy,
+    spread,
+    labels,
+    problemWith,
   }
   return {
     async 'GET /v1/images/:ref/bundle'({ params, query }) {

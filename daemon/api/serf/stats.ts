@@ -34,7 +34,9 @@ export function statsOf({ node, cluster, eventHandlers }: StatsSources): ReturnT
       event_time: String((cluster.events()?.ltime() ?? 0) + 1),
       query_time: String(cluster.queries.ltime() + 1),
       // fleetd has no broadcast queues: messages go straight to the connections.
-      ...{ intent_queue: '0', event_queue: '0', query_queue: '0' },
+      intent_queue: '0',
+      event_queue: '0',
+      query_queue: '0',
       encrypted: 'true',
     },
     tags: { ...(cluster.members()?.record().tags ?? node.labels().tags) },

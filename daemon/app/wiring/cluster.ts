@@ -52,7 +52,9 @@ export function createCluster(
     random,
   })
   const lifecycle = createJoinLifecycle(node, {
-    ...{ version, launched, exactNow },
+    version,
+    launched,
+    exactNow,
     eventBus: withNamesakeFilter(eventBus, {
       self: { id: network.self, name: config.name },
       find: directory.find,

@@ -64,7 +64,11 @@ export async function createDaemonContext(
   const refusals = createRefusalLog(now, log)
   const registry = createInviteRegistry()
   const trust = await openTrust({
-    ...{ dataDir, directory, roll, now: wallClock, latest },
+    dataDir,
+    directory,
+    roll,
+    now: wallClock,
+    latest,
     onChange: () => network.reconsider(),
     onUnknown: () => syncRoll(),
     onRefused: refusals.note,
@@ -128,7 +132,12 @@ export async function createDaemonContext(
   const memberNetwork = withAddressLookup(network, node => directory.find(node)?.addresses ?? [])
   const eventBus = createEventBus(error => log.error({ err: error }, 'event listener threw'))
   const invites: Invites = await createInvites({
-    ...{ registry, trust, directory, audit, now: wallClock, log },
+    registry,
+    trust,
+    directory,
+    audit,
+    now: wallClock,
+    log,
     files: dataDir,
     network: memberNetwork,
   })

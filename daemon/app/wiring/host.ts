@@ -98,7 +98,10 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   let drains: Drains | undefined
   const isDrainedByOperator = (): boolean => drains?.isQuiet() === true
   const downtime = createDowntime({
-    ...{ record: await openBootRecord(dataDir, log), layers: layers.all, isDrainedByOperator, log },
+    record: await openBootRecord(dataDir, log),
+    layers: layers.all,
+    isDrainedByOperator,
+    log,
     quiesce: (signal): Promise<void> => services.quiesce(null, signal),
     onChange(): void {
       onChange()
@@ -132,7 +135,11 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   })
   const isolation = createIsolation({
     ports,
-    ...{ authority: node.trust.authority, group: () => node.labels().group, images, host: resources, running },
+    authority: node.trust.authority,
+    group: () => node.labels().group,
+    images,
+    host: resources,
+    running,
     services: {
       members: directory.all,
       ledger: ledger.known,
@@ -152,7 +159,9 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   }
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
   const memory: MemoryLimits = createMemoryLimits({
-    ...{ members: directory.all, plans: ledger.plans.get, now: node.now },
+    members: directory.all,
+    plans: ledger.plans.get,
+    now: node.now,
     manifest: (image, signal) => appPeers.manifest(image, signal),
   })
   const evacuation = createEvacuation(node, {
@@ -162,8 +171,21 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     onChange,
   })
   const factory = createLayerFactory(node, {
-    ...{ config, launched: context.launched, layers, directories, ledger, images, shared, programHost },
-    ...{ consents, hostLock, downtime, holders, evacuation, onChange, requestStop },
+    config,
+    launched: context.launched,
+    layers,
+    directories,
+    ledger,
+    images,
+    shared,
+    programHost,
+    consents,
+    hostLock,
+    downtime,
+    holders,
+    evacuation,
+    onChange,
+    requestStop,
   })
   for (const [name, layerConfig] of directories.initial) await factory.add(name, layerConfig)
   const agent = builtInAgent(config, process.env.FLEET_LAUNCHER, [...layers.drivers.keys()])
@@ -238,7 +260,14 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   layers.markLoaded()
   const formerGroups = await openFormerGroups(node, ledger)
   return {
-    ...{ shared, logs, oneOffs, appPeers, memory, consents, hostLock, ...maintenance },
+    shared,
+    logs,
+    oneOffs,
+    appPeers,
+    memory,
+    consents,
+    hostLock,
+    ...maintenance,
     name: config.name,
     features: [...agentFeatures(config, agent), ...(acceptsReleases ? [RUNS_RELEASES] : [])],
     start() {

@@ -128,8 +128,12 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     hinted: hints.holders,
   })
   const spareCopies: SpareCopies = createSpareCopies({
-    ...{ network: context.memberNetwork, members: directory.all, holders, images },
-    ...{ has: store.has, hasRoom: retention.hasRoomForCopy },
+    network: context.memberNetwork,
+    members: directory.all,
+    holders,
+    images,
+    has: store.has,
+    hasRoom: retention.hasRoomForCopy,
   })
   damage.subscribe(replicator.recheck)
   documents.subscribe('copies', orders.take)

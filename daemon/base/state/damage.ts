@@ -70,7 +70,9 @@ export function createDamageLog(root: string, log: Pick<Logger, 'error'> | undef
     async list() {
       const recent = [...(await entriesOf(folder)), ...unsaved.values()].filter(({ at }) => Date.now() - at < KEPT.ms)
       return [...new Map(recent.map(entry => [entry.file, entry])).values()].map(({ file, at, problem, restored }) => ({
-        ...{ file, problem, restored },
+        file,
+        problem,
+        restored,
         at: millis(at),
         consequence: consequenceOf(file, restored),
       }))

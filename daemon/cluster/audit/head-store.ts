@@ -29,7 +29,10 @@ const parse = messageParser('list of audit log heads')
 export type OpenedHead = Pick<Statement<AuditHead>, 'body' | 'clock' | 'bytes'>
 
 export const storedHeadOf = ({ body: { seq, hash, epoch }, clock, bytes }: OpenedHead): StoredHead => ({
-  ...{ seq, hash, epoch, bytes },
+  seq,
+  hash,
+  epoch,
+  bytes,
   at: clock,
 })
 

@@ -198,17 +198,17 @@ async function collectEvidence(
     ? { state: 'stopped', reason: 'the host no longer runs this image' }
     : driver.state()
   return shrinkToLimit({
-    ...{
-      format: 'fleetd/evidence/1',
-      node,
-      name: init.name,
-      layer,
-      image: digest,
-      version: version ?? labelOf(),
-      slot: slot ?? '',
-      at: now(),
-    },
-    ...{ cause, reason: reason.slice(0, 2048), program: { state, reason: why.slice(0, 2048) } },
+    format: 'fleetd/evidence/1',
+    node,
+    name: init.name,
+    layer,
+    image: digest,
+    version: version ?? labelOf(),
+    slot: slot ?? '',
+    at: now(),
+    cause,
+    reason: reason.slice(0, 2048),
+    program: { state, reason: why.slice(0, 2048) },
     health: isLeft ? { health: 'failing', reason: 'the image did not pass its trial boot' } : driver.health(),
     log: await driver.output(LOG_TAIL_BYTES).catch(() => ''),
     drift,

@@ -54,7 +54,11 @@ export async function outputOf(
 ): Promise<string> {
   const printed = { stdout: '', stderr: '' }
   const ended = await runCommand({
-    ...{ command, timeout, cwd, env, signal: new AbortController().signal },
+    command,
+    timeout,
+    cwd,
+    env,
+    signal: new AbortController().signal,
     onOutput(stream, chunk) {
       printed[stream] = (printed[stream] + chunk.toString()).slice(-MAX_ANSWER_CHARS)
     },

@@ -216,7 +216,9 @@ export async function createEvidence(init: {
           .filter(({ bundle }) => node === undefined || bundle.evidence.node === node)
           .sort((a, b) => b.bundle.evidence.at - a.bundle.evidence.at)
           .map(({ bundle: { digest, bytes, evidence }, holders }) => ({
-            ...{ digest, bytes, ...evidence },
+            digest,
+            bytes,
+            ...evidence,
             holders: holders.map(init.nameOf).sort(),
           })),
       }

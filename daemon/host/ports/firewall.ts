@@ -52,8 +52,12 @@ function kernelProblem(): string | undefined {
 async function load(script: string): Promise<string | undefined> {
   let output = ''
   const result = await runCommand({
-    ...{ command: ['nft', '-f', '-'], cwd: '/', env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, LC_ALL: 'C' } },
-    ...{ stdin: Buffer.from(script), timeout: NFT_TIMEOUT_MS, signal: new AbortController().signal },
+    command: ['nft', '-f', '-'],
+    cwd: '/',
+    env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, LC_ALL: 'C' },
+    stdin: Buffer.from(script),
+    timeout: NFT_TIMEOUT_MS,
+    signal: new AbortController().signal,
     onOutput(_stream, chunk) {
       output ||= chunk.toString()
     },

@@ -11,7 +11,10 @@ export function promisesOf(members: readonly MemberSnapshot[]): HostPromiseView[
     .flatMap(({ id, name: nodeName, status, promises }) =>
       promises.map(({ name, state, reason, kept, brokenAt, repairedAt }): HostPromiseView => {
         return {
-          ...{ promise: name, node: id, nodeName, status },
+          promise: name,
+          node: id,
+          nodeName,
+          status,
           ...(isReachable({ status }) ? { state, reason } : { state: 'unknown', reason: `${nodeName} is ${status}` }),
           kept: kept === undefined ? null : kept / 1000,
           brokenAt: brokenAt ?? null,

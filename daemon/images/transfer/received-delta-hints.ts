@@ -59,7 +59,8 @@ export function createReceivedHints(now: () => Millis): ReceivedHints {
       sweep()
       const peer = peers.get(id) ?? {
         bucket: createTokenBucket(PATCH_RATE_LIMIT.perSecond, PATCH_RATE_LIMIT.burst),
-        ...{ channels: 0, held: 0 },
+        channels: 0,
+        held: 0,
       }
       peers.set(id, peer)
       peer.channels += 1

@@ -95,7 +95,11 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
     async draft(group, signal) {
       const [found, listed] = await Promise.all([survey(group, signal), census(group, signal)])
       return recoveryOf(found, {
-        ...{ plans, random, all: directory.all(), mayBeOut: listed, now: now() },
+        plans,
+        random,
+        all: directory.all(),
+        mayBeOut: listed,
+        now: now(),
         unreached: await unreachedPeers(node),
         disputed: dispute(group, found.stored)?.known,
       })

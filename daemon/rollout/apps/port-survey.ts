@@ -27,8 +27,14 @@ export function createPortSurvey({
       .map(rangeOf)
   const self: PortOwner = {
     // The daemon's settings can change whenever it starts.
-    ...{ name: HOST, version: randomUUID(), isHealthy: true, mayTake: undefined },
-    ...{ declared: servicePorts(undefined), published: [], isExternal: true, pids: async () => [process.pid] },
+    name: HOST,
+    version: randomUUID(),
+    isHealthy: true,
+    mayTake: undefined,
+    declared: servicePorts(undefined),
+    published: [],
+    isExternal: true,
+    pids: async () => [process.pid],
   }
 
   return async () => {

@@ -74,7 +74,8 @@ interface Subscription {
 }
 
 const withoutReasons = ({ plan, progress }: LayerProgressReport): unknown => ({
-  ...{ plan, ...progress },
+  plan,
+  ...progress,
   steps: progress.steps.map(({ seq }) => seq),
 })
 

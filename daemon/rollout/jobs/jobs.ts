@@ -90,7 +90,12 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
 
   function open(layer: string, tasks: Tasks): AppJobs {
     const jobs = createAppJobs({
-      ...{ node: network.self, layer, tasks, note: audit.note, random, log: node.log.child({ layer }) },
+      node: network.self,
+      layer,
+      tasks,
+      note: audit.note,
+      random,
+      log: node.log.child({ layer }),
       clock: node.fleetClock,
       propose: (action, signal) => ledger.propose(node.labels().group, action, signal),
     })

@@ -12,7 +12,9 @@ import { type AppState, type JobRun, jobOf, missedTimes } from '../../../rollout
 type NameOf = (node: NodeId) => string
 
 export const runView = ({ node, since, end }: JobRun, nameOf: NameOf): JobRunView => ({
-  ...{ node, name: nameOf(node), since },
+  node,
+  name: nameOf(node),
+  since,
   end: end && { outcome: end.outcome, code: end.code, at: end.at },
 })
 

@@ -74,7 +74,13 @@ export function createLayerLedger(
       const unavailable = servesNobody ? [] : await init.members.unavailable(driver, mode !== 'exclusive', signal)
       if (unavailable === undefined) return { type: 'not-granted', refusal: 'no-quorum', reason: NO_MEMBER_LIST.reason }
       const grant: LedgerAction = {
-        ...{ type: 'grant', node, name, zone, app: layer, unavailable, now: now() },
+        type: 'grant',
+        node,
+        name,
+        zone,
+        app: layer,
+        unavailable,
+        now: now(),
         ...(mode === 'system' ? { apps: init.host.apps() } : {}),
         ...(converges ? { converge: layer } : shared.position),
         ...(failing ? { failing } : {}),

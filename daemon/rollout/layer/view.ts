@@ -76,7 +76,11 @@ export function createLayerView(
       const digest = driver.current().digest ?? null
       const data = driver.data?.report()
       return {
-        ...{ layer, digest, state: shared.state, progress: staging.progress(), health: driver.health().health },
+        layer,
+        digest,
+        state: shared.state,
+        progress: staging.progress(),
+        health: driver.health().health,
         version: digest === null ? null : images.labelOf(digest),
         ...(driver.surge === undefined ? {} : { surges: true }),
         ...(init.lockMode === 'system' ? { wholeHost: true } : {}),

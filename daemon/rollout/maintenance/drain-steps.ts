@@ -114,7 +114,10 @@ export async function openDrainSteps(init: DrainStepsInit): Promise<DrainSteps> 
   }
 
   return {
-    ...{ stored: intent, persist, leave, comeBack },
+    stored: intent,
+    persist,
+    leave,
+    comeBack,
     begin() {
       isServing = evacuation.pending().length > 0
     },

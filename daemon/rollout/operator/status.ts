@@ -183,7 +183,11 @@ export const permitView = (
   { token, node, name = node, kind, since, app }: Permit,
   nameOf: (node: NodeId) => string,
 ): PermitView => ({
-  ...{ token, node, name: nameOf(node) === node ? name : nameOf(node), kind, since },
+  token,
+  node,
+  name: nameOf(node) === node ? name : nameOf(node),
+  kind,
+  since,
   ...(app === undefined ? {} : { app }),
 })
 

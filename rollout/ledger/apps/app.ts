@@ -9,23 +9,35 @@ export const operatorReason = (detail: string): Reason => ({ code: 'operator', d
 /** The fields of an app that has no rollout. */
 export const NO_ROLLOUT = {
   phase: 'idle',
-  ...{ plan: null, local: false, resumeTo: null, wave: 0, soakUntil: 0 as Millis },
-  ...{ ok: emptyBits(0), failed: emptyBits(0), writtenOff: emptyBits(0), orders: [] },
-  ...{
-    reason: operatorReason(''),
-    terms: null,
-    before: null,
-    stopped: false,
-    incoming: [],
-    lost: [],
-    hasStalled: false,
-  },
+  plan: null,
+  local: false,
+  resumeTo: null,
+  wave: 0,
+  soakUntil: 0 as Millis,
+  ok: emptyBits(0),
+  failed: emptyBits(0),
+  writtenOff: emptyBits(0),
+  orders: [],
+  reason: operatorReason(''),
+  terms: null,
+  before: null,
+  stopped: false,
+  incoming: [],
+  lost: [],
+  hasStalled: false,
 } as const
 
 const NEW_APP: App = {
   ...NO_ROLLOUT,
-  ...{ layer: '', generation: 0, progressAt: 0 as Millis, history: [] },
-  ...{ target: null, budget: { hosts: 1, perZone: null }, placement: null, assignment: null, undeployedFrom: null },
+  layer: '',
+  generation: 0,
+  progressAt: 0 as Millis,
+  history: [],
+  target: null,
+  budget: { hosts: 1, perZone: null },
+  placement: null,
+  assignment: null,
+  undeployedFrom: null,
 }
 
 export const newApp = (layer: string): App => ({ ...NEW_APP, layer })

@@ -45,9 +45,18 @@ export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppL
   const none = emptyBits(roster.length)
   const begun: AppState = {
     ...app,
-    ...{ generation, plan: id, phase: phaseOf(body, 0), local, reason: operatorReason(body.reason), progressAt: now },
-    ...{ ok: none, failed: none, writtenOff: none },
-    ...{ terms: termsOf(plan), before: app.target, budget: budgetAfter(body) },
+    generation,
+    plan: id,
+    phase: phaseOf(body, 0),
+    local,
+    reason: operatorReason(body.reason),
+    progressAt: now,
+    ok: none,
+    failed: none,
+    writtenOff: none,
+    terms: termsOf(plan),
+    before: app.target,
+    budget: budgetAfter(body),
     incoming: body.placement === undefined ? [] : (body.assignment ?? null),
     history: trimmed([...app.history, { generation, plan: id, layer, image, version, since: now, end: null }]),
   }

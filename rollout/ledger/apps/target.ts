@@ -11,8 +11,13 @@ import type { App, Hold, Target, Terms } from '../state/state.ts'
 export const MAX_TARGET_ENTRIES = 16
 
 export const termsOf = ({ id, body }: Statement<Plan>): Terms => ({
-  ...{ generation: body.generation, plan: id, image: body.image, select: body.select ?? null },
-  ...{ force: body.force, reversible: body.reversible, isRestart: body.purpose === 'restart' },
+  generation: body.generation,
+  plan: id,
+  image: body.image,
+  select: body.select ?? null,
+  force: body.force,
+  reversible: body.reversible,
+  isRestart: body.purpose === 'restart',
   expires: body.coordination === 'local' ? body.notAfter : null,
 })
 

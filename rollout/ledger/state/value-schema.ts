@@ -138,7 +138,11 @@ const reason = z.looseObject({
 })
 export const schedule = z.string().max(200)
 const jobRun = z.looseObject({
-  ...{ due: count, node, id: count, timeout: count, since: time },
+  due: count,
+  node,
+  id: count,
+  timeout: count,
+  since: time,
   end: runResultSchema.extend({ at: time }).loose().nullable(),
 })
 const job = z.looseObject({
