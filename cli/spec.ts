@@ -1,11 +1,12 @@
 import { storedAppName } from '../protocol/input/names.ts'
 import type { Context } from './context.ts'
 
-/** Runs a command. Resolves to its exit code, or to undefined for 0. */
+/** Runs a command. Resolves to its exit code, or to nothing for 0. */
 export type CommandAction<A extends readonly never[] = readonly never[]> = (
   context: Context,
   ...args: A
-) => Promise<number | undefined>
+  // biome-ignore lint/suspicious/noConfusingVoidType: an action that never sets an exit code returns Promise<void>
+) => Promise<number | void>
 
 /** Wraps an action to convert its first argument, an app name such as `acme/shop`, to the stored form of the name. */
 export const forApp =

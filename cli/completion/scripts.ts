@@ -64,7 +64,6 @@ complete -c fleetctl -f -k -a '(__fleetctl_complete)'
 
 const SCRIPTS: Readonly<Record<string, string>> = { bash: BASH, zsh: ZSH, fish: FISH }
 
-export async function run({ terminal }: Context, shell: string): Promise<undefined> {
+export async function run({ terminal }: Context, shell: string): Promise<void> {
   terminal.stdout.write(SCRIPTS[shell]!)
-  return
 }

@@ -20,7 +20,7 @@ export async function event(
   name: string,
   payload: string | undefined,
   options: EventOptions,
-): Promise<undefined> {
+): Promise<void> {
   const bytes =
     payload === '-'
       ? await readUpTo(context.terminal.stdin, LIMITS.eventPayload, context.signal)
@@ -30,7 +30,6 @@ export async function event(
     body: { name, payload: bytes.toString('base64url'), coalesce: options.coalesce === true },
   })
   context.show(fired, () => `sent event ${name}: this node's ${ordinal(fired.seq)} event, cursor ${fired.cursor}`)
-  return
 }
 
 const tooLarge = (): FleetError =>
@@ -57,7 +56,7 @@ const EVENT_WIDTHS = { count: 8, time: 20, name: 16 }
 /** The minimum terminal width for printing a payload beside its event. On narrower terminals the payload goes below. */
 const MIN_WIDE_COLUMNS = 120
 
-export async function events(context: Context, options: EventsOptions): Promise<undefined> {
+export async function events(context: Context, options: EventsOptions): Promise<void> {
   const query = { since: options.since, follow: options.follow === true ? ('true' as const) : ('false' as const) }
   const { width, paint } = context
   const narrow = width !== undefined && width < MIN_WIDE_COLUMNS
@@ -85,7 +84,6 @@ export async function events(context: Context, options: EventsOptions): Promise<
     context.print(block(narrowEventLine(cursor, time, ''), `${name} by ${author}`, width, 'hard'))
     if (payload !== NO_PAYLOAD) context.print(block(narrowEventLine('', '', ''), payload, width, 'hard'))
   })
-  return
 }
 
 const wideEventLine = (
@@ -145,7 +143,7 @@ export async function query(
   name: string,
   payload: string | undefined,
   options: QueryOptions,
-): Promise<undefined> {
+): Promise<void> {
   if (payload === '-')
     printWarnings(context, [
       'query sends "-" as the payload and does not read standard input; to send text from there, pass "$(cat)" instead',
@@ -172,7 +170,6 @@ export async function query(
   }
   if (options.ack) context.say(`Total acks: ${totals.acks}`)
   context.say(`Total responses: ${totals.responses}`)
-  return
 }
 
 interface ReachabilityOptions {
@@ -234,7 +231,7 @@ function reachabilityAdvice(reached: number, expected: number, missing: readonly
 `
 }
 
-export async function monitor(context: Context, { logLevel = 'info' }: { logLevel?: LogLevel }): Promise<undefined> {
+export async function monitor(context: Context, { logLevel = 'info' }: { logLevel?: LogLevel }): Promise<void> {
   const { client, json } = context
   for await (const seen of client.updates('GET /v1/monitor', { query: { level: logLevel } })) {
     if (json) context.emit('payload' in seen ? { ...seen, payload: undefined, ...payloadFields(seen.payload) } : seen)

@@ -40,7 +40,7 @@ const NAME_SYNTAX = 'expected letters, digits, dot, dash or underscore, or a low
 const MAX_PROVENANCE_BYTES = 1024 * 1024
 const MAX_NAMED_DIGESTS = 5
 
-export async function imageBuild(context: Context, path: string, options: Options): Promise<undefined> {
+export async function imageBuild(context: Context, path: string, options: Options): Promise<void> {
   // Check the key first, to avoid building an image that cannot be signed.
   const endorse = await endorserOf(context)
   const built = await build(context, resolve(path), options.kind, await descriptionOf(context, options))
@@ -54,7 +54,6 @@ export async function imageBuild(context: Context, path: string, options: Option
     `${title}: ${size(built.size)} in ${built.chunks} chunks, ${built.newChunks} of them new\n` +
       `Next: fleetctl rollout start --group GROUP --layer LAYER --image ${ambiguity.length > 0 ? built.digest.slice(0, 12) : title}`,
   )
-  return
 }
 
 async function descriptionOf(context: Context, options: Options): Promise<Description> {

@@ -33,7 +33,7 @@ async function requestBundle({ client }: Context, ref: string, options: ImageExp
  * Exports an image as a bundle. The bundle is written to a temporary file, synced, and then renamed to `output`. If
  * `output` is `-`, the bundle goes to standard output.
  */
-export async function imageExport(context: Context, ref: string, options: ImageExportOptions): Promise<undefined> {
+export async function imageExport(context: Context, ref: string, options: ImageExportOptions): Promise<void> {
   const { output } = options
   const { size: total, bytes } = await requestBundle(context, ref, options)
   let done = 0
@@ -69,7 +69,6 @@ export async function imageExport(context: Context, ref: string, options: ImageE
       'The bundle is uncompressed so that fleetd 0.1 can import it. To compress it for a newer host, add --bundle-format 2.',
     )
   context.hint(`Next, on the offline host: fleetctl image import ${output}`)
-  return
 }
 
 /** Syncs the directory entry, because the user may unplug the USB drive as soon as the command returns. */
@@ -85,7 +84,7 @@ function outcomeOf({ started, repeated, reason }: Imported['plans'][number]): st
   return started ? 'was started' : `was not started: ${reason}`
 }
 
-export async function imageImport(context: Context, path: string): Promise<undefined> {
+export async function imageImport(context: Context, path: string): Promise<void> {
   const line = progressLine(context)
   const result = await context.client
     .stream('POST /v1/images/import', { body: { path: resolve(path) } }, ({ done, total }) =>
@@ -106,5 +105,4 @@ export async function imageImport(context: Context, path: string): Promise<undef
     ])
   for (const group of new Set(plans.filter(({ started }) => started).map(({ group }) => group)))
     context.hint(`See the result with: fleetctl rollout status --group ${group} --watch`)
-  return
 }

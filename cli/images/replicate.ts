@@ -27,7 +27,7 @@ export async function imageReplicate(
   context: Context,
   ref: string,
   { copies = DEFAULT_COPIES, detach }: Options,
-): Promise<undefined> {
+): Promise<void> {
   const { client } = context
   const signer = await loadKey(context)
   const authority = await readAuthority(context)
@@ -50,7 +50,6 @@ export async function imageReplicate(
   })
   const image = copies === 0 || detach === true ? taken : await waitForReplicas(context, taken)
   context.show(image, () => summary(image, copies, detach === true))
-  return
 }
 
 /** Waits until every replica is complete. */

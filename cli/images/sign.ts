@@ -4,7 +4,7 @@ import { readAuthority } from '../trust/authority.ts'
 import { loadKey } from '../trust/keys/store.ts'
 
 /** Signs an image that was pushed to a member's registry, or built through the API. */
-export async function imageSign(context: Context, reference: string): Promise<undefined> {
+export async function imageSign(context: Context, reference: string): Promise<void> {
   const endorse = await endorserOf(context)
   const { findImage } = await import('./build/index.ts')
   const { digest, manifest } = await findImage(context, reference)
@@ -14,7 +14,6 @@ export async function imageSign(context: Context, reference: string): Promise<un
   context.hint(
     `Signed ${name}:${version}\nNext: fleetctl rollout start --group GROUP --layer LAYER --image ${reference}`,
   )
-  return
 }
 
 /**

@@ -35,7 +35,7 @@ const IMAGE_LIST_COLUMNS: readonly TableColumn<ImageView>[] = [
   },
 ]
 
-export async function imageList(context: Context): Promise<undefined> {
+export async function imageList(context: Context): Promise<void> {
   const answer = await context.client.call('GET /v1/images')
   const sorted = [...answer.images].sort((a, b) => (`${a.name}:${a.version}` < `${b.name}:${b.version}` ? -1 : 1))
   context.show(answer, () =>
@@ -43,10 +43,9 @@ export async function imageList(context: Context): Promise<undefined> {
       ? 'no images yet; make one with: fleetctl image build DIR --name NAME --version VERSION'
       : tableFor(context, IMAGE_LIST_COLUMNS, sorted),
   )
-  return
 }
 
-export async function imageInspect(context: Context, ref: string): Promise<undefined> {
+export async function imageInspect(context: Context, ref: string): Promise<void> {
   const image = await context.client.call('GET /v1/images/:ref', { params: { ref } })
   const { manifest } = image
   context.show(image, () =>
@@ -70,7 +69,6 @@ export async function imageInspect(context: Context, ref: string): Promise<undef
       context.width,
     ),
   )
-  return
 }
 
 const pairs = (record: Readonly<Record<string, string>>): string =>
@@ -78,7 +76,7 @@ const pairs = (record: Readonly<Record<string, string>>): string =>
     .map(([key, value]) => `${key}=${value}`)
     .join(' ')
 
-export async function imageDiff(context: Context, from: string, to: string): Promise<undefined> {
+export async function imageDiff(context: Context, from: string, to: string): Promise<void> {
   const diff = await context.client.call('GET /v1/images/:ref/diff', { params: { ref: to }, query: { since: from } })
   const { changes, total } = diff
   context.show(diff, () =>
@@ -89,7 +87,6 @@ export async function imageDiff(context: Context, from: string, to: string): Pro
       ...upgradeLines(diff),
     ].join('\n'),
   )
-  return
 }
 
 function upgradeLines({ lacking, transfer }: ImageDiff): string[] {
@@ -112,7 +109,7 @@ function upgradeLines({ lacking, transfer }: ImageDiff): string[] {
 const imageTitle = ({ name, version, digest }: { name: string; version: string; digest: string }): string =>
   `${name}:${version} (${short(digest)})`
 
-export async function imageFetch(context: Context, ref: string): Promise<undefined> {
+export async function imageFetch(context: Context, ref: string): Promise<void> {
   const line = progressLine(context)
   const began = performance.now()
   const result = await context.client
@@ -127,7 +124,6 @@ export async function imageFetch(context: Context, ref: string): Promise<undefin
     () =>
       `${ref}: ${size(result.total)} fetched and verified in ${seconds.toFixed(1)} s (${size(result.reused)} reused from local data)`,
   )
-  return
 }
 
 function fetchProgressText({ done, total, rate, etaSeconds, peers }: FetchProgress): string {
@@ -168,7 +164,7 @@ export async function imageVerify(context: Context, ref: string, options: { repa
 /** Returns the action of `image pin` (true) or `image unpin` (false). */
 export const imagePin =
   (wanted: boolean) =>
-  async (context: Context, ref: string): Promise<undefined> => {
+  async (context: Context, ref: string): Promise<void> => {
     const { client } = context
     const result = wanted
       ? await client.call('POST /v1/images/:ref/pin', { params: { ref } })
@@ -178,16 +174,14 @@ export const imagePin =
       () =>
         `${result.name}:${result.version} ${wanted ? 'is pinned on this host' : 'is unpinned, and may be removed when space is needed'}`,
     )
-    return undefined
   }
 
-export async function imageRemove(context: Context, ref: string): Promise<undefined> {
+export async function imageRemove(context: Context, ref: string): Promise<void> {
   const result = await context.client.call('POST /v1/images/:ref/remove', { params: { ref } })
   context.show(result, () => `${result.name}:${result.version} was removed from this host; ${size(result.bytes)} freed`)
-  return
 }
 
-export async function imageGc(context: Context, options: { all?: true; dryRun?: true }): Promise<undefined> {
+export async function imageGc(context: Context, options: { all?: true; dryRun?: true }): Promise<void> {
   const result = await context.client.call('POST /v1/images/gc', {
     body: { all: options.all === true, dryRun: options.dryRun === true },
   })
@@ -200,7 +194,6 @@ export async function imageGc(context: Context, options: { all?: true; dryRun?: 
       `the store uses ${size(used)} of ${size(quota)}; the disk has ${size(free)} free, of which ${size(minFree)} is reserved`,
     ].join('\n')
   })
-  return
 }
 
 type Peer = ImagePeers['peers'][number]
@@ -221,7 +214,7 @@ function replicaSummary({ wanted, keepers }: NonNullable<ImagePeers['copies']>):
   return `${whole} of ${wanted} copies: ${named.join(', ') || 'no member can hold a replica now'}`
 }
 
-export async function imagePeers(context: Context, ref: string): Promise<undefined> {
+export async function imagePeers(context: Context, ref: string): Promise<void> {
   const answer = await context.client.call('GET /v1/images/:ref/peers', { params: { ref } })
   const { peers, copies } = answer
   context.show(answer, () =>
@@ -230,5 +223,4 @@ export async function imagePeers(context: Context, ref: string): Promise<undefin
       ...(copies === null ? [] : [replicaSummary(copies)]),
     ].join('\n'),
   )
-  return
 }

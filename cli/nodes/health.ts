@@ -29,7 +29,7 @@ export async function services(
   context: Context,
   name: string | undefined,
   { group }: { group?: string },
-): Promise<undefined> {
+): Promise<void> {
   const query = name === undefined ? {} : { service: name }
   // Filter by group on the client, because older daemons reject a `group` query parameter.
   const all = await context.client.call('GET /v1/services', { query })
@@ -39,7 +39,6 @@ export async function services(
       ? tableFor(context, SERVICES_COLUMNS, services)
       : `no member${group === undefined ? '' : ` of group ${group}`} offers ${name === undefined ? 'a service' : name}`,
   )
-  return
 }
 
 const PROMISE_TINTS: Readonly<Record<HostPromiseView['state'], Tint>> = {
@@ -72,9 +71,8 @@ export async function promises(context: Context, node: string | undefined): Prom
   return promises.some(({ state }) => state === 'broken' || state === 'repairing') ? 1 : undefined
 }
 
-export async function report(context: Context, name: string, { problem }: { problem?: string }): Promise<undefined> {
+export async function report(context: Context, name: string, { problem }: { problem?: string }): Promise<void> {
   const body = problem === undefined ? {} : { problem }
   await context.client.call('POST /v1/promises/:name/report', { params: { name }, body })
   context.show({}, () => `promise ${name} is ${problem === undefined ? 'kept' : 'broken'}, as reported`)
-  return
 }

@@ -37,7 +37,7 @@ interface Verb {
 /** Builds an action that sends the order and follows the node's progress until the order is complete. */
 const command =
   (verb: Verb) =>
-  async (context: Context, node: string, { reason = '', detach }: Options): Promise<undefined> => {
+  async (context: Context, node: string, { reason = '', detach }: Options): Promise<void> => {
     const member = await findNode(context, node)
     let kept = await sendNodeOrder(context, member, { act: verb.act, layer: null, reason })
     if (detach === true) return context.show(kept, () => `${member.name} ${verb.begun}`) as undefined
@@ -65,7 +65,6 @@ const command =
     }
     context.show(kept, () => `${member.name} ${verb.over(member.name)}`)
     if (!context.json) printWarnings(context, (await verb.warnings?.(context, member)) ?? [])
-    return
   }
 
 /** Returns a function that prints what the node is waiting for, whenever that changes. */
@@ -134,7 +133,7 @@ export async function consent(
   context: Context,
   node: string,
   { reason = '', ttl = DEFAULT_CONSENT_TTL_MS }: { readonly reason?: string; readonly ttl?: number },
-): Promise<undefined> {
+): Promise<void> {
   const member = await findNode(context, node)
   const kept = await sendNodeOrder(context, member, { act: 'consent', layer: null, reason, ttl })
   context.show(
@@ -142,26 +141,24 @@ export async function consent(
     () =>
       `a rollout may update ${member.name} until ${stamp(kept.consent?.until ?? 0)}; the consent is valid for one rollout`,
   )
-  return
 }
 
 export async function writeOff(
   context: Context,
   node: string,
   { reason, group: given }: { readonly reason: string; readonly group?: string },
-): Promise<undefined> {
+): Promise<void> {
   const member = await findTargetNode(context, node)
   const group = await groupOfTarget(context, member, given)
   const status = await giveOrder(context, { group, verb: 'write-off', node: member.id, reason })
   context.show(status, () => `${member.name} is written off${status.generation === 0 ? '' : `; ${oneLine(status)}`}`)
-  return
 }
 
 export async function readmit(
   context: Context,
   node: string,
   { reason = '', group: given }: { readonly reason?: string; readonly group?: string },
-): Promise<undefined> {
+): Promise<void> {
   const member = await findTargetNode(context, node)
   const group = await groupOfTarget(context, member, given)
   const status = await giveOrder(context, { group, verb: 'readmit', node: member.id, reason })
@@ -169,5 +166,4 @@ export async function readmit(
     status,
     () => `${member.name} is admitted to group ${group}, and will catch up on missed rollouts automatically`,
   )
-  return
 }

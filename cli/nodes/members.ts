@@ -26,7 +26,7 @@ interface MembersOptions {
 
 const WATCH_INTERVAL_MS = 1_000
 
-export async function members(context: Context, options: MembersOptions): Promise<undefined> {
+export async function members(context: Context, options: MembersOptions): Promise<void> {
   const filter = await filterOf(options)
   const read = async (): Promise<MembersResult> => {
     const { members } = await context.client.call('GET /v1/members')
@@ -75,7 +75,7 @@ async function filterOf({ status, name, tag, group, zone }: MembersOptions): Pro
   return (members, signal) => filter(members.filter(passes), signal)
 }
 
-export async function rtt(context: Context, from: string, to: string | undefined): Promise<undefined> {
+export async function rtt(context: Context, from: string, to: string | undefined): Promise<void> {
   const rtt = await context.client.call('GET /v1/rtt', { query: { from, to } })
   context.show(
     rtt,
@@ -84,7 +84,7 @@ export async function rtt(context: Context, from: string, to: string | undefined
   )
 }
 
-export async function info(context: Context): Promise<undefined> {
+export async function info(context: Context): Promise<void> {
   const info = await context.client.call('GET /v1/info')
   context.show(info, () =>
     fields(
@@ -115,7 +115,6 @@ export async function info(context: Context): Promise<undefined> {
       context.width,
     ),
   )
-  return
 }
 
 interface TagsOptions {
@@ -123,7 +122,7 @@ interface TagsOptions {
   readonly delete?: readonly string[]
 }
 
-export async function tags(context: Context, options: TagsOptions): Promise<undefined> {
+export async function tags(context: Context, options: TagsOptions): Promise<void> {
   const { client } = context
   const contested = (options.delete ?? []).filter(key => Object.hasOwn(options.set ?? {}, key))
   printWarnings(
@@ -141,7 +140,6 @@ export async function tags(context: Context, options: TagsOptions): Promise<unde
         .map(([key, value]) => plain(`${key}=${value}`))
         .join('\n') || 'no tags',
   )
-  return
 }
 
 export async function join(context: Context, targets: readonly string[]): Promise<number> {
@@ -229,15 +227,14 @@ export async function forceLeave(
   context: Context,
   node: string,
   { prune = false }: { prune?: boolean },
-): Promise<undefined> {
+): Promise<void> {
   await context.client.call('POST /v1/force-leave', { body: { node, prune } })
   context.show({ node, prune }, () =>
     plain(prune ? `removed ${node} from the member list; it will rejoin if it is alive` : `marked ${node} as left`),
   )
-  return
 }
 
-export async function version(context: Context): Promise<undefined> {
+export async function version(context: Context): Promise<void> {
   try {
     const fleetd = await context.client.call('GET /v1/version')
     context.show({ fleetctl: VERSION, fleetd: fleetd.version, api: fleetd.api, node: fleetd.node }, () =>

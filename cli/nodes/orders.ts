@@ -38,7 +38,7 @@ interface TaintOptions {
   readonly layer?: string
 }
 
-export async function taint(context: Context, node: string, { reason, layer }: TaintOptions): Promise<undefined> {
+export async function taint(context: Context, node: string, { reason, layer }: TaintOptions): Promise<void> {
   const kept = await sendNodeOrder(context, await findNode(context, node), {
     act: 'taint',
     layer: layer ?? null,
@@ -49,7 +49,6 @@ export async function taint(context: Context, node: string, { reason, layer }: T
     () =>
       `${kept.name} is tainted; its image will be reinstalled when the disruption budget allows, and it will be updated first in the next rollout`,
   )
-  return
 }
 
 interface HotfixOptions {
@@ -60,7 +59,7 @@ interface HotfixOptions {
 
 /** Returns the action of `hotfix start`, `hotfix extend` or `hotfix clear`. */
 export const hotfix = (act: 'hotfix' | 'extend' | 'clear') =>
-  async function run(context: Context, node: string, options: HotfixOptions): Promise<undefined> {
+  async function run(context: Context, node: string, options: HotfixOptions): Promise<void> {
     const { layer, ttl, reason = '' } = options
     const member = await findNode(context, node)
     const kept = await sendNodeOrder(context, member, { act, layer, reason, ...(ttl === undefined ? {} : { ttl }) })
@@ -70,5 +69,4 @@ export const hotfix = (act: 'hotfix' | 'extend' | 'clear') =>
         ? `the hotfix on ${kept.name} has ended; the clean image will be reinstalled when the disruption budget allows`
         : `layer ${layer} of ${kept.name} may be changed manually until ${stamp(hotfix?.due ?? 0)}; then the clean image is reinstalled`,
     )
-    return
   }

@@ -36,5 +36,4 @@ export async function approve(context: Context, file: string, options: Options):
     { file, ...count },
     () => `${file} has ${count.signed} of ${count.needed} signatures; pass it to the next operator`,
   )
-  return
 }

@@ -30,7 +30,7 @@ interface Options {
 /** Creates the command action that pauses, resumes, promotes or aborts a rollout, according to `verb`. */
 export const orders =
   (verb: Exclude<Order['verb'], 'write-off' | 'readmit' | 'undo'>) =>
-  async (context: Context, options: Options): Promise<undefined> => {
+  async (context: Context, options: Options): Promise<void> => {
     const group = await groupOr(context, options.group)
     const { generation } = await rolloutToOrder(context, { group, app: options.app })
     const order = { group, generation, verb, reason: options.reason ?? '' }
@@ -39,7 +39,6 @@ export const orders =
     context.show(status, () => oneLine(status))
     if (verb === 'resume' || verb === 'promote')
       context.hint(`Follow it with: fleetctl rollout status ${flagsFor(status)} --watch`)
-    return
   }
 
 /** An operator's rollout command, such as pause. `generation` is the rollout's number, and defaults to the newest. */
@@ -52,12 +51,7 @@ export async function giveOrder(context: Context, order: OrderRequest, signer?: 
 }
 
 /** Signs an order and saves it to a file, to be submitted later. */
-export async function saveOrder(
-  context: Context,
-  order: OrderRequest,
-  file: string,
-  signer?: Signer,
-): Promise<undefined> {
+export async function saveOrder(context: Context, order: OrderRequest, file: string, signer?: Signer): Promise<void> {
   const signed = await signOrder(context, order, signer)
   await saveStatement(file, signed, { fresh: true })
   const { verb, group, generation } = signed.body
@@ -66,7 +60,6 @@ export async function saveOrder(
     () =>
       `${file} contains the signed request to ${verb} generation ${generation} of group ${group}; submit it on the web page`,
   )
-  return
 }
 
 export async function signOrder(

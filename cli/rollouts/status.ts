@@ -46,7 +46,7 @@ const ROLLOUT_LIST_COLUMNS: readonly TableColumn<RolloutStatusView>[] = [
   { head: 'REASON', cell: reasonsOf },
 ]
 
-export async function rolloutList(context: Context): Promise<undefined> {
+export async function rolloutList(context: Context): Promise<void> {
   const answer = await context.client.call('GET /v1/rollouts')
   const all = answer.rollouts.flatMap(newest => [
     newest,
@@ -57,7 +57,6 @@ export async function rolloutList(context: Context): Promise<undefined> {
       ? 'no rollouts yet; start one with: fleetctl rollout start --layer LAYER --image IMAGE'
       : tableFor(context, ROLLOUT_LIST_COLUMNS, all),
   )
-  return
 }
 
 const ROLLOUT_HISTORY_COLUMNS: readonly TableColumn<RolloutHistory['generations'][number]>[] = [
@@ -72,10 +71,7 @@ const ROLLOUT_HISTORY_COLUMNS: readonly TableColumn<RolloutHistory['generations'
   { head: 'REASON', cell: past => past.reason },
 ]
 
-export async function rolloutHistory(
-  context: Context,
-  options: Omit<RolloutStatusOptions, 'watch'>,
-): Promise<undefined> {
+export async function rolloutHistory(context: Context, options: Omit<RolloutStatusOptions, 'watch'>): Promise<void> {
   const ref = { group: await groupOr(context, options.group), app: options.app }
   const history = await readHistory(context, ref)
   context.show(history, () =>
@@ -83,24 +79,22 @@ export async function rolloutHistory(
       ? noRolloutYet(ref)
       : tableFor(context, ROLLOUT_HISTORY_COLUMNS, history.generations),
   )
-  return
 }
 
 export async function rolloutExplain(
   context: Context,
   node: string,
   options: { readonly group?: string },
-): Promise<undefined> {
+): Promise<void> {
   const member = await findNode(context, node)
   const lost = lostQuorums(context, member.group)
   const explanation = await context.client.call('GET /v1/rollouts/:group/explain/:node', {
     params: { group: options.group ?? member.group, node: member.id },
   })
   await showAfterQuorumLoss(context, await lost, explanation, () => plain(`${member.name}: ${explanation.reason}`))
-  return
 }
 
-export async function ledgerShow(context: Context, group: string | undefined): Promise<undefined> {
+export async function ledgerShow(context: Context, group: string | undefined): Promise<void> {
   const params = { group: await groupOr(context, group) }
   const ledger = await context.client.call('GET /v1/ledger/:group', { params })
   const { permits, voters } = ledger
@@ -132,7 +126,6 @@ export async function ledgerShow(context: Context, group: string | undefined): P
       context.width,
     ),
   )
-  return
 }
 
 /**

@@ -22,7 +22,7 @@ import { createKey, keyExists, loadKey } from './keys/store.ts'
 /** The lifetime of the first node's own invite. It is short because the node uses the invite immediately. */
 const OWN_INVITE_TTL_MS = 10 * 60_000
 
-export async function init(context: Context): Promise<undefined> {
+export async function init(context: Context): Promise<void> {
   const { client, keyFile } = context
   const before = await client.call('GET /v1/info')
   if (before.fleet !== null) {
@@ -43,7 +43,6 @@ export async function init(context: Context): Promise<undefined> {
     ].join('\n'),
   )
   context.hint(`Next, create a token for the second host: fleetctl invite --group ${info.group}`)
-  return
 }
 
 /** Creates a fleet with the daemon as its first member. The daemon joins with an invite that carries `limits`. */

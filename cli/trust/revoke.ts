@@ -6,11 +6,7 @@ import { printWarnings } from '../output/warnings.ts'
 import { assertOperator, readAuthority } from './authority.ts'
 import { loadKey } from './keys/store.ts'
 
-export async function revoke(
-  context: Context,
-  node: string,
-  { reason }: { readonly reason: string },
-): Promise<undefined> {
+export async function revoke(context: Context, node: string, { reason }: { readonly reason: string }): Promise<void> {
   const member = await findTargetNode(context, node)
   const operator = await loadKey(context)
   const authority = await readAuthority(context)
@@ -24,7 +20,6 @@ export async function revoke(
   context.hint(
     'If the revoked node held secrets, give them new values with "fleetctl secret set", and redeploy the apps that use them.',
   )
-  return
 }
 
 /** Warns if `node` is its group's last host, because `status` checks the quorum only of groups that have hosts. */

@@ -22,11 +22,7 @@ const COLUMNS: readonly TableColumn<Row>[] = [
   { head: 'RESULT', cell: ({ result }) => result },
 ]
 
-export async function listJobs(
-  context: Context,
-  app: string,
-  options: { readonly group?: string },
-): Promise<undefined> {
+export async function listJobs(context: Context, app: string, options: { readonly group?: string }): Promise<void> {
   const group = await groupOfApp(context, app, options.group)
   const answer = await context.client.call('GET /v1/jobs/:group/:app', { params: { group, app } })
   context.show(answer, () => {
@@ -39,7 +35,6 @@ export async function listJobs(
   })
   if (answer.jobs.some(({ runs }) => runs.length > 0))
     context.hint(`See a job's output with: fleetctl logs ${app} --group ${group} --job NAME`)
-  return
 }
 
 function scheduleLine({ job, schedule }: JobView): string[] {

@@ -27,7 +27,7 @@ interface Options extends GroupOption, ValueOptions {
   readonly dropHost?: readonly string[]
 }
 
-export async function set(context: Context, name: string, options: Options): Promise<undefined> {
+export async function set(context: Context, name: string, options: Options): Promise<void> {
   assertSecretName(name)
   const { client } = context
   const authority = await readAuthority(context)
@@ -65,7 +65,6 @@ export async function set(context: Context, name: string, options: Options): Pro
       `This value is shorter than ${MIN_REDACTED_LENGTH} characters, so it is not redacted in logs.\n`,
     )
   context.hint(`An app gets this value with its next "fleetctl deploy", if its run.secrets lists ${name}.`)
-  return
 }
 
 const describe = (deliveries: readonly SecretDelivery[], group: string): string[] =>
@@ -101,7 +100,7 @@ function findHost(host: string, group: string, members: readonly MemberView[]): 
   return found.id
 }
 
-export async function remove(context: Context, name: string, options: GroupOption): Promise<undefined> {
+export async function remove(context: Context, name: string, options: GroupOption): Promise<void> {
   assertSecretName(name)
   const { client } = context
   const authority = await readAuthority(context)
@@ -119,7 +118,6 @@ export async function remove(context: Context, name: string, options: GroupOptio
     unreachable: names => `could not reach ${names} to delete the secret; each host will delete it after reconnecting`,
   })
   context.show({ group, name, hosts }, () => [`removed secret ${name} from group ${group}`, ...lines].join('\n'))
-  return
 }
 
 type Outcome = SecretDelivery['outcome']

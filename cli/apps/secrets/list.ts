@@ -13,7 +13,7 @@ const COLUMNS: readonly TableColumn<SecretView>[] = [
   { head: 'EXTRA HOSTS', cell: ({ hosts }) => hosts.map(({ name }) => name).join(', ') },
 ]
 
-export async function list(context: Context, options: GroupOption): Promise<undefined> {
+export async function list(context: Context, options: GroupOption): Promise<void> {
   const { group } = await findGroup(context, options)
   const { secrets, unreachable } = await context.client.call('GET /v1/secrets/:group', { params: { group } })
   if (context.json) return void context.emit({ group, secrets, unreachable })
@@ -21,7 +21,6 @@ export async function list(context: Context, options: GroupOption): Promise<unde
   else context.print(tableFor(context, COLUMNS, secrets))
   if (unreachable.length > 0)
     context.terminal.stderr.write(`The list may be out of date: ${plain(unreachable.join(', '))} did not answer.\n`)
-  return
 }
 
 /**

@@ -14,7 +14,7 @@ interface Options {
   readonly timestamps?: boolean
 }
 
-export async function run(context: Context, app: string, options: Options): Promise<undefined> {
+export async function run(context: Context, app: string, options: Options): Promise<void> {
   const { client, terminal, signal, json } = context
   // --group skips the ledger lookup, so logs stay available while the group has no quorum.
   const group = options.group ?? (await groupOfApp(context, app, undefined))

@@ -28,7 +28,7 @@ export async function ps(
   context: Context,
   name: string | undefined,
   options: { readonly group?: string },
-): Promise<undefined> {
+): Promise<void> {
   const { apps, unknown } = await readApps(context, { app: name, group: options.group })
   if (name !== undefined && apps.length === 0) await requireApp(context, name, options.group)
   const instances = apps.flatMap(({ app, group, hosts }) => hosts.map(host => ({ app, group, ...host })))
@@ -40,5 +40,4 @@ export async function ps(
   context.show({ instances, unknown }, () =>
     rows.length === 0 ? `no host runs ${name ?? 'an app'}` : tableFor(context, COLUMNS, rows),
   )
-  return
 }

@@ -16,7 +16,7 @@ export async function status(
   context: Context,
   app: string | undefined,
   { group }: { readonly group?: string },
-): Promise<undefined> {
+): Promise<void> {
   const [answer, lost] = await Promise.all([readApps(context, { app, group }), lostQuorums(context, group)])
   if (app !== undefined && answer.apps.length === 0) {
     const unreadable = lost.find(each => answer.unknown.includes(each.group))
@@ -48,7 +48,6 @@ export async function status(
       '\n',
     )
   })
-  return
 }
 
 async function placementProblem(

@@ -25,7 +25,7 @@ const COLUMNS: readonly TableColumn<Row>[] = [
   { head: 'KEY', cell: ({ key }) => key ?? '', spare: true },
 ]
 
-export async function list(context: Context): Promise<undefined> {
+export async function list(context: Context): Promise<void> {
   const { env } = context.terminal
   const { current = LOCAL, contexts } = readContexts(env)
   const rows = Object.entries({ [LOCAL]: { api: localAddress(env) }, ...contexts }).map(
@@ -33,17 +33,15 @@ export async function list(context: Context): Promise<undefined> {
   )
   if (context.json) context.emit({ contexts: rows })
   else context.print(tableFor(context, COLUMNS, rows))
-  return
 }
 
-export async function use(context: Context, name: string): Promise<undefined> {
+export async function use(context: Context, name: string): Promise<void> {
   changeContexts(context.terminal.env, all => {
     if (name !== LOCAL) requireContext(all, name)
     return { current: name === LOCAL ? undefined : name }
   })
   context.show({ current: name }, () => `the current context is ${name}`)
   warnIfOverridden(context)
-  return
 }
 
 export function warnIfOverridden({ terminal, json }: Context): void {
@@ -53,7 +51,7 @@ export function warnIfOverridden({ terminal, json }: Context): void {
 }
 
 /** Saves a context from command-line flags. Ignores environment variables, which may refer to another fleet. */
-export async function add(context: Context, name: string): Promise<undefined> {
+export async function add(context: Context, name: string): Promise<void> {
   const { api, key, apiTokenFile, apiFingerprint } = context.options
   assertContextName(name)
   if (api === undefined)
@@ -77,10 +75,9 @@ export async function add(context: Context, name: string): Promise<undefined> {
     return { contexts: { ...all.contexts, [name]: saved } }
   })
   context.show({ name, ...saved }, () => `added context ${name}; to make it current: fleetctl context use ${name}`)
-  return
 }
 
-export async function rm(context: Context, name: string): Promise<undefined> {
+export async function rm(context: Context, name: string): Promise<void> {
   if (name === LOCAL) throw new FleetError('bad-input', `the context ${LOCAL} is built in and cannot be removed`)
   let wasCurrent = false
   changeContexts(context.terminal.env, all => {
@@ -93,5 +90,4 @@ export async function rm(context: Context, name: string): Promise<undefined> {
     { removed: name },
     () => `removed context ${name}${wasCurrent ? `; the current context is now ${LOCAL}` : ''}`,
   )
-  return
 }

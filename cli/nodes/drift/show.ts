@@ -87,7 +87,7 @@ const HOTFIX_LIST_COLUMNS: readonly TableColumn<Hotfixes['hotfixes'][number]>[] 
   { head: 'REASON', cell: ({ mark }) => mark.reason },
 ]
 
-export async function hotfixList(context: Context): Promise<undefined> {
+export async function hotfixList(context: Context): Promise<void> {
   const found = await context.client.call('GET /v1/hotfixes')
   context.show(found, () =>
     [
@@ -95,7 +95,6 @@ export async function hotfixList(context: Context): Promise<undefined> {
       ...found.silent.map(({ name }) => `${name} has a hotfix but is unreachable`),
     ].join('\n'),
   )
-  return
 }
 
 const EVIDENCE_LIST_COLUMNS: readonly TableColumn<EvidenceList['evidence'][number]>[] = [
@@ -109,17 +108,16 @@ const EVIDENCE_LIST_COLUMNS: readonly TableColumn<EvidenceList['evidence'][numbe
   { head: 'REASON', cell: ({ reason }) => reason },
 ]
 
-export async function evidenceList(context: Context, node: string | undefined): Promise<undefined> {
+export async function evidenceList(context: Context, node: string | undefined): Promise<void> {
   const list = await context.client.call('GET /v1/evidence', { query: { node } })
   context.show(list, () =>
     list.evidence.length === 0
       ? 'no evidence (diagnostics from before a reinstall or rollback) has been saved'
       : tableFor(context, EVIDENCE_LIST_COLUMNS, list.evidence),
   )
-  return
 }
 
-export async function evidenceGet(context: Context, digest: string): Promise<undefined> {
+export async function evidenceGet(context: Context, digest: string): Promise<void> {
   const found = await context.client.call('GET /v1/evidence/:digest', { params: { digest } })
   const { evidence } = found
   context.show(found, () =>
@@ -146,5 +144,4 @@ export async function evidenceGet(context: Context, digest: string): Promise<und
       ...evidence.log.split('\n').map(plain),
     ].join('\n'),
   )
-  return
 }

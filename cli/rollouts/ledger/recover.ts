@@ -35,7 +35,7 @@ export async function ledgerRecover(
   context: Context,
   group: string | undefined,
   { lost = [], reason, dryRun }: Options,
-): Promise<undefined> {
+): Promise<void> {
   const { client } = context
   const params = { group: await groupOr(context, group) }
   const [draft, { members }, authority] = await Promise.all([
@@ -76,7 +76,6 @@ export async function ledgerRecover(
     context.hint(
       `After a recovery, each host holds a permit and counts as down until it releases the permit, which running hosts do automatically. Run "fleetctl node write-off" for hosts that are gone. To see which still hold a permit, run: fleetctl ledger show ${params.group}`,
     )
-  return
 }
 
 /** Throws `refused` if the daemon's draft is for another group, or drops a voter not listed as unreachable. */

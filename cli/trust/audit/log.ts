@@ -23,11 +23,7 @@ const AUDIT_LIST_COLUMNS: readonly TableColumn<AuditEntryView>[] = [
   { head: 'WHAT', cell: entry => entry.text },
 ]
 
-export async function auditList(
-  context: Context,
-  node: string | undefined,
-  options: AuditListOptions,
-): Promise<undefined> {
+export async function auditList(context: Context, node: string | undefined, options: AuditListOptions): Promise<void> {
   const { since, limit, kind } = options
   const list = await context.client.call('GET /v1/audit', {
     query: { node, since, kind, limit: limit === undefined ? undefined : String(limit) },
@@ -37,7 +33,6 @@ export async function auditList(
       ? `no matching entries in the audit log of ${list.name}`
       : tableFor(context, AUDIT_LIST_COLUMNS, list.entries),
   )
-  return
 }
 
 type Log = AuditVerified['logs'][number]
@@ -69,7 +64,7 @@ function auditVerifyLines(log: Log): string[] {
  * Prints a raw audit log, after a header line with the node's identity and the signed checkpoints (heads) against which
  * the log can be verified.
  */
-export async function auditExport(context: Context, node: string | undefined): Promise<undefined> {
+export async function auditExport(context: Context, node: string | undefined): Promise<void> {
   let next: AuditPage['next'] = { entry: 1, line: 0 }
   for (let first = true; next !== null; first = false) {
     const page: AuditPage = await context.client.call('GET /v1/audit/export', {
@@ -80,11 +75,10 @@ export async function auditExport(context: Context, node: string | undefined): P
     for (const line of page.lines) context.print(line)
     next = page.next
   }
-  return
 }
 
 /** Prints what the node runs, followed by the chain of audit entries that explains why. */
-export async function why(context: Context, node: string): Promise<undefined> {
+export async function why(context: Context, node: string): Promise<void> {
   const why = await context.client.call('GET /v1/why/:node', { params: { node } })
   context.show(why, () =>
     why.causes.length === 0
@@ -102,5 +96,4 @@ export async function why(context: Context, node: string): Promise<undefined> {
           )
           .join('\n'),
   )
-  return
 }

@@ -36,14 +36,13 @@ const DEFAULT_TTL_MS = 24 * 60 * 60_000
 /** How many other members a token lists as bootstrap addresses, besides this daemon. */
 const MAX_BOOTSTRAP_PEERS = 4
 
-export async function invite(context: Context, options: Options): Promise<undefined> {
+export async function invite(context: Context, options: Options): Promise<void> {
   const { token, invite, fleet } = await createInvite(context, options)
   const { body } = invite
   context.show({ token, expires: body.expires, fleet, id: invite.id }, () => token)
   context.hint(
     `On the new host, before ${stamp(body.expires)}: fleetd --join TOKEN\nAnyone with the token can join; treat it like a password.\nTo withdraw it: fleetctl invites revoke ${short(invite.id)}`,
   )
-  return
 }
 
 /** Signs an invite with `signer`, or else with the context's key, and records it in the fleet. */

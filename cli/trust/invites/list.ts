@@ -39,9 +39,8 @@ const COLUMNS: readonly TableColumn<InviteView>[] = [
   { head: 'HOSTS', cell: ({ hosts }) => names(hosts.map(hostLabel), 10), minWidth: 20 },
 ]
 
-export async function list(context: Context): Promise<undefined> {
+export async function list(context: Context): Promise<void> {
   const invites = await readInvites(context)
   if (context.json) context.emit({ invites })
   else context.print(tableFor(context, COLUMNS, invites))
-  return
 }

@@ -25,7 +25,7 @@ export async function inviteRevoke(
   context: Context,
   given: string,
   options: { readonly reason?: string },
-): Promise<undefined> {
+): Promise<void> {
   const [authority, invites, { members }] = await Promise.all([
     readAuthority(context),
     readInvites(context),
@@ -47,7 +47,6 @@ export async function inviteRevoke(
   const kept = hosts.length === 0 ? '' : `; hosts that joined with it keep their access: ${names(hosts.map(hostLabel))}`
   context.show({ id, hosts, warnings }, () => `invite ${short(id)} is revoked${kept}`)
   printWarnings(context, warnings)
-  return
 }
 
 /**

@@ -36,7 +36,7 @@ export interface PolicyApplyOptions {
 }
 
 /** Builds the next policy from a file, signs it, and submits it or saves it for others to sign. */
-export async function applyPolicyFile(context: Context, file: string, options: PolicyApplyOptions): Promise<undefined> {
+export async function applyPolicyFile(context: Context, file: string, options: PolicyApplyOptions): Promise<void> {
   const { after } = options
   const authority = await readAuthority(context)
   // Reject the edit if the policy has changed since editing began. Applying the edit would revert that change, which
@@ -61,7 +61,7 @@ export async function applyPolicy(
   authority: Authority,
   wanted: PolicyFile,
   { dryRun, sign: saveTo }: PolicyApplyOptions,
-): Promise<undefined> {
+): Promise<void> {
   const next = nextPolicy(authority, wanted)
   const changed = changes(authority.policy, next)
   if (changed.length === 0) {
@@ -95,7 +95,6 @@ export async function applyPolicy(
       `cannot apply the new policy yet: it needs ${lacking}; save your signature with --sign FILE, and have others run: fleetctl policy approve FILE`,
     )
   await submitPolicy(context, authority, signed, operator)
-  return
 }
 
 /** Throws `refused` if any member is too old for the next policy. fleetctl checks this because old daemons do not. */

@@ -17,7 +17,7 @@ export async function policyApprove(
   context: Context,
   file: string,
   { dryRun }: { readonly dryRun?: true },
-): Promise<undefined> {
+): Promise<void> {
   const authority = await readAuthority(context)
   const next = await readStatement(file, POLICY, { fleet: authority.fleet, what: 'policy' })
   const { policy, chain } = authority
@@ -39,5 +39,4 @@ export async function policyApprove(
     await saveStatement(file, approved, { fresh: false })
     showSaved(context, authority, approved, file)
   }
-  return
 }

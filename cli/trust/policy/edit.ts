@@ -10,7 +10,7 @@ import { type DeployerFlags, editedDeployers, hasDeployerFlags } from './deploye
 import { formatPolicyFile } from './file.ts'
 
 /** Opens the policy in the user's editor and applies the result. If that fails, the edited file is kept. */
-export async function policyEdit(context: Context, options: PolicyApplyOptions & DeployerFlags): Promise<undefined> {
+export async function policyEdit(context: Context, options: PolicyApplyOptions & DeployerFlags): Promise<void> {
   const authority = await readAuthority(context)
   if (hasDeployerFlags(options)) {
     const { policy } = authority
@@ -32,7 +32,6 @@ export async function policyEdit(context: Context, options: PolicyApplyOptions &
       throw error
     })
   await rm(dirname(file), { recursive: true, force: true })
-  return
 }
 
 /** Opens a file in the user's editor. Throws `bad-input` if there is no editor or it exits with an error. */

@@ -81,6 +81,6 @@ export function formatPolicyFile(policy: Policy): string {
 }
 
 /** `policy show --yaml`: prints the policy as an editable file. */
-export async function policyShowYaml(context: Context): Promise<undefined> {
+export async function policyShowYaml(context: Context): Promise<void> {
   context.print(formatPolicyFile((await readAuthority(context)).policy).trimEnd())
 }

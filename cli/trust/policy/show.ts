@@ -11,7 +11,7 @@ export const grantText = ({ key, apps, groups, secrets, users = [] }: Deployer):
 export const reclaimText = (afterMs: number | undefined): string =>
   `failed hosts are ${afterMs === undefined ? 'not reclaimed' : `reclaimed after ${formatDuration(afterMs)}`}`
 
-export async function policyShow(context: Context, { yaml }: { readonly yaml?: true }): Promise<undefined> {
+export async function policyShow(context: Context, { yaml }: { readonly yaml?: true }): Promise<void> {
   if (yaml === true) return (await import('./file.ts')).policyShowYaml(context)
   const view = await context.client.call('GET /v1/policy')
   const { policy, fleet } = view
@@ -48,5 +48,4 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
       context.width,
     ),
   )
-  return
 }
