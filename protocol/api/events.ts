@@ -26,7 +26,6 @@ export const firedSchema = z.object({
   /** The event's position in this node's event log. Pass it as `since` to resume. */
   cursor: counter,
 })
-export type Fired = z.infer<typeof firedSchema>
 
 export const eventsQuerySchema = z.strictObject({
   /** Return only events after this cursor. Defaults to all retained events. */

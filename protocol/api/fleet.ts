@@ -13,7 +13,6 @@ export const versionSchema = z.object({
   /** The Node.js version. */
   node: z.string(),
 })
-export type VersionInfo = z.infer<typeof versionSchema>
 
 export const serviceStateSchema = z.object({
   ...serviceSchema.shape,
@@ -21,7 +20,6 @@ export const serviceStateSchema = z.object({
   /** The instance's share of traffic. 0 means that it is about to stop and must get no traffic. */
   weight,
 })
-export type ServiceStateView = z.infer<typeof serviceStateSchema>
 
 /** Describes a daemon. `fleet` is null until the daemon has joined a fleet. */
 export const infoSchema = z.object({
@@ -129,7 +127,6 @@ const token = z.string().min(1).max(TOKEN_CHARACTERS)
 
 /** Makes a daemon the first member of a new fleet, given the first policy and an invite for the daemon. */
 export const claimSchema = z.strictObject({ chain: z.array(document(LIMITS.policy)).min(1).max(16), token })
-export type Claim = z.output<typeof claimSchema>
 
 /** Either an invite token, or addresses (multiaddrs or HOST:PORT) of members of the daemon's current fleet. */
 export const joinSchema = z.union([

@@ -4,7 +4,6 @@ import { counter, digest, label, nodeId, publicKey } from '../statements/fields.
 import { imageRef, list } from './fields.ts'
 
 const imageKind = manifestSchema.shape.kind
-export type ImageKind = z.infer<typeof imageKind>
 
 export const buildSchema = z.strictObject({
   /** An absolute path on the daemon's host. */
@@ -23,7 +22,6 @@ export type Build = z.output<typeof buildSchema>
 
 /** The progress of an operation, in bytes. `total` is null while it is unknown. */
 export const progressSchema = z.object({ done: counter, total: counter.nullable() })
-export type Progress = z.infer<typeof progressSchema>
 
 export const MAX_PREFERRED_HOLDERS = 64
 export const spareCopyRequestSchema = z.strictObject({
@@ -65,7 +63,6 @@ export type Built = z.infer<typeof builtSchema>
  * yet.
  */
 export const keptFor = z.enum(['running', 'previous', 'staged', 'wanted', 'pinned', 'busy', 'copy'])
-export type KeptFor = z.infer<typeof keptFor>
 
 /** The replicas of an image. Other members may have the image too. */
 export const copiesSchema = z.object({
@@ -110,7 +107,6 @@ export const imageDetailSchema = imageSchema.extend({
 export type ImageDetail = z.infer<typeof imageDetailSchema>
 
 export const pinnedSchema = z.object({ digest, name: imageName, version: imageVersion, pinned: z.boolean() })
-export type Pinned = z.infer<typeof pinnedSchema>
 
 export const imageCopiesSchema = z.object({
   digest,
@@ -132,7 +128,6 @@ export const removedSchema = z.object({
   /** The number of bytes freed. Chunks shared with other images are kept. */
   bytes: counter,
 })
-export type Removed = z.infer<typeof removedSchema>
 
 export const collectSchema = z.strictObject({
   /** Remove every unprotected image, even if no space is needed. */
@@ -140,7 +135,6 @@ export const collectSchema = z.strictObject({
   /** Only report what would be removed. */
   dryRun: z.boolean().default(false),
 })
-export type Collect = z.output<typeof collectSchema>
 export const collectedSchema = z.object({
   images: list(z.object({ digest, name: imageName, version: imageVersion })),
   chunks: counter,
@@ -153,7 +147,6 @@ export const collectedSchema = z.object({
   free: counter,
   minFree: counter,
 })
-export type Collected = z.infer<typeof collectedSchema>
 
 export const fetchProgressSchema = z.object({
   /** How many of the `total` bytes this node has and has verified. */
@@ -256,7 +249,6 @@ export const verifiedSchema = z.object({
   /** How many damaged or missing chunks were fetched again from peers. */
   repaired: counter,
 })
-export type Verified = z.infer<typeof verifiedSchema>
 
 export const imagePeersSchema = z.object({
   copies: copiesSchema.nullable(),

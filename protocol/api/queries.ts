@@ -41,7 +41,6 @@ export const queryAnswerSchema = z.object({
 export type QueryAnswerView = z.infer<typeof queryAnswerSchema>
 
 export const queryTotalsSchema = z.object({ acks: counter, responses: counter })
-export type QueryTotals = z.infer<typeof queryTotalsSchema>
 
 export const forceLeaveSchema = z.strictObject({ node: nodeRef, prune: z.boolean().default(false) })
 

@@ -40,7 +40,6 @@ const secretDraftSchema = z.object({
   /** The versions of the secret that the next change should keep. */
   keep: list(digest),
 })
-export type SecretDraft = z.infer<typeof secretDraftSchema>
 
 const group = z.strictObject({ group: label })
 

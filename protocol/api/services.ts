@@ -25,7 +25,6 @@ export type ServiceInstance = z.infer<typeof serviceInstanceSchema>
 
 export const servicesQuerySchema = z.strictObject({ service: serviceName.optional(), group: label.optional() })
 export const servicesViewSchema = z.object({ services: list(serviceInstanceSchema) })
-export type ServicesView = z.infer<typeof servicesViewSchema>
 
 const dnsQuerySchema = z.strictObject({
   /** A DNS message, as in RFC 8484. */
@@ -52,4 +51,3 @@ export const DNS_ROUTES = {
 export const scrapeTargetsSchema = list(
   z.object({ targets: list(z.string()), labels: z.record(z.string(), z.string()) }),
 )
-export type ScrapeTargets = z.infer<typeof scrapeTargetsSchema>

@@ -28,7 +28,6 @@ const jobSchema = z.strictObject({
   timezone: z.string().max(64).refine(isTimeZone, 'expected an IANA time zone such as Europe/Berlin').default('UTC'),
   timeout: duration.default(JOB_TIMEOUT_MS),
 })
-export type JobSettings = z.infer<typeof jobSchema>
 
 /**
  * The job settings. In a deploy file they are top-level keys. In a manifest they are stored under `run`, where unknown

@@ -5,16 +5,7 @@ export { warnOfAttributes } from './capabilities.ts'
 export { type CredentialRules, withoutKeys } from './credentials.ts'
 export { cutTree } from './cut-tree.ts'
 export { type PathSelection, readDirectory } from './directory.ts'
-export {
-  assertPath,
-  type FileEntry,
-  headOf,
-  isPrivate,
-  MAX_ENTRIES,
-  MAX_NAME_BYTES,
-  MAX_PATH_BYTES,
-  type SourceEntry,
-} from './entry.ts'
+export * from './entry.ts'
 export { cannotRead, readFileEntry } from './file.ts'
 export type { Part, Tree } from './parts.ts'
 export { isExecutable, readPlainFile, readSingleFile } from './single-file.ts'

@@ -3,24 +3,17 @@
 // apps/ and single-rollout/. New rules go into apps/. single-rollout/ is frozen, and so are the rules/ that both share.
 
 export { disrupts, overAppBudget } from './apps/budget.ts'
-export { endOf, isGone } from './apps/history.ts'
+export { endOf } from './apps/history.ts'
 export { placementAfter } from './apps/progress.ts'
-export { awaitsPreDeploy, jobOf, preDeployOf } from './apps/runs.ts'
+export { jobOf, preDeployOf } from './apps/runs.ts'
 export { soakBlockers } from './apps/soak.ts'
 export { stalled } from './apps/stall.ts'
 export { settled } from './apps/target.ts'
 export { capabilitiesOfLedger } from './formats.ts'
 export { isForwardableToAll } from './legacy/actions.ts'
 export { agreesWith, installedIn, type VoterContext, type VoterState, vote } from './paxos/acceptor.ts'
-export {
-  type Batch,
-  type Change,
-  changeFor,
-  isRoutine,
-  lingerMs,
-  nextWrite,
-} from './paxos/batch.ts'
-export { type CatchUp, type CatchUpInput, catchUp, lossText } from './paxos/catch-up.ts'
+export { type Change, changeFor, isRoutine, lingerMs, nextWrite } from './paxos/batch.ts'
+export { catchUp, lossText } from './paxos/catch-up.ts'
 export { type Claim, credibleClaim, isTrustedValue, MAX_VERSION_JUMP } from './paxos/claims.ts'
 export { createLedgerClient, type LedgerClient } from './paxos/client.ts'
 export { fastReject } from './paxos/fast-reject.ts'
@@ -44,18 +37,13 @@ export {
   type VoterRequest,
 } from './paxos/messages.ts'
 export { isNewer, type Position } from './paxos/position.ts'
-export {
-  createProposer,
-  type Proposer,
-  type ProposerEffect,
-  type ProposerInput,
-} from './paxos/proposer.ts'
+export { createProposer, type ProposerEffect, type ProposerInput } from './paxos/proposer.ts'
 export type { Prepared } from './paxos/proposer-phases.ts'
 export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './paxos/voter.ts'
-export { apply, type GroupRules, plansNeeded, successor, withRules } from './reducer/apply.ts'
-export { type Asker, admit, forbidden, type Sender } from './reducer/authorize.ts'
+export { apply, type GroupRules, successor, withRules } from './reducer/apply.ts'
+export { type Asker, admit, forbidden } from './reducer/authorize.ts'
 export { afterAbort } from './reducer/decide.ts'
-export { budgetOutsideRollout, overBudget, zoneIn } from './rules/budget.ts'
+export { overBudget, zoneIn } from './rules/budget.ts'
 export { type Presence, vacantRosterId } from './rules/departures.ts'
 export { countOverflow, isDenied, isWrittenOff, withExclusionsOf } from './rules/exclusions.ts'
 export { WRITTEN_OFF } from './rules/readmit.ts'
@@ -82,16 +70,12 @@ export {
   type App,
   type AppState,
   coversApps,
-  coversHost,
-  type DataHost,
-  type DataRecord,
   type HistoryEntry,
   isHostPermit,
   type JobRun,
   type LedgerAction,
   type LedgerValue,
   type Permit,
-  type PermitKind,
   type PlanLookup,
   type Refusal,
   UNHEALTHY,
@@ -101,14 +85,4 @@ export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } 
 export { KnownEpoch } from './voters/known-epoch.ts'
 export { mayCloseEpoch, nextLeaveStep, type SeenEpoch, seeEpoch } from './voters/leaving.ts'
 export { draftRecovery, dropsPlacement, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './voters/recovery.ts'
-export {
-  type ChooseVoters,
-  chooseWithoutSilent,
-  type Electorate,
-  fillVoters,
-  majorityOf,
-  nextVoters,
-  type VoterCandidate,
-  votersAfterLeave,
-  withGone,
-} from './voters/selection.ts'
+export * from './voters/selection.ts'

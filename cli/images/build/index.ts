@@ -1,10 +1,10 @@
 // Builds images from the caller's own files: reads a source, cuts it into chunks, and uploads those that the daemon
 // lacks. Nothing here signs an image.
 
-export type { Content, ContentBlob, ContentFields } from './content.ts'
+export type { Content, ContentFields } from './content.ts'
 export { builtEarlier, measureOnce } from './legacy/earlier-image.ts'
 export { buildOnOldDaemon } from './legacy/old-daemon.ts'
 export { isUploadUnsupported } from './legacy/unsupported.ts'
 export { findImage, type Measured, type MeasureOptions, measure, measureStored } from './measure.ts'
-export { openSource, type SourceOptions } from './source.ts'
+export { openSource } from './source.ts'
 export { missingBytes, upload } from './upload.ts'

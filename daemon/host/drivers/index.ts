@@ -14,7 +14,7 @@ import { createServiceDriver } from './service.ts'
 import { createSupervisedDriver, type SupervisedInit } from './supervised.ts'
 import { configuredWorkload } from './workload.ts'
 
-export type { DriverInit, Succession } from './base-driver.ts'
+export type { Succession } from './base-driver.ts'
 export { holderOf, isLocalAddress, socketsOf, tcpListeners, udpListeners } from './checks/listeners.ts'
 export { endpointOf, type PortUser, sharedPort } from './checks/ports.ts'
 export { type LayerConfig, layerSchema } from './config.ts'
@@ -25,20 +25,17 @@ export {
   type ActiveSettings,
   type Driver,
   type DriverHealth,
-  type DriverLifecycle,
   type DriverSlots,
   type DriverSteps,
   type FlipOptions,
   flipFailure,
   type HookAnswer,
-  type SlotInfo,
 } from './driver.ts'
 export { describeCommandEnd } from './hooks.ts'
 export { countLines, LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
 export { stopLostPrograms } from './lost-programs.ts'
 export { DEFAULT_USER, findAccount, isOwnUser, isRoot, OWN_USER } from './process/accounts.ts'
 export { AppGroup, CGROUPS } from './process/cgroups.ts'
-export { LimitGroup } from './process/limits.ts'
 export { stopOrphanedPrograms } from './process/orphans.ts'
 export { createOwnUsers } from './process/own-users.ts'
 export { userOf } from './process/process-table.ts'
@@ -70,4 +67,3 @@ export function createDriver(config: LayerConfig | undefined, init: SupervisedIn
       return config satisfies never
   }
 }
-export type { ProgramState } from './program-state.ts'

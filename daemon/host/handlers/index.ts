@@ -3,4 +3,3 @@
 // This folder depends only on the event bus and the user event log, not on how events arrive.
 export type { EventLog } from './handler.ts'
 export { createHandlers, type EventHandlers, type HandlersConfig } from './handlers.ts'
-export type { HandlerNode } from './script-input.ts'

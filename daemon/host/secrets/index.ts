@@ -1,6 +1,5 @@
 // The secrets of this host's group. They are signed by an operator, never gossiped, and passed only to hosts that an
 // operator admitted to the group.
-export type { Catalog } from './catalog.ts'
 export { isByOperator, openNewEntry, type SecretEntry } from './entry.ts'
 export { withoutSecrets } from './redact.ts'
 export { createSecrets, type Secrets } from './secrets.ts'

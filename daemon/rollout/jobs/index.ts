@@ -1,5 +1,5 @@
 // Runs the pre-deploy commands, scheduled jobs and one-off commands of this host's apps. The top-level rollout/jobs
 // decides when a job runs. The app's driver executes each of these commands as a task.
-export { createJobs, type Jobs } from './jobs.ts'
+export { createJobs } from './jobs.ts'
 export { createOneOffs, type OneOffs } from './one-offs.ts'
-export { jobLogsOf, jobViews, runView } from './views.ts'
+export { jobLogsOf, jobViews } from './views.ts'

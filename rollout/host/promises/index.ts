@@ -1,12 +1,3 @@
 // The pure state machine of a host promise, a condition that a host checks and repairs. It tracks uptime and decides
 // when to repair and when to reinstall the slot. daemon/host/promises runs the checks and repairs.
-export {
-  createPromise,
-  PROMISE_TIMES_MS,
-  type PromiseEffect,
-  type PromiseInput,
-  type PromiseMachine,
-  type PromiseMemory,
-  type PromiseRules,
-  promiseMemorySchema,
-} from './promise.ts'
+export * from './promise.ts'

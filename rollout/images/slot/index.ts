@@ -1,9 +1,8 @@
 // Unpacks an image into a slot, seals the slot, and compares the slot with its image. Except for small images, this
 // work runs in worker threads (*.job.ts), which must not import the store.
 
-export type { ImageChange, ImageDifference } from './difference.job.ts'
 export type { Donor } from './donor.ts'
-export type { Difference, Drift } from './drift.ts'
+export type { Drift } from './drift.ts'
 export type { Copy, TopFile } from './extract.job.ts'
 export { type ImageFiles, imageFilesOf } from './image-files.ts'
 export { differenceOf, driftOf, unpackImage } from './operations.ts'
